@@ -1,6 +1,7 @@
 """Ranges, objects in slices, their versions, and signed requests."""
 
 import contextlib
+import gzip
 import http.client
 import json
 import random
@@ -78,6 +79,32 @@ class AtEdge(RangeCase):
         expected = [f"bytes=0-{MIB - 1}", f"bytes={2 * MIB}-{len(MEDIUM) - 1}", f"bytes={MIB}-{2 * MIB - 1}"]
         self.assertEqual([request["range"] for request in resource.requests], expected)
 
+    def test_range_that_is_compressed_after_its_selection_is_only_passed_on(self) -> None:
+        def respond(request: Request, content: bytes) -> None:
+            span = selected(request.headers.get("range", "0-"), len(content))
+            status, described = (206, content_range(span, len(content))) if "range" in request.headers else (200, None)
+            request.head(status, content_range=described, content_encoding="gzip", transfer_encoding="chunked")
+            request.chunk(gzip.compress(content[span.start : span.stop]))
+            request.chunk(b"")
+
+        # The first shrinks, and the second grows.
+        for content in b"text " * 1000, LARGE[:5000]:
+            resource = self.origin.add(respond, content=content)
+            for options in {"range": "bytes=0-524287"}, {"range": "bytes=0-"}, {}:
+                self.assertEqual(gzip.decompress(self.get(resource.path, accept_encoding="gzip", **options).body), content)
+
+    def test_error_about_a_range_reaches_only_the_client_that_has_sent_it(self) -> None:
+        def respond(request: Request, status: int) -> None:
+            if request.headers["range"] not in (None, "bytes=1-3"):
+                return request.reply("", status)
+            return File(b"small")(request)
+
+        for status in 400, 500:
+            resource = self.origin.add(respond, status=status)
+            self.assertEqual(self.get(resource.path, range="bytes=x").status, status)
+            for wanted in "1-3", None:
+                self.check(resource, b"small", wanted)
+
     def test_concurrent_ranges_share_a_fetch(self) -> None:
         resource, _ = self.add(MEDIUM)
         for fetches, start in enumerate((0, MIB), 1):
@@ -122,7 +149,8 @@ class AtEdge(RangeCase):
             (MEDIUM, OTHER[: len(MEDIUM)], {}),
         ):
             resource, file = self.add(old, **STALE)
-            self.check(resource, old, "2-4")
+            # With the last byte of a slice, that is stored.
+            self.check(resource, old, f"2-{MIB - 1}")
             self.assertIn("fwd-status=304", self.check(resource, old, "3-5"))
             file.content, file.headers = new, file.headers | headers | {"etag": '"2"'}
             self.check(resource, new, "3-5")
@@ -226,7 +254,7 @@ class AtEdge(RangeCase):
         signed = {"authorization": SIGNED.format("accept-encoding;host")}
         self.assertEqual(self.text(f"{path}?utm=1", "tracked", **signed), "utm=1 identity")
         self.assertEqual(self.text(path, "tracked", accept_encoding="deflate", **signed), " deflate")
-        self.assertEqual(self.text(path, "tracked"), " identity")
+        self.assertEqual(self.text(f"{path}?utm=2", "tracked"), " identity")
 
     def test_only_the_fetching_client_gets_the_cookie_of_slices(self) -> None:
         resource, _ = self.add(MEDIUM, set_cookie="visit=1")
