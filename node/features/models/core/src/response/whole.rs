@@ -82,6 +82,7 @@ fn has_failed(response: &Object<'_>, exchange: &Exchange) -> bool {
             .get("choices")
             .objects()
             .any(|choice| matches!(choice.get("finish_reason").escaped(), "error" | "abort")),
+        (provider, _) if provider.is_image() => response.get("data").objects().next().is_none(),
         _ => false,
     }
 }
