@@ -48,10 +48,19 @@ fn only_the_first_client_gives_up_on_a_hanging_target() {
 
 #[test]
 fn retry_that_overtakes_the_disconnect_is_served() {
+    assert_retry_is_served::<4_800>();
+}
+
+#[test]
+fn retry_that_overtakes_the_disconnect_by_a_second_is_served() {
+    assert_retry_is_served::<4_000>();
+}
+
+fn assert_retry_is_served<const AFTER_MS: u64>() {
     simulate(1, 0, async |fleet| {
         let _targets = start(&fleet, [Reaction::Hang, QUICK]).await;
         let retry = async {
-            sleep(Duration::from_millis(4_800)).await;
+            sleep(Duration::from_millis(AFTER_MS)).await;
             ask(&fleet, false, 5 * SECOND).await
         };
         let (first, second) = tokio::join!(ask(&fleet, false, 5 * SECOND), retry);

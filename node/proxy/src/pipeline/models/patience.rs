@@ -49,11 +49,12 @@ impl Limits {
             None => self.is_stream.then_some((FIRST_TOKEN_TIMEOUT, Lapse::Default)),
         };
         let early = match self.probe {
-            Some(patience) => Some((patience, Lapse::Probe)),
-            None => self.seemed_healthy.then_some((SECOND_LOOK, Lapse::Overtaken)),
+            Some(patience) => [Some((patience, Lapse::Probe)), None],
+            None => FURTHER_LOOKS.map(|look| self.seemed_healthy.then_some((look, Lapse::Overtaken))),
         };
-        let early = early.filter(|(early, _)| usual.is_none_or(|(timeout, _)| *early < timeout));
-        for (timeout, lapse) in early.into_iter().chain(usual) {
+        let [first, second] =
+            early.map(|limit| limit.filter(|(early, _)| usual.is_none_or(|(timeout, _)| *early < timeout)));
+        for (timeout, lapse) in [first, second, usual].into_iter().flatten() {
             // The first token of an answer that is not streamed comes with its last.
             let needs_spare = lapse != Lapse::Configured || !self.is_stream;
             if needs_spare && self.is_last {
@@ -80,6 +81,7 @@ impl<'a> Patience<'a> {
     }
 }
 
-/// Later, an answer that is well under way would be thrown away.
-const SECOND_LOOK: Duration = Duration::from_millis(500);
+/// The edge needs a second to learn that an HTTP/1 client has left, and the SDKs retry sooner. Later, an answer that is well
+/// under way would be thrown away.
+const FURTHER_LOOKS: [Duration; 2] = [Duration::from_millis(500), Duration::from_millis(1_500)];
 const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(30);
