@@ -32,7 +32,7 @@ pub(super) fn run(ExplainOptions { request_id, admin }: &ExplainOptions) -> Resu
     }
     print_error(
         "no node remembers that its firewall has refused a request with this id; for an older one, look for \
-         `waf_matches` in the access logs of the serving nodes",
+         `waf_matches` in the access logs of the serving nodes, and for status 503, run `graticule status`",
     );
     Err(Failure::Found)
 }
@@ -68,6 +68,9 @@ fn show(WafBlock { time, node, tenant, result, score, matches, fields_withheld }
 
 const CAUSES: [(WafResult, &str); 3] = [
     (WafResult::Unreadable, "The request is malformed, or has too many fields."),
-    (WafResult::TooLarge, "The body, or what it has besides files, exceeds `body_bytes_max`."),
+    (
+        WafResult::TooLarge,
+        "The body exceeds `waf.body_bytes_max` or, without that key, has more than 128 KiB besides files.",
+    ),
     (WafResult::Encoded, "The body is compressed."),
 ];

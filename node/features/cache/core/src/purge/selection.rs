@@ -25,6 +25,7 @@ pub struct Selection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvalidItem {
     Url,
+    Path,
     Prefix,
     Tag,
     InnerWildcard,
@@ -42,7 +43,7 @@ impl Selection {
         };
         let url = read(stem).ok_or(InvalidItem::Url)?;
         let host = without_port(url.authority().ok_or(InvalidItem::Url)?);
-        let path = path::read(url.path()).map_err(|_| InvalidItem::Url)?.path;
+        let path = path::read(url.path()).map_err(|_| InvalidItem::Path)?.path;
         let target = url.query().map(|query| format!("?{query}")).unwrap_or_default();
         let target = without_ignored(gate, &path, &target);
         let query = url.query().map(|_| query_of(&target).unwrap_or_default());
@@ -116,6 +117,7 @@ impl fmt::Display for InvalidItem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Url => "is not an absolute URL, such as https://example.com/a or https://example.com/a/*",
+            Self::Path => "has a path that no request can have; write %25 for the character `%`",
             Self::Prefix => {
                 "is not an absolute URL without a query or wildcard, such as https://example.com/a"
             }
@@ -226,9 +228,10 @@ mod tests {
         for url in ["https://a.example/*.png", "https://*.example/a", "https://a.example/*/a?b"] {
             assert_eq!(selection.add_url(None, url), Err(InvalidItem::InnerWildcard), "{url}");
         }
-        for url in ["/a*", "*", "a.example/a", "https://a.example/100%", "https://größe.example/"] {
+        for url in ["/a*", "*", "a.example/a", "https://größe.example/"] {
             assert_eq!(selection.add_url(None, url), Err(InvalidItem::Url), "{url}");
         }
+        assert_eq!(selection.add_url(None, "https://a.example/100%"), Err(InvalidItem::Path));
         assert_eq!(selection.add_prefix("https://a.example/*/b"), Err(InvalidItem::Prefix));
         assert_eq!(selection.add_tag("*-7"), Err(InvalidItem::InnerWildcard));
         assert_eq!(selection.add_tag("a\tb"), Err(InvalidItem::Tag));
