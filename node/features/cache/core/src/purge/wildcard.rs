@@ -4,7 +4,7 @@ use siphasher::sip::SipHasher13;
 
 use super::{Mark, decoded};
 
-/// Its upper 16 bits are its [`Shape`]. A collision only purges too much.
+/// Its upper 16 bits are its shape. A collision only purges too much.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wildcard(pub(crate) Mark);
 
