@@ -51,9 +51,10 @@ fn retry_that_overtakes_the_disconnect_is_served() {
     assert_retry_is_served::<4_800>();
 }
 
+/// The edge learns only a second later that the client has given up.
 #[test]
-fn retry_that_overtakes_the_disconnect_by_a_second_is_served() {
-    assert_retry_is_served::<4_000>();
+fn immediate_retry_is_served() {
+    assert_retry_is_served::<5_000>();
 }
 
 fn assert_retry_is_served<const AFTER_MS: u64>() {
