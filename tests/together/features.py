@@ -210,7 +210,8 @@ FEATURES = (
     Feature(
         "cache per caller",
         plan={"route": [{"path_prefix": "/me", "cache": {"per": "caller"}}]},
-        requests=(Request("/me", response_headers={"cache-control": "private, max-age=3600"}),),
+        # A hit needs the same consumer at the same node, so this is drawn more often.
+        requests=(Request("/me", response_headers={"cache-control": "private, max-age=3600"}),) * 3,
         shows=at("/me", is_hit),
     ),
     Feature(
