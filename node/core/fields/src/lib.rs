@@ -1,0 +1,1 @@
+//! Edits the fields of JSON text, and leaves all other bytes unchanged.

@@ -1,0 +1,1 @@
+//! Bundles the files of an OpenAPI description into one.

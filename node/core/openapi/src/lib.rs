@@ -1,0 +1,1 @@
+//! The operations of an OpenAPI description, and the changes between two.

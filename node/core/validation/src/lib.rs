@@ -1,0 +1,1 @@
+//! Validates requests against an OpenAPI description.
