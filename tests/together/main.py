@@ -100,9 +100,10 @@ def main():
         trial = Run(options, Path(directory))
         try:
             asyncio.run(trial.perform())
-        except Exception:
+        except Exception as error:
             for node in trial.fleet.nodes.values():
                 print(f"--- seed {options.seed}: the log of {node.name}\n{tail(node.log)}")
+            print(f"--- seed {options.seed} has failed: {error!r}")
             raise
         finally:
             trial.fleet.kill()

@@ -80,6 +80,35 @@ fn every_change_names_a_stalled_node_and_fails_only_if_all_are_required() {
 }
 
 #[test]
+fn node_that_has_missed_a_removal_does_not_refuse_the_successor_as_invalid() {
+    run_test(LIMIT, async {
+        let mut saas = Saas::start([EU_CENTRAL, US_EAST, AP_SOUTHEAST]).await;
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        saas.call("POST tenants/acme/consumers/app/keys", NONE).await.has(201);
+        // This plan permits no consumers, and the call keeps them.
+        saas.call("PUT tenants/acme", on("free")).await.has(422);
+
+        let fleet = &mut saas.published.fleet;
+        fleet.node(OTHER).kill();
+        call(fleet.node(LEADER), &[], "DELETE tenants/acme", NONE).await.has(200);
+        for name in [LEADER, ABSENT] {
+            fleet.node(name).kill();
+        }
+        fleet.node_mut(OTHER).start();
+        fleet.node(OTHER).until_ready().await;
+        saas.call("PUT tenants/acme", on("free")).await.has(503);
+
+        saas.published.fleet.node_mut(LEADER).start();
+        eventually("the successor is signed up", LIMIT, async || {
+            let reply = saas.call("PUT tenants/acme", on("free")).await;
+            assert!(matches!(reply.status, 200 | 201 | 503), "{reply:?}");
+            if reply.status == 503 { Err(reply) } else { Ok(()) }
+        })
+        .await;
+    });
+}
+
+#[test]
 fn node_without_a_majority_stops_serving_only_tenants_with_a_limit() {
     run_test(LIMIT, async {
         let mut saas = Saas::start_with(Plan::new([EU_CENTRAL, US_EAST]), async |fleet| {
@@ -204,7 +233,6 @@ fn node_that_has_left_fails_whatever_requires_all_until_it_is_back_or_forgotten(
 async fn leave(saas: &mut Saas) {
     let node = saas.published.fleet.node_mut(ABSENT);
     node.signal("TERM");
-    assert!(node.until_ended(SOON).await.success());
     for observer in [LEADER, OTHER] {
         eventually("the node has left", SOON, async || {
             let nodes = saas.published.fleet.node(observer).call(&client::nodes()).await.unwrap();

@@ -33,7 +33,7 @@ impl Refusal {
 
     /// Refuses a document with these errors.
     pub(super) fn invalid(errors: Vec<FieldError>) -> Self {
-        Self::new(INVALID, "invalid-document", "Invalid document", "").with_errors(errors)
+        Self::new(422, "invalid-document", "Invalid document", "").with_errors(errors)
     }
 
     pub(super) fn not_found(tenant: &TenantId, target: &Target) -> Self {
@@ -83,11 +83,6 @@ impl Refusal {
         self.0.errors = errors;
         self
     }
-
-    /// Returns whether the body is at fault, and not the state of the tenant.
-    pub(super) fn is_invalid(&self) -> bool {
-        self.0.problem.status == INVALID
-    }
 }
 
 impl From<Problem> for Refusal {
@@ -132,5 +127,4 @@ pub(super) fn field_error(InvalidValue { pointer, message, help }: InvalidValue)
 /// The kind of error for a tenant whose last change is still being rolled out.
 pub(super) const IN_PROGRESS: &str = "rollout-in-progress";
 
-const INVALID: u16 = 422;
 const NAME_CHARS_MAX: usize = 64;

@@ -282,8 +282,8 @@ impl<'w> Write<'w> {
     }
 
     /// Drafts and submits until the leader accepts. The first attempt relies on this node's copy of the history,
-    /// because the leader rejects a draft that is based on an outdated version. Only amendments are submitted during
-    /// a rollout.
+    /// because the leader rejects a draft that is based on an outdated version. A refusal needs a confirmed copy, because
+    /// even the validity of a body depends on the document that it changes. Only amendments are submitted during a rollout.
     async fn publish(&self) -> Result<Outcome, Refusal> {
         let _turn = self.publisher.turn(self.call.tenant()?).await;
         let dry_run = self.call.options.dry_run;
@@ -295,7 +295,7 @@ impl<'w> Write<'w> {
             let rejected =
                 failed.filter(|failed| failed.is_rejected() && known.catalogue.check(&failed.change).is_ok());
             failed = match self.draft(known, dry_run || rejected.is_some()).await {
-                Err(refusal) if is_confirmed || refusal.is_invalid() => return Err(refusal),
+                Err(refusal) if is_confirmed => return Err(refusal),
                 Err(_) => None,
                 Ok(draft) => {
                     let is_amendment = draft.change.as_ref().is_some_and(Change::is_amendment);
