@@ -95,12 +95,22 @@ fn printed_commands_ask_a_model_and_change_a_rule_on_all_nodes() {
         let edge: SocketAddr = edge.expect("the address of a node in us-east");
         let ask = async || ask(edge, &TestRequest::get("globe.example", "/hello")).await;
         served_at_home("us-east", ask).await;
-        for part in ["/chat/completions", "/summarise"] {
+        let output_of = async |part: &str| {
             let mut shell = Command::new("sh");
             let output = shell.args(["-c", line(part)]).env("no_proxy", "127.0.0.1").output().await.unwrap();
-            let text = String::from_utf8_lossy(&output.stdout);
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        };
+        for part in ["/chat/completions", "/summarise"] {
+            let text = output_of(part).await;
             assert!(text.contains("stand-in provider in eu-central"), "{text}");
         }
+        for (part, has_address) in [("# a client in Germany", true), ("# a client in the USA", false)] {
+            let text = output_of(part).await;
+            assert!(text.contains("*4242\""), "{text}");
+            assert_eq!(text.contains("@example.com"), has_address, "{text}");
+        }
+        let refusal = output_of("limit=many").await;
+        assert!(refusal.contains("request-invalid") && refusal.contains("limit"), "{refusal}");
         for part in ["sed -i ", "graticule apply "] {
             let status = Command::new("sh").args(["-c", line(part)]).status().await.unwrap();
             assert!(status.success(), "{}", line(part));

@@ -22,6 +22,7 @@ mod models;
 mod plan;
 mod repairs;
 mod samples;
+mod shop;
 mod show;
 mod traffic;
 mod websocket;

@@ -24,7 +24,7 @@ use tokio::process::ChildStdout;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
-use super::{models, websocket};
+use super::{models, shop, websocket};
 
 /// A running backend.
 #[derive(Debug)]
@@ -113,6 +113,9 @@ async fn answer(
         return Ok(models::answer(region, &parts.method, path, body).await);
     }
     let body_bytes = length(body).await;
+    if parts.uri.path() == shop::ORDERS_PATH {
+        return Ok(shop::answer());
+    }
     let echo = Echo {
         region,
         backend,

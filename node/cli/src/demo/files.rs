@@ -15,8 +15,9 @@ use super::backend::Backend;
 use super::incidents::Incidents;
 use super::models::provider_table;
 use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant, ZONE};
+use super::shop::DESCRIPTION;
 
-/// Writes the fleet document, the plans and the tenant documents to `documents`.
+/// Writes the fleet document, the plans, the tenant documents and their files to `documents`.
 pub(super) fn write_documents(
     directory: &Path,
     backends: &[Backend],
@@ -36,6 +37,8 @@ pub(super) fn write_documents(
             + incidents.fleet_tables()
             + &format!("\n[dns]\nzone = \"{ZONE}\"\nname_servers = [\"ns.test\"]\n"),
     )?;
+    fs::create_dir_all(directory.join("documents/apis"))?;
+    fs::write(directory.join("documents").join(DESCRIPTION.0), DESCRIPTION.1)?;
     let plans = directory.join("documents/plans");
     fs::create_dir_all(&plans)?;
     PLANS.iter().try_for_each(|(name, text)| fs::write(plans.join(format!("{name}.toml")), text))?;
@@ -60,7 +63,8 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
     };
     let tenants = TENANTS.iter().map(|tenant| format!("tenants/{}.toml", tenant.id));
     let plans = PLANS.iter().map(|(name, _)| format!("plans/{name}.toml"));
-    let documents = ["fleet.toml".to_owned()].into_iter().chain(plans).chain(tenants).map(signed);
+    let documents =
+        ["fleet.toml", DESCRIPTION.0].map(str::to_owned).into_iter().chain(plans).chain(tenants).map(signed);
     let prepared = |node: &Node| {
         let name = node.name.parse().map_err(io::Error::other)?;
         Ok(PreparedNode { name, data: node.home.join("data"), is_voter: node.is_seed })

@@ -7,7 +7,7 @@ use std::path::Path;
 use graticule_local_fleet::ports::reserve_ports;
 use graticule_local_fleet::{AP_SOUTHEAST, EU_CENTRAL, MESH_PORTS, Node, Region, US_EAST};
 
-use super::models;
+use super::{models, shop};
 
 /// A tenant of the demo.
 #[derive(Debug, Clone, Copy)]
@@ -28,10 +28,10 @@ pub(super) static REGIONS: [Region; 3] = [EU_CENTRAL, US_EAST, AP_SOUTHEAST];
 pub(super) static TENANTS: [Tenant; 7] = [
     Tenant {
         id: "berlin",
-        host: "berlin.example",
+        host: shop::HOST,
         residency: "EU only",
         plan: None,
-        rules: "allow = [\"set:EU\"]\n",
+        rules: shop::RULES,
         pools: &["eu-central"],
     },
     Tenant {

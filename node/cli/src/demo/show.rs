@@ -7,6 +7,7 @@ use super::backend::Backend;
 use super::fleet::Fleet;
 use super::models::{CHAT_BODY, CHAT_PATH, HOST};
 use super::plan::{REGIONS, TENANTS, Tenant, ZONE};
+use super::shop;
 use crate::Failure;
 use crate::output::table;
 
@@ -85,6 +86,7 @@ pub(super) fn suggestions(fleet: &Fleet) -> String {
         try_dns(fleet),
         try_budget(us),
         try_models(us),
+        try_shop(eu, us),
         try_sign_up(eu, us),
         try_change(fleet, eu),
         try_outage(fleet, eu),
@@ -136,6 +138,17 @@ fn try_models(Node { http, admin, .. }: &Node) -> String {
   curl -H 'Host: {HOST}' http://{http}{CHAT_PATH} -d '{CHAT_BODY}'
   curl -w '\n' -H 'Host: {HOST}' http://{http}/summarise -d '{{"text": "A long story."}}'
   {graticule} why --admin {admin} --tenant assistant --model chat"#
+    )
+}
+
+fn try_shop(eu: &Node, us: &Node) -> String {
+    let curl = format!("curl -H 'Host: {}'", shop::HOST);
+    let [eu, us] = [eu, us].map(|node| format!("http://{}{}", node.http, shop::ORDERS_PATH));
+    format!(
+        "Call an API whose e-mail addresses stay in the EU, and whose OpenAPI description is enforced:
+  {curl} -H 'X-Forwarded-For: 134.76.10.46' {eu}   # a client in Germany
+  {curl} -H 'X-Forwarded-For: 18.9.22.69' {us}   # a client in the USA
+  {curl} '{us}?limit=many'"
     )
 }
 
