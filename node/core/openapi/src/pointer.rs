@@ -1,0 +1,43 @@
+//! JSON pointers (RFC 6901), and their spelling in references.
+
+use std::borrow::Cow;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// Returns the pointer of a reference such as `#/paths/~1a%7Bb%7D`, or `None` if it is of another form.
+pub fn of_reference(reference: &str) -> Option<String> {
+    let pointer = percent_decode_str(reference.strip_prefix('#')?).decode_utf8().ok()?;
+    (pointer.is_empty() || pointer.starts_with('/')).then(|| pointer.into_owned())
+}
+
+/// Returns the reference to `pointer`, which is a valid URI fragment.
+pub fn to_reference(pointer: &str) -> String {
+    format!("#{}", utf8_percent_encode(pointer, ENCODED))
+}
+
+/// Returns the pointer of the member or item `key` of the value at `pointer`.
+pub fn child(pointer: &str, key: &str) -> String {
+    let mut child = pointer.to_owned();
+    push(&mut child, key);
+    child
+}
+
+/// Appends `key` to a pointer.
+pub fn push(pointer: &mut String, key: &str) {
+    pointer.push('/');
+    if key.contains(['~', '/']) {
+        pointer.push_str(&key.replace('~', "~0").replace('/', "~1"));
+    } else {
+        pointer.push_str(key);
+    }
+}
+
+/// Returns the unescaped keys of a pointer.
+pub fn keys(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    pointer.split('/').skip(1).map(|key| {
+        if key.contains('~') { key.replace("~1", "/").replace("~0", "~").into() } else { key.into() }
+    })
+}
+
+const ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'/').remove(b'~').remove(b'-').remove(b'_').remove(b'.').remove(b'$');
