@@ -1,0 +1,95 @@
+//! Limits how many schemas apply to one value, which bounds the library's stack and its work between two accesses.
+
+use serde_json::Value;
+
+use super::keywords::{children, definition_of, is_in_place};
+use crate::effort::Prices;
+
+/// Fails with the number of a definition and its problem.
+pub(super) fn measure(definitions: &[Value]) -> Result<Prices, (usize, String)> {
+    let mut expansion = Expansion {
+        definitions,
+        is_open: vec![false; definitions.len()],
+        total: 0,
+        count: Count::default(),
+        prices: Prices::default(),
+    };
+    for (number, definition) in definitions.iter().enumerate() {
+        expansion.visit(definition, "").map_err(|problem| (number, problem))?;
+    }
+    Ok(expansion.prices)
+}
+
+struct Expansion<'d> {
+    definitions: &'d [Value],
+    /// The definitions on the current path. The library does not follow a cycle either.
+    is_open: Vec<bool>,
+    total: u64,
+    count: Count,
+    prices: Prices,
+}
+
+/// The schemas for one value.
+#[derive(Default)]
+struct Count {
+    all: u64,
+    idle: u64,
+}
+
+impl Expansion<'_> {
+    /// Measures `schema`, which is written under `keyword`, and all that is written in it.
+    fn visit(&mut self, schema: &Value, keyword: &str) -> Result<(), String> {
+        if !is_in_place(keyword) {
+            self.count = Count::default();
+            self.expand(schema, 0)?;
+            self.prices.idle_schemas = self.prices.idle_schemas.max(self.count.idle);
+        }
+        let patterns = schema.get("patternProperties").and_then(Value::as_object);
+        let for_names = if keyword == "propertyNames" {
+            self.count.all
+        } else {
+            patterns.map_or(0, |all| all.len() as u64)
+        };
+        self.prices.name_schemas = self.prices.name_schemas.max(for_names);
+        children(schema).into_iter().try_for_each(|(keyword, child)| self.visit(child, keyword))
+    }
+
+    fn expand(&mut self, schema: &Value, depth: usize) -> Result<(), String> {
+        self.count.all += 1;
+        self.count.idle += u64::from(schema.as_object().is_none_or(serde_json::Map::is_empty));
+        self.total += 1;
+        if depth > DEPTH_MAX {
+            return Err(format!("more than {DEPTH_MAX} nested schemas apply to one value; flatten them"));
+        }
+        if self.count.all > SCHEMAS_PER_VALUE_MAX {
+            return Err(format!(
+                "more than {SCHEMAS_PER_VALUE_MAX} schemas apply to one value; simplify them"
+            ));
+        }
+        if self.total > SCHEMAS_MAX {
+            return Err(format!("the references expand to more than {SCHEMAS_MAX} schemas; simplify them"));
+        }
+        if let Some(number) = definition_of(schema)
+            && !self.is_open[number]
+        {
+            self.is_open[number] = true;
+            self.expand(&self.definitions[number], depth + 1)?;
+            self.is_open[number] = false;
+        }
+        for (keyword, value) in schema.as_object().into_iter().flatten() {
+            match value {
+                _ if !is_in_place(keyword) => {}
+                Value::Array(list) => list.iter().try_for_each(|one| self.expand(one, depth + 1))?,
+                Value::Object(map) if keyword == "dependentSchemas" => {
+                    map.values().try_for_each(|one| self.expand(one, depth + 1))?;
+                }
+                one => self.expand(one, depth + 1)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+const DEPTH_MAX: usize = 100;
+const SCHEMAS_PER_VALUE_MAX: u64 = 20_000;
+const SCHEMAS_MAX: u64 = 5_000_000;

@@ -1,0 +1,78 @@
+//! Keeps a constraint that is left out from refusing valid requests.
+//!
+//! A schema without its pattern accepts more. Below `not`, `oneOf` or `if`, that would make the whole accept less.
+
+use serde_json::{Map, Value, json};
+
+use super::keywords::{INEXACT, Nesting, children, definition_of, nesting};
+
+pub(super) fn relax(definitions: &mut [Value]) {
+    let mut users = vec![Vec::new(); definitions.len()];
+    let mut pending = Vec::new();
+    for (number, definition) in definitions.iter().enumerate() {
+        let mut open = vec![definition];
+        while let Some(schema) = open.pop() {
+            pending.extend(schema.get(INEXACT).map(|_| number));
+            if let Some(target) = definition_of(schema) {
+                users[target].push(number);
+            }
+            open.extend(children(schema).into_iter().map(|(_, child)| child));
+        }
+    }
+    let mut is_inexact = vec![false; definitions.len()];
+    while let Some(number) = pending.pop() {
+        is_inexact[number] = true;
+        pending.append(&mut users[number]);
+    }
+    for (number, definition) in definitions.iter_mut().enumerate() {
+        if is_inexact[number] {
+            relax_schema(definition, &is_inexact);
+        }
+    }
+}
+
+/// Returns whether the schema accepts more than the written one.
+fn relax_schema(schema: &mut Value, inexact_definitions: &[bool]) -> bool {
+    let has_inexact_target = definition_of(schema).is_some_and(|number| inexact_definitions[number]);
+    let Value::Object(schema) = schema else { return false };
+    let is_marked = schema.remove(INEXACT).is_some();
+    let mut affected = Vec::new();
+    for (keyword, value) in schema.iter_mut() {
+        let relax = |found: bool, child: &mut Value| relax_schema(child, inexact_definitions) || found;
+        let is_affected = match (nesting(keyword), value) {
+            (Some(Nesting::One), child) => relax(false, child),
+            (Some(Nesting::List), Value::Array(list)) => list.iter_mut().fold(false, relax),
+            (Some(Nesting::ByName), Value::Object(map)) => map.values_mut().fold(false, relax),
+            _ => false,
+        };
+        if is_affected {
+            affected.push(keyword.clone());
+        }
+    }
+    for keyword in &affected {
+        match keyword.as_str() {
+            "not" => remove(schema, &["not"]),
+            "if" => remove(schema, &["if", "then", "else"]),
+            "contains" => remove(schema, &["maxContains"]),
+            "oneOf" => {
+                let any = json!({ "anyOf": schema.remove("oneOf") });
+                if let Value::Array(all) = schema.entry("allOf").or_insert_with(|| json!([])) {
+                    all.push(any);
+                }
+            }
+            _ => {}
+        }
+    }
+    let is_inexact = is_marked || has_inexact_target || !affected.is_empty();
+    if is_marked || has_inexact_target || affected.iter().any(|keyword| keyword != "properties") {
+        // What is left out may have evaluated members or items.
+        remove(schema, &["unevaluatedProperties", "unevaluatedItems"]);
+    }
+    is_inexact
+}
+
+fn remove(schema: &mut Map<String, Value>, keywords: &[&str]) {
+    for keyword in keywords {
+        schema.remove(*keyword);
+    }
+}

@@ -1,0 +1,332 @@
+//! Translates the schemas of both dialects to JSON Schema 2020-12, as they apply to requests.
+//!
+//! The result has only keywords that constrain a value, and refers only to numbered definitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use graticule_node_openapi::{Dialect, Document, pointer};
+use serde_json::{Map, Value, json};
+
+use super::error::SchemaError;
+use super::keywords::{INEXACT, Nesting, nesting, reference};
+use super::patterns::Patterns;
+
+pub(super) struct Translation<'d> {
+    document: &'d Document,
+    dialect: Dialect,
+    pub(super) definitions: Vec<Value>,
+    /// Where each definition is written. Those beyond `definitions` have yet to be translated.
+    pub(super) pointers: Vec<String>,
+    numbers: BTreeMap<String, usize>,
+    pub(super) patterns: Patterns,
+    pub(super) names: BTreeSet<Box<str>>,
+    pub(super) unchecked: Vec<SchemaError>,
+    /// The values that were read or copied. References can overlap, so the description's size is no limit.
+    values: usize,
+}
+
+type Schema = Map<String, Value>;
+type Names<'d> = BTreeSet<&'d str>;
+
+impl<'d> Translation<'d> {
+    pub(super) fn new(document: &'d Document, dialect: Dialect) -> Self {
+        Self {
+            document,
+            dialect,
+            definitions: Vec::new(),
+            pointers: Vec::new(),
+            numbers: BTreeMap::new(),
+            patterns: Patterns::default(),
+            names: BTreeSet::new(),
+            unchecked: Vec::new(),
+            values: 0,
+        }
+    }
+
+    /// Translates the schema at `at` with all that it refers to, and returns the number of its definition.
+    pub(super) fn translate(&mut self, at: &str) -> Result<usize, SchemaError> {
+        let number = self.number(at.to_owned());
+        while let Some(at) = self.pointers.get(self.definitions.len()).cloned() {
+            let written =
+                self.document.get(&at).ok_or_else(|| SchemaError::new(&at, "there is no schema"))?;
+            let translated = self.schema(written, &at, &Names::new())?;
+            self.definitions.push(translated);
+        }
+        Ok(number)
+    }
+
+    fn number(&mut self, at: String) -> usize {
+        *self.numbers.entry(at).or_insert_with_key(|at| {
+            self.pointers.push(at.clone());
+            self.pointers.len() - 1
+        })
+    }
+
+    /// `read_only` are the members that other schemas for the same value declare as such.
+    fn schema(&mut self, written: &'d Value, at: &str, read_only: &Names<'d>) -> Result<Value, SchemaError> {
+        self.values += 1 + at.len() / BYTES_PER_VALUE + read_only.len() / 8;
+        if self.values > VALUES_MAX {
+            return Err(SchemaError::new(at, "the schemas of requests are too large; split the description"));
+        }
+        let members = match written {
+            Value::Bool(_) => return Ok(written.clone()),
+            Value::Object(members) => members,
+            _ => return Err(SchemaError::new(at, "a schema must be an object")),
+        };
+        let mut schema = Schema::new();
+        if let Some(target) = members.get("$ref") {
+            match target.as_str().and_then(pointer::of_reference) {
+                Some(target) => schema.insert("$ref".into(), reference(self.number(target))["$ref"].take()),
+                None => return Err(SchemaError::new(at, "`$ref` must be a pointer into the description")),
+            };
+        }
+        // 3.0 ignores what is beside a reference.
+        if self.dialect == Dialect::V3_1 || schema.is_empty() {
+            let mut read_only = read_only.clone();
+            self.find_read_only(written, 0, &mut read_only);
+            for (keyword, value) in members {
+                self.keyword(keyword, value, at, &read_only, &mut schema)?;
+            }
+            apply_exclusive_flags(members, &mut schema);
+            if schema.contains_key(INEXACT) && members.contains_key("patternProperties") {
+                schema.remove("additionalProperties");
+            }
+        }
+        let is_nullable =
+            self.dialect == Dialect::V3_0 && members.get("nullable") == Some(&Value::Bool(true));
+        Ok(if is_nullable { or_null(schema) } else { schema.into() })
+    }
+
+    fn keyword(
+        &mut self,
+        keyword: &str,
+        value: &'d Value,
+        parent: &str,
+        read_only: &Names<'d>,
+        schema: &mut Schema,
+    ) -> Result<(), SchemaError> {
+        let at = || pointer::child(parent, keyword);
+        let expected = |what: &str| SchemaError::new(&at(), format!("`{keyword}` must be {what}"));
+        let translated = match (keyword, value) {
+            // Earlier drafts write tuples like this.
+            ("items", Value::Array(_)) => {
+                return self.keyword("prefixItems", value, parent, read_only, schema);
+            }
+            // Swagger 2 has the first for parameters, and generators leave it in schemas.
+            ("required" | "exclusiveMinimum" | "exclusiveMaximum", Value::Bool(_)) => return Ok(()),
+            ("type", Value::String(name)) if name == "file" => return Ok(()),
+            ("type", _) => types(value).ok_or_else(|| expected("the name of a JSON type"))?,
+            ("required", _) => {
+                let names = self.names_in(value).ok_or_else(|| expected("a list of names"))?;
+                names.difference(read_only).copied().collect()
+            }
+            ("pattern", Value::String(pattern)) if self.patterns.admit(pattern, false) => value.clone(),
+            ("pattern", Value::String(_)) => {
+                self.leave_out(&at(), UNUSABLE_PATTERN, schema);
+                return Ok(());
+            }
+            ("$dynamicRef" | "$recursiveRef", _) => {
+                self.leave_out(&at(), "dynamic references are not checked; use `$ref`", schema);
+                return Ok(());
+            }
+            ("format", Value::String(name)) if FORMATS.contains(&name.as_str()) => value.clone(),
+            ("const", _)
+            | ("enum", Value::Array(_))
+            | ("dependentRequired", Value::Object(_))
+            | ("uniqueItems", Value::Bool(_))
+            | ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", Value::Number(_)) => {
+                self.values += size(value);
+                value.clone()
+            }
+            ("multipleOf", _) if value.as_f64().is_some_and(|factor| factor > 0.0) => value.clone(),
+            ("multipleOf", _) => return Err(expected("a number above 0")),
+            ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", _) => {
+                return Err(expected("a number"));
+            }
+            ("pattern", _) => return Err(expected("a string")),
+            ("enum", _) => return Err(expected("a list")),
+            ("uniqueItems", _) => return Err(expected("true or false")),
+            _ if COUNTS.contains(&keyword) => {
+                let count = value.as_f64().filter(|count| *count >= 0.0 && count.fract() == 0.0);
+                count.map(|_| value.clone()).ok_or_else(|| expected("a whole number from 0"))?
+            }
+            _ => match (nesting(keyword), value) {
+                (None, _) | (Some(_), Value::Null) => return Ok(()),
+                (Some(Nesting::List), Value::Array(list)) if list.is_empty() => return Ok(()),
+                (Some(Nesting::List), Value::Array(list)) => self.list(keyword, list, &at(), read_only)?,
+                (Some(Nesting::ByName), Value::Object(map)) => self.by_name(keyword, map, &at(), schema)?,
+                (Some(Nesting::One), _) if matches!(keyword, "then" | "else") => {
+                    self.schema(value, &at(), read_only)?
+                }
+                (Some(Nesting::One), _) => self.schema(value, &at(), &Names::new())?,
+                (Some(Nesting::List), _) => return Err(expected("a list of schemas")),
+                (Some(Nesting::ByName), _) => return Err(expected("an object of schemas")),
+            },
+        };
+        schema.insert(keyword.to_owned(), translated);
+        Ok(())
+    }
+
+    fn list(
+        &mut self,
+        keyword: &str,
+        list: &'d [Value],
+        at: &str,
+        read_only: &Names<'d>,
+    ) -> Result<Value, SchemaError> {
+        let none = Names::new();
+        let read_only = if keyword == "prefixItems" { &none } else { read_only };
+        list.iter()
+            .enumerate()
+            .map(|(index, one)| self.schema(one, &format!("{at}/{index}"), read_only))
+            .collect()
+    }
+
+    fn by_name(
+        &mut self,
+        keyword: &str,
+        map: &'d Schema,
+        at: &str,
+        schema: &mut Schema,
+    ) -> Result<Value, SchemaError> {
+        let mut translated = Schema::new();
+        for (name, one) in map {
+            let at = pointer::child(at, name);
+            if keyword == "patternProperties" && !self.patterns.admit(name, true) {
+                self.leave_out(&at, UNUSABLE_PATTERN, schema);
+                continue;
+            }
+            self.remember(name);
+            translated.insert(name.clone(), self.schema(one, &at, &Names::new())?);
+        }
+        Ok(translated.into())
+    }
+
+    fn names_in(&mut self, list: &'d Value) -> Option<Names<'d>> {
+        self.values += size(list);
+        let names = list.as_array()?.iter().map(Value::as_str).collect::<Option<Names<'d>>>()?;
+        for name in &names {
+            self.remember(name);
+        }
+        Some(names)
+    }
+
+    fn remember(&mut self, name: &str) {
+        if !self.names.contains(name) {
+            self.names.insert(name.into());
+        }
+    }
+
+    fn leave_out(&mut self, at: &str, problem: &str, schema: &mut Schema) {
+        schema.insert(INEXACT.into(), "".into());
+        if self.unchecked.len() < UNCHECKED_MAX {
+            self.unchecked.push(SchemaError::new(at, problem));
+        }
+    }
+
+    /// Finds the members that a request need not have although they are required.
+    fn find_read_only(&mut self, schema: &'d Value, depth: usize, found: &mut Names<'d>) {
+        // A plain reference has no list of its own.
+        if depth == 0
+            && !["required", "allOf", "anyOf", "oneOf", "if"].iter().any(|key| schema.get(key).is_some())
+        {
+            return;
+        }
+        for (name, member) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
+            if self.is_read_only(member, 0) {
+                found.insert(name);
+            }
+        }
+        for part in self.parts(schema, depth) {
+            self.find_read_only(part, depth + 1, found);
+        }
+    }
+
+    fn is_read_only(&mut self, schema: &'d Value, depth: usize) -> bool {
+        self.values += 1;
+        schema.get("readOnly") == Some(&Value::Bool(true))
+            || self.parts(schema, depth).into_iter().any(|part| self.is_read_only(part, depth + 1))
+    }
+
+    /// Returns the schemas that always apply together with `schema`.
+    fn parts(&mut self, schema: &'d Value, depth: usize) -> Vec<&'d Value> {
+        if depth == PARTS_DEPTH_MAX || self.values > VALUES_MAX {
+            return Vec::new();
+        }
+        let target = schema.get("$ref").and_then(Value::as_str).and_then(|to| self.document.target(to));
+        let all = schema.get("allOf").and_then(Value::as_array).into_iter().flatten();
+        let parts: Vec<_> = target.into_iter().chain(all).collect();
+        self.values += parts.len();
+        parts
+    }
+}
+
+/// Replaces the flags of 3.0 by the limits of later drafts.
+fn apply_exclusive_flags(written: &Schema, schema: &mut Schema) {
+    for (flag, limit) in [("exclusiveMinimum", "minimum"), ("exclusiveMaximum", "maximum")] {
+        if written.get(flag) == Some(&Value::Bool(true))
+            && let Some(limit) = schema.remove(limit)
+        {
+            schema.insert(flag.into(), limit);
+        }
+    }
+}
+
+/// Authors mean `nullable` to permit null also beside `enum`, `allOf` and `$ref`.
+fn or_null(mut schema: Schema) -> Value {
+    if ["enum", "const", "$ref", "allOf", "anyOf", "oneOf", "not"].iter().any(|key| schema.contains_key(*key))
+    {
+        return json!({ "anyOf": [{ "type": "null" }, schema] });
+    }
+    if let Some(written) = schema.get_mut("type") {
+        let mut names = written.as_array().cloned().unwrap_or_else(|| vec![written.clone()]);
+        if !names.iter().any(|name| name == "null") {
+            names.push("null".into());
+        }
+        *written = names.into();
+    }
+    schema.into()
+}
+
+fn types(written: &Value) -> Option<Value> {
+    let list = written.as_array().map_or(std::slice::from_ref(written), Vec::as_slice);
+    // YAML reads an unquoted `null` as the value.
+    let names = list.iter().map(|name| if name.is_null() { Some("null") } else { name.as_str() });
+    let names = names.collect::<Option<BTreeSet<_>>>()?;
+    let first = *names.first()?;
+    let is_known = names.iter().all(|name| TYPES.contains(name));
+    is_known.then(|| if names.len() == 1 { first.into() } else { names.into_iter().collect() })
+}
+
+fn size(value: &Value) -> usize {
+    1 + match value {
+        Value::String(text) => text.len() / BYTES_PER_VALUE,
+        Value::Array(items) => items.iter().map(size).sum(),
+        Value::Object(members) => {
+            members.iter().map(|(name, one)| name.len() / BYTES_PER_VALUE + size(one)).sum()
+        }
+        _ => 0,
+    }
+}
+
+const TYPES: [&str; 7] = ["array", "boolean", "integer", "null", "number", "object", "string"];
+/// Other formats only describe a value.
+const FORMATS: [&str; 11] =
+    ["date", "date-time", "duration", "email", "int32", "int64", "ipv4", "ipv6", "time", "uri", "uuid"];
+const COUNTS: [&str; 8] = [
+    "minLength",
+    "maxLength",
+    "minItems",
+    "maxItems",
+    "minProperties",
+    "maxProperties",
+    "minContains",
+    "maxContains",
+];
+const UNUSABLE_PATTERN: &str =
+    "this pattern is not checked, because it is invalid, too large, or needs backtracking";
+const VALUES_MAX: usize = 2_000_000;
+/// Text of this length counts like another value.
+const BYTES_PER_VALUE: usize = 128;
+const PARTS_DEPTH_MAX: usize = 8;
+const UNCHECKED_MAX: usize = 100;

@@ -1,0 +1,271 @@
+//! Validates requests against small descriptions.
+
+use graticule_node_openapi::Description;
+use serde_json::{Value, json};
+
+use crate::{Body, Effort, MISTAKES_MAX, Request, SchemaError, Validator, Verdict};
+
+struct Api {
+    description: Description,
+    validator: Validator,
+}
+
+impl Api {
+    fn compile(version: &str, paths: &Value, schemas: &Value) -> Result<Self, SchemaError> {
+        let info = json!({ "title": "t", "version": "1" });
+        let text =
+            json!({ "openapi": version, "info": info, "paths": paths, "components": { "schemas": schemas } });
+        let description = Description::read(text.to_string().as_bytes()).unwrap();
+        Ok(Self { validator: Validator::new(&description)?, description })
+    }
+
+    /// `POST /a` takes the schema `A`.
+    fn with_schemas(version: &str, schemas: &Value) -> Result<Self, SchemaError> {
+        let one = json!({ "schema": to("A") });
+        let body =
+            json!({ "required": true, "content": { "application/json": one, "application/a+json": one } });
+        Self::compile(version, &json!({ "/a": { "post": { "requestBody": body } } }), schemas)
+    }
+
+    fn with_body(version: &str, schema: &Value) -> Self {
+        Self::with_schemas(version, &json!({ "A": schema })).unwrap()
+    }
+
+    fn verdict(&self, line: &str, headers: &[(&str, &str)], body: &str, effort: Effort) -> Verdict {
+        let (method, target) = line.split_once(' ').unwrap();
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let headers: Vec<_> =
+            headers.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())).collect();
+        let request = Request { prefix: "/", method, path, path_forms: &[], query, headers: &headers };
+        let body = if body.is_empty() { Body::Empty } else { Body::Read(body.as_bytes()) };
+        self.validator.check(&self.description, &request, body, effort)
+    }
+
+    fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> String {
+        match self.verdict(line, headers, body, Effort::Long) {
+            Verdict::Valid => "valid".into(),
+            Verdict::Undecided => "undecided".into(),
+            Verdict::Invalid(refusal) => {
+                let mut all: Vec<_> =
+                    refusal.mistakes.iter().map(|one| format!("{} {}", one.pointer, one.detail)).collect();
+                all.sort();
+                format!("{} {}", refusal.status, all.join("; "))
+            }
+        }
+    }
+
+    fn post(&self, body: &str) -> String {
+        self.send("POST /a", &JSON, body)
+    }
+}
+
+const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
+
+fn to(name: &str) -> Value {
+    json!({ "$ref": format!("#/components/schemas/{name}") })
+}
+
+#[test]
+fn paths_and_methods_are_checked_and_preflights_pass() {
+    let api = Api::compile("3.1.0", &json!({ "/a": { "get": {} } }), &json!({})).unwrap();
+    assert_eq!(api.send("HEAD /a", &[], ""), "valid");
+    assert_eq!(api.send("GET /b", &[], ""), "404 /path matches no operation");
+    assert_eq!(api.send("OPTIONS /a", &[], ""), "405 /method must be one of GET, HEAD");
+    let preflight = [("origin", "https://a.example"), ("access-control-request-method", "GET")];
+    assert_eq!(api.send("OPTIONS /a", &preflight, ""), "valid");
+    assert!(api.send("GET /a", &JSON, "{}").starts_with("415"));
+}
+
+#[test]
+fn json_is_validated_in_every_spelling_of_its_media_type() {
+    let api = Api::with_body("3.1.0", &json!({ "type": "object" }));
+    for name in
+        ["application/json; charset=utf-8", "Application/JSON;charset=\"UTF-8\"", "application/a+json"]
+    {
+        assert_eq!(api.send("POST /a", &[("content-type", name)], "\u{feff}{}"), "valid");
+        assert_eq!(api.send("POST /a", &[("content-type", name)], "1"), "400 /body must be of type object");
+    }
+    for name in ["text/plain", "application/json; charset=utf-7", "application/json, text/plain", ""] {
+        assert!(api.send("POST /a", &[("content-type", name)], "{}").starts_with("415"), "{name}");
+    }
+    assert!(api.send("POST /a", &[JSON[0], ("content-type", "text/plain")], "{}").starts_with("415"));
+    assert_eq!(api.post(""), "400 /body is required");
+    assert_eq!(api.post("{} x"), "400 /body is not valid JSON in line 1, column 4");
+}
+
+#[test]
+fn keywords_of_3_0_have_their_meaning() {
+    let schemas = json!({
+        "Id": { "type": "integer", "readOnly": true },
+        "Base": { "properties": { "id": to("Id") } },
+        "A": { "allOf": [to("Base"), { "required": ["id", "n"], "properties": {
+            "n": { "type": "number", "minimum": 0, "exclusiveMinimum": true, "maximum": 9, "exclusiveMaximum": false },
+            "s": { "type": "string", "nullable": true },
+            "e": { "type": "string", "enum": ["a"], "nullable": true },
+            "r": { "allOf": [to("Id")], "nullable": true },
+            "i": { "$ref": "#/components/schemas/Id", "maximum": 1 },
+            "nullable": { "type": "integer", "format": "int32" },
+        } }] },
+    });
+    let api = Api::with_schemas("3.0.3", &schemas).unwrap();
+    assert_eq!(api.post(r#"{"n":9,"s":null,"e":null,"r":null,"i":2,"nullable":2147483647}"#), "valid");
+    assert_eq!(api.post(r#"{"n":0,"id":1}"#), "400 /body/n must be greater than 0");
+    assert_eq!(
+        api.post(r#"{"e":"b"}"#),
+        "400 /body/e must be one of the allowed values; /body/n is required"
+    );
+    assert_eq!(api.post(r#"{"n":null}"#), "400 /body/n must be of type number");
+    assert_eq!(api.post(r#"{"n":1,"nullable":2147483648}"#), "400 /body/nullable must have the format int32");
+    let later = Api::with_body("3.1.0", &json!({ "type": "string", "nullable": true }));
+    assert_eq!(later.post("null"), "400 /body must be of type string");
+}
+
+#[test]
+fn parameters_are_read_in_their_styles() {
+    let number = json!({ "type": "integer", "maximum": 9 });
+    let list = json!({ "type": "array", "items": number, "minItems": 2 });
+    let object = json!({ "type": "object", "properties": { "x": number, "l": list }, "required": ["x"] });
+    let either = json!({ "anyOf": [number, { "type": "string", "minLength": 3 }] });
+    let flag = json!({ "type": "boolean" });
+    for (location, style, explode, schema, valid, invalid) in [
+        ("path", "simple", false, &number, "%307", "1.0"),
+        ("path", "simple", false, &either, "100", "10"),
+        ("path", "simple", false, &list, "1,2", "1,a"),
+        ("path", "simple", false, &object, "x,1", "x,1,y"),
+        ("path", "simple", true, &object, "x=1,y=a", "x=10"),
+        ("path", "label", false, &list, ".1,2", "1,2"),
+        ("path", "label", true, &list, ".1.2", ".1"),
+        ("path", "matrix", false, &list, ";p=1,2", ";q=1,2"),
+        ("path", "matrix", true, &list, ";p=1;p=2", ";p=1;p=20"),
+        ("path", "matrix", true, &object, ";x=1", ";y=1"),
+        ("query", "form", true, &number, "other=a&%70=-1", "p=1&p=2"),
+        ("query", "form", true, &number, "p=0", "p="),
+        ("query", "form", true, &flag, "p=True", "p=1"),
+        ("query", "form", true, &list, "p=1&p=2", "p=1,2"),
+        ("query", "form", false, &list, "p=1%2C2", "p=1"),
+        ("query", "form", true, &object, "x=1&l=1&l=2", "l=1&l=2"),
+        ("query", "spaceDelimited", false, &list, "p=1+2%203", "p=1,2"),
+        ("query", "pipeDelimited", false, &list, "p=1%7C2", "p=1|b"),
+        ("query", "deepObject", true, &object, "p%5Bx%5D=1&p[l][]=1&p[l][]=2", "p[x]=1&p[x]=2"),
+        ("query", "deepObject", true, &object, "p[x]=1&p[l][0]=1&p[l][1]=2", "p[x]=1&p[x][y]=2"),
+        ("header", "simple", false, &list, "1, 2", "1;2"),
+        ("cookie", "form", true, &number, "a=b; p=\"1\"; p=2", "p=1; p=a"),
+        ("cookie", "form", true, &number, "p=1", "q=1"),
+    ] {
+        let parameter = json!({ "name": "p", "in": location, "style": style, "explode": explode, "schema": schema, "required": true });
+        let template = if location == "path" { "/a/{p}" } else { "/a" };
+        let paths = json!({ template: { "get": { "parameters": [parameter] } } });
+        let api = Api::compile("3.1.0", &paths, &json!({})).unwrap();
+        let send = |text: &str| match location {
+            "path" => api.send(&format!("GET /a/{text}"), &[], ""),
+            "query" => api.send(&format!("GET /a?{text}"), &[], ""),
+            "header" => api.send("GET /a", &[("P", text)], ""),
+            _ => api.send("GET /a", &[("cookie", text)], ""),
+        };
+        assert_eq!(send(valid), "valid", "{style} {valid}");
+        assert!(send(invalid).starts_with(&format!("400 /{location}/p")), "{style} {invalid}");
+    }
+}
+
+#[test]
+fn duplicate_members_are_refused_in_any_spelling() {
+    let api = Api::with_body("3.1.0", &json!({}));
+    assert_eq!(api.post(r#"{"a":[0,{"b":1,"\u0062":2}]}"#), "400 /body/a/1/b must not be repeated");
+    let many: Vec<_> = (0..40).map(|at| format!(r#""m{}":1"#, at % 39)).collect();
+    assert_eq!(api.post(&format!("{{{}}}", many.join(","))), "400 /body/m0 must not be repeated");
+    assert_eq!(api.post(r#"{"a":{"a":1},"b":{"a":1}}"#), "valid");
+}
+
+#[test]
+fn mistakes_are_limited_and_logs_get_no_names_of_the_client() {
+    let api = Api::with_body("3.1.0", &json!({ "additionalProperties": { "items": { "required": ["n"] } } }));
+    let body = format!(r#"{{"a@b.example":[{}]}}"#, vec![r#"{"v":"secret"}"#; 50_000].join(","));
+    let Verdict::Invalid(refusal) = api.verdict("POST /a", &JSON, &body, Effort::Long) else { panic!() };
+    assert_eq!(refusal.mistakes.len(), MISTAKES_MAX);
+    assert_eq!(refusal.mistakes[1].pointer, "/body/a@b.example/1/n");
+    assert_eq!(refusal.mistakes[1].logged_pointer, "/body/*/1/n");
+    assert!(!format!("{refusal:?}").contains("secret"));
+}
+
+#[test]
+fn mistake_is_found_in_the_alternative_that_is_meant() {
+    let kind = |name: &str| json!({ "type": "object", "properties": { "kind": { "const": name }, name: { "type": "integer" } } });
+    let api = Api::with_body("3.1.0", &json!({ "oneOf": [kind("cat"), kind("dog"), { "type": "null" }] }));
+    assert_eq!(api.post(r#"{"kind":"dog","dog":"x"}"#), "400 /body/dog must be of type integer");
+    assert_eq!(api.post("1"), "400 /body must be of type null or object");
+}
+
+#[test]
+fn pattern_that_needs_backtracking_is_reported_and_refuses_nothing() {
+    let schemas = json!({
+        "P": { "type": "string", "pattern": r"^(a+)\1$" },
+        "A": { "additionalProperties": false, "patternProperties": { "(?<!a)x": {} }, "properties": {
+            "one": { "oneOf": [to("P"), { "type": "string", "pattern": "^b" }] },
+            "not": { "not": to("P") },
+        } },
+    });
+    let api = Api::with_schemas("3.1.0", &schemas).unwrap();
+    assert_eq!(api.validator.unchecked().len(), 2);
+    assert_eq!(api.validator.unchecked()[1].pointer, "/components/schemas/P/pattern");
+    assert_eq!(api.post(r#"{"one":"b","not":"b","x":1}"#), "valid");
+    assert_eq!(api.post(r#"{"one":1}"#), "400 /body/one must be of type string");
+}
+
+#[test]
+fn invalid_schema_is_named() {
+    let error = Api::with_schemas("3.1.0", &json!({ "A": { "items": { "type": "text" } } })).err().unwrap();
+    assert_eq!(error.pointer, "/components/schemas/A/items/type");
+}
+
+#[test]
+fn recursive_schemas_overflow_no_stack() {
+    let nested = |depth: usize, inner: &str| ["[".repeat(depth), inner.into(), "]".repeat(depth)].concat();
+    let api = Api::with_body("3.1.0", &json!({ "type": "array", "items": to("A") }));
+    assert_eq!(api.post(&nested(100, "")), "valid");
+    assert_eq!(api.post(&nested(2, "1")), "400 /body/0/0 must be of type array");
+    assert_eq!(api.post(&nested(100_000, "")), "400 /body must not be nested more than 100 deep");
+
+    let cycle = json!({ "A": { "oneOf": [to("B")] }, "B": { "allOf": [to("A"), { "required": ["b"] }] } });
+    let api = Api::with_schemas("3.0.3", &cycle).unwrap();
+    assert_eq!((&*api.post(r#"{"b":1}"#), &api.post("{}")[..3]), ("valid", "400"));
+
+    let mut chain = json!({ "A": to("0"), "5000": { "type": "null" } });
+    for at in 0..5_000 {
+        chain[at.to_string()] = json!({ "properties": { "a": to(&(at + 1).to_string()) } });
+    }
+    assert_eq!(Api::with_schemas("3.1.0", &chain).unwrap().post(r#"{"a":{}}"#), "valid");
+
+    let mut tall = json!({ "A": to("0"), "45": { "type": "array", "items": to("A") } });
+    for at in 0..45 {
+        tall[at.to_string()] = json!({ "anyOf": [to(&(at + 1).to_string()), { "type": "null" }] });
+    }
+    assert_ne!(Api::with_schemas("3.1.0", &tall).unwrap().post(&nested(100, "1")), "valid");
+}
+
+#[test]
+fn exponential_work_ends() {
+    let mut doubling = json!({ "A": to("0"), "40": { "type": "null" } });
+    for at in 0..40 {
+        let next = to(&(at + 1).to_string());
+        doubling[at.to_string()] = json!({ "oneOf": [next, next] });
+    }
+    assert!(Api::with_schemas("3.1.0", &doubling).err().unwrap().problem.contains("apply to one value"));
+
+    let branch = |name: &str| json!({ "type": "object", "properties": { "a": to("A") }, "required": [name] });
+    let api = Api::with_body("3.1.0", &json!({ "oneOf": [branch("a"), branch("b"), branch("c")] }));
+    let body = [r#"{"a":"#.repeat(90), "1".into(), "}".repeat(90)].concat();
+    assert!(api.post(&body).starts_with("400 /body"));
+}
+
+#[test]
+fn unique_items_are_compared_by_value_in_long_arrays() {
+    let api = Api::with_body("3.1.0", &json!({ "uniqueItems": true }));
+    let close: Vec<_> = (0..40_000).map(|at| (u64::MAX - at).to_string()).collect();
+    let close = format!("[{}]", close.join(","));
+    assert_eq!(api.post(&close), "valid");
+    assert!(matches!(api.verdict("POST /a", &JSON, &close, Effort::Short), Verdict::Undecided));
+    assert_eq!(api.post(r#"[1,"1",[1],{"1":1},true,[[]],[[],[]]]"#), "valid");
+    for equal in ["[1,1.0]", "[0,-0.0]", r#"[{"a":1,"b":[2]},{"b":[2],"a":1}]"#] {
+        assert_eq!(api.post(equal), "400 /body must not have equal items");
+    }
+}
