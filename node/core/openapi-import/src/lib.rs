@@ -1,1 +1,19 @@
 //! Bundles the files of an OpenAPI description into one.
+//!
+//! The files are JSON or YAML, and untrusted. The result is compact JSON, and the same for the same files.
+
+mod bundle;
+mod error;
+mod identifiers;
+mod import;
+mod source;
+mod sources;
+mod warnings;
+mod yaml;
+
+pub use error::{Cause, ImportError};
+pub use import::{Imported, Objection, Review, import, import_text};
+pub use sources::{Files, SOURCE_BYTES_MAX};
+
+#[cfg(test)]
+mod tests;

@@ -19,10 +19,7 @@ impl Document {
 
     /// Returns the value at a JSON pointer.
     pub fn get(&self, pointer: &str) -> Option<&Value> {
-        pointer::keys(pointer).try_fold(&self.0, |value, key| match value {
-            Value::Array(items) => items.get(key.parse::<usize>().ok()?),
-            _ => value.get(key.as_ref()),
-        })
+        pointer::get(&self.0, pointer)
     }
 
     /// Returns the value that the text of a `$ref` names.

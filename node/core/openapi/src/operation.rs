@@ -8,6 +8,8 @@ use std::sync::Arc;
 pub struct Operation {
     /// The position among the operations of the description.
     pub index: usize,
+    /// The `operationId`, shortened like the name.
+    pub id: Option<Arc<str>>,
     /// The name in logs and metrics: the `operationId`, or `GET /pets/{id}` if that is missing or not unique.
     /// It has at most 200 bytes, and no control characters.
     pub name: Arc<str>,

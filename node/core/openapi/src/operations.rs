@@ -19,7 +19,6 @@ pub(crate) fn read(document: &Document) -> Result<(Vec<Operation>, Router), Inva
         budget: EXPANDED_BYTES_MAX,
         segments: 0,
         operations: Vec::new(),
-        ids: Vec::new(),
         router: Router::default(),
     };
     let root = Node { value: document.root(), pointer: String::new() };
@@ -30,13 +29,13 @@ pub(crate) fn read(document: &Document) -> Result<(Vec<Operation>, Router), Inva
             }
         }
     }
-    let mut uses = BTreeMap::<&str, usize>::new();
-    for id in reader.ids.iter().flatten() {
+    let mut uses = BTreeMap::<Arc<str>, usize>::new();
+    for id in reader.operations.iter().filter_map(|operation| operation.id.clone()) {
         *uses.entry(id).or_default() += 1;
     }
-    for (operation, id) in reader.operations.iter_mut().zip(&reader.ids) {
-        if let Some(id) = id.as_deref().filter(|id| uses[id] == 1) {
-            operation.name = Arc::from(id);
+    for operation in &mut reader.operations {
+        if let Some(id) = operation.id.as_ref().filter(|id| uses[*id] == 1) {
+            operation.name = Arc::clone(id);
         }
     }
     Ok((reader.operations, reader.router))
@@ -48,8 +47,6 @@ struct Reader<'d> {
     budget: usize,
     segments: usize,
     operations: Vec<Operation>,
-    /// The `operationId` of each operation.
-    ids: Vec<Option<String>>,
     router: Router,
 }
 
@@ -130,9 +127,9 @@ impl<'d> Reader<'d> {
             self.operations[earlier].alternatives.push(index);
         }
         let id = node.value["operationId"].as_str().map(Fault::excerpt);
-        self.ids.push(id.filter(|id| !id.trim().is_empty()));
         self.operations.push(Operation {
             index,
+            id: id.filter(|id| !id.trim().is_empty()).map(Arc::from),
             name: Fault::excerpt(&format!("{method} {path}")).into(),
             method,
             path: path.to_owned(),

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde_json::Value;
 
 /// Returns the pointer of a reference such as `#/paths/~1a%7Bb%7D`, or `None` if it is of another form.
 pub fn of_reference(reference: &str) -> Option<String> {
@@ -30,6 +31,14 @@ pub fn push(pointer: &mut String, key: &str) {
     } else {
         pointer.push_str(key);
     }
+}
+
+/// Returns the value at `pointer` in `root`.
+pub fn get<'v>(root: &'v Value, pointer: &str) -> Option<&'v Value> {
+    keys(pointer).try_fold(root, |value, key| match value {
+        Value::Array(items) => items.get(key.parse::<usize>().ok()?),
+        _ => value.get(key.as_ref()),
+    })
 }
 
 /// Returns the unescaped keys of a pointer.
