@@ -74,8 +74,14 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     state.shared.confirmations.enforce(&snapshot, &mut decided, &*state.clock);
     let routed = decided.decision;
     let gate = document.gate.as_deref();
-    let mut gate = why_gate::explain(gate, &state.shared.issuers, &snapshot.feeds, &request)
-        .map_err(problems::bad_query)?;
+    let mut gate = why_gate::explain(
+        gate,
+        &state.shared.issuers,
+        &snapshot.feeds,
+        snapshot.whereabouts(query.ip),
+        &request,
+    )
+    .map_err(problems::bad_query)?;
     gate.check_engines(&decided, state.shared.firewall.outage());
     gate.check_skipped_rules(&state.shared.firewall);
     let question = ModelQuestion {

@@ -8,7 +8,9 @@ use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
-use graticule_node_policy::policy::{ClaimName, Consumer, Content, FeedLists, Gate, TokenKeys, Waf};
+use graticule_node_policy::policy::{
+    ClaimName, Consumer, Content, FeedLists, Gate, TokenKeys, Waf, Whereabouts,
+};
 use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict, explained_headers};
 use graticule_node_state::IssuerKeys;
@@ -140,6 +142,8 @@ impl GateExplanation {
         let has_stage = |name: &str| self.stages.iter().any(|stage| stage.stage == name);
         let place = if may_store_here && !has_split && !self.is_cached_after_guards {
             if has_stage("waf") { "at this edge, before the firewall" } else { "at this edge" }
+        } else if has_stage("fields") {
+            "at the serving node, which applies the rules for fields to each hit"
         } else if has_stage("waf") {
             "at the serving node, after the firewall"
         } else if has_stage("ask") {
@@ -162,6 +166,7 @@ pub(super) fn explain(
     gate: Option<&Gate>,
     issuers: &IssuerKeys,
     feeds: &FeedLists,
+    whereabouts: Whereabouts<'_>,
     request: &Request<'_>,
 ) -> Result<GateExplanation, String> {
     let Credentials { consumer, scopes, claims } = Credentials::read(gate, request.query)?;
@@ -172,8 +177,16 @@ pub(super) fn explain(
     let claims: Vec<_> = gate.rule_claims.iter().filter_map(found).collect();
     let method = &request.method;
     let client = request.query.ip;
-    let request =
-        Hypothesis { method, target: &target, client, feeds, consumer, scopes: &scopes, claims: &claims };
+    let request = Hypothesis {
+        method,
+        target: &target,
+        client,
+        whereabouts: Some(whereabouts),
+        feeds,
+        consumer,
+        scopes: &scopes,
+        claims: &claims,
+    };
     let stages = explain_stages(gate, &routes, &request).into_iter().map(describe);
     let unavailable = consumer.and_then(|consumer| lack_of_keys(consumer, issuers));
     let needs_keys = unavailable.is_some()

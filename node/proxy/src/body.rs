@@ -9,6 +9,7 @@ use http_body::Body;
 mod buffered;
 mod client;
 mod coalesced;
+mod decoding;
 mod pieces;
 mod replay;
 mod source;
@@ -20,6 +21,7 @@ pub use buffered::{BodyBuffers, BufferedBody};
 pub(crate) use buffered::{BodyStart, Share};
 pub(crate) use client::Refused;
 pub use client::{ClientUpload, fault, strip_unsafe_trailers};
+pub(crate) use decoding::{Codings, DecodeError, UnsupportedCoding, decode};
 pub use pieces::AdaptiveBuffer;
 #[cfg(test)]
 pub(crate) use replay::REPLAY_BYTES_MAX;

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! These four modules have the order of the phases, and the others their details. On routes to models, [`models`] takes
-//! the place of `in_region`. What outlives a request belongs to the [`Gateway`](crate::gateway::Gateway).
+//! the place of `in_region`, and [`fields`] wraps both. What outlives a request belongs to the [`Gateway`](crate::gateway::Gateway).
 
 use graticule_node_routing::retry::Failure;
 
@@ -27,6 +27,7 @@ mod affinity;
 mod authenticate;
 mod budgets;
 mod cache;
+mod fields;
 mod firewall;
 mod guards;
 mod models;

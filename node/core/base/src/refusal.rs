@@ -233,6 +233,18 @@ reasons! {
         proxy_error: "connection_terminated", title: "The firewall cannot inspect the rest of this upload.",
         cause: Cause::Request, retry_after: SOON,
     }
+    /// Rules for fields apply to the request, and cannot read its body.
+    RequestUnreadable {
+        label: "request-unreadable", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
+        title: "This route accepts only unambiguous JSON in UTF-8, with a JSON media type.",
+        cause: Cause::Request,
+    }
+    /// Rules for fields apply to the backend's response, and cannot read its body. Another backend would send the same.
+    ResponseUnreadable {
+        label: "response-unreadable", status: 502, grpc_status: INTERNAL, proxy_error: "http_protocol_error",
+        title: "The backend has responded, but the rules for fields cannot read the response.",
+        cause: Cause::Request,
+    }
     /// The path and query of the request exceed their limit.
     TargetTooLong {
         label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
@@ -346,6 +358,7 @@ impl Reason {
             | Self::WafBlocked
             | Self::WafUnreadable
             | Self::WafBodyEncoded
+            | Self::RequestUnreadable
             | Self::ConsumerUnknown
             | Self::ConsumerExpired
             | Self::TenantSuspended
@@ -358,7 +371,9 @@ impl Reason {
             | Self::ProviderUnavailable
             | Self::RulesUnconfirmed
             | Self::WafUnavailable => Self::PolicySkew,
-            Self::RulesChanged | Self::Disconnected | Self::WafInterrupted => Self::TunnelLost,
+            Self::RulesChanged | Self::Disconnected | Self::WafInterrupted | Self::ResponseUnreadable => {
+                Self::TunnelLost
+            }
             known => known,
         }
     }

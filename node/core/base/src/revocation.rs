@@ -25,11 +25,13 @@ pub enum Revocation {
     Operator,
     /// The node has not confirmed its documents within the tenant's `unconfirmed_max`.
     RulesUnconfirmed,
+    /// Its route has got rules for the fields of responses, which its response would avoid.
+    Fields,
 }
 
 impl Revocation {
     /// All causes, in the order of their counters.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Residency,
         Self::Receive,
         Self::Provider,
@@ -42,6 +44,7 @@ impl Revocation {
         Self::Service,
         Self::Operator,
         Self::RulesUnconfirmed,
+        Self::Fields,
     ];
 
     /// Returns the label in metrics.
@@ -59,15 +62,19 @@ impl Revocation {
             Self::Service => "service",
             Self::Operator => "operator",
             Self::RulesUnconfirmed => "rules-unconfirmed",
+            Self::Fields => "fields",
         }
     }
 
     /// Returns the reason that the client and the access log get.
     pub const fn reason(self) -> Reason {
         match self {
-            Self::Residency | Self::Receive | Self::Provider | Self::Service | Self::RulesUnconfirmed => {
-                Reason::RulesChanged
-            }
+            Self::Residency
+            | Self::Receive
+            | Self::Provider
+            | Self::Service
+            | Self::RulesUnconfirmed
+            | Self::Fields => Reason::RulesChanged,
             Self::KeyRevoked | Self::ConsumerRemoved => Reason::ConsumerUnknown,
             Self::KeyExpired => Reason::ConsumerExpired,
             Self::ConsumerPending => Reason::ConsumerPending,

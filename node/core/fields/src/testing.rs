@@ -38,7 +38,9 @@ fn apply_at(segments: &[Segment], action: &Action, value: &mut Value) {
             members.values_mut().for_each(|member| apply_at(rest, action, member));
         }
         (Value::Array(items), Segment::Any, _) => {
-            items.iter_mut().for_each(|item| apply_at(rest, action, item))
+            for item in items {
+                apply_at(rest, action, item);
+            }
         }
         (Value::Object(members), Segment::Named { name, .. }, _) => {
             let leads_through_objects =
@@ -77,14 +79,14 @@ fn change(action: &Action, value: &mut Value) {
     match (action, &mut *value) {
         (Action::Mask { keep_last }, Value::String(text)) => *value = masked(text, *keep_last),
         (Action::Mask { keep_last }, Value::Number(number)) => {
-            *value = masked(&number.to_string(), *keep_last)
+            *value = masked(&number.to_string(), *keep_last);
         }
         (Action::Mask { .. }, Value::Bool(_) | Value::Array(_) | Value::Object(_)) => *value = json!("****"),
         (Action::Set(json), _) => {
-            *value = serde_json::from_str(&json.replace("{id}", OPTIONS.id)).unwrap_or_default()
+            *value = serde_json::from_str(&json.replace("{id}", OPTIONS.id)).unwrap_or_default();
         }
         (Action::Keep(names), Value::Object(members)) => {
-            members.retain(|name, _| names.contains(name.as_str()))
+            members.retain(|name, _| names.contains(name.as_str()));
         }
         (Action::Keep(_), Value::Array(items)) => items.iter_mut().for_each(|item| change(action, item)),
         _ => {}

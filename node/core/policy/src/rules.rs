@@ -27,6 +27,7 @@ mod cors;
 mod deprecated;
 pub(crate) mod error_pages;
 pub(crate) mod explanation;
+mod fields;
 pub(crate) mod headers;
 pub(crate) mod limits;
 mod model_route;
@@ -56,13 +57,15 @@ pub use cors::{Cors, OriginPattern};
 pub use deprecated::Deprecation;
 pub use error_pages::ErrorPages;
 use explanation::{Explanation, Hypothesis, Stage};
+pub(crate) use fields::Exception;
+pub use fields::{Direction, FieldClient, FieldEdits, Fields, make_private};
 pub use headers::{HeaderRules, Privacy};
 pub use limits::RequestLimits;
 pub use model_route::{ModelRoute, Prompt};
 pub use networks::{NetworkDenial, Networks};
 pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
-pub use shared::{Feed, FeedError, FeedLists, FeedName, NetworkList, Page, parse_feed};
+pub use shared::{Feed, FeedError, FeedLists, FeedName, NetworkList, Page, Whereabouts, parse_feed};
 pub use url_rewrite::Relocation;
 pub use waf::{FieldKind, RuleRange, Waf, WafField};
 
@@ -121,6 +124,7 @@ route_policies! {
     }
     Prompt {}
     Deprecation { deprecated: Option<Inherited<Deprecation>>, }
+    Fields { fields: Option<Arc<Fields>>, }
     Cache { cache: Option<Inherited<Cache>>, }
     Waf { waf: Option<Inherited<Waf>>, }
 }
@@ -153,6 +157,7 @@ pub struct Gate {
 pub struct Depths {
     pub access: usize,
     pub ask: usize,
+    pub fields: usize,
     pub respond: usize,
     pub waf: usize,
 }
@@ -321,8 +326,8 @@ impl Gate {
     /// Returns whether rules decide by path which requests reach a backend.
     pub(crate) fn has_restrictions(&self) -> bool {
         let restricts = |route: &GateRoute| {
-            let Depths { access, ask, respond, waf } = route.depths;
-            access + ask + respond + waf > 0 || route.networks.len() > self.general.networks.len()
+            let Depths { access, ask, fields, respond, waf } = route.depths;
+            access + ask + fields + respond + waf > 0 || route.networks.len() > self.general.networks.len()
         };
         self.routes.iter().any(restricts)
     }
@@ -365,7 +370,7 @@ pub(crate) fn reserved_headers<'g>(
     }
     let is_guarded =
         |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
-    if routes.clone().any(|route| is_guarded(route) || route.depths.waf > 0) {
+    if routes.clone().any(|route| is_guarded(route) || route.depths.fields > 0 || route.depths.waf > 0) {
         names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
     }
     names.sort_unstable();

@@ -149,6 +149,7 @@ fn fleet() -> Fleet {
         version: DocumentVersion(1),
         mesh: "bench".parse().unwrap(),
         regions: (0..REGIONS).map(region).collect(),
+        sets: graticule_geo::CountrySets::default(),
         revoked: BTreeSet::new(),
         signers: Vec::new(),
         pools: Vec::new(),

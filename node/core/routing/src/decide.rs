@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use graticule_geo::Locator;
+use graticule_geo::{Location, Locator};
 use graticule_gossip_core::NodeName;
 use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_http::headers::{Headers, X_FORWARDED_PROTO};
@@ -16,7 +16,7 @@ use graticule_node_mesh::mesh::{Condition, MeshState, PeerState, TenantLookup};
 use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
 use graticule_node_policy::policy::{
     AddressMask, ClientCountry, Content, FeedLists, Mode, Permission, Policy, PoolIndex, Residency, Tenant,
-    TenantId, TenantIndex, TrafficSplit,
+    TenantId, TenantIndex, TrafficSplit, Whereabouts,
 };
 use graticule_node_shared::{Moment, PeerId};
 use http::Method;
@@ -367,6 +367,20 @@ impl Snapshot {
     pub fn is_cordoned(&self, node: &NodeName, region: RegionIndex) -> bool {
         self.cordons.cordoned_count() > 0
             && self.policy.fleet.region(region).is_some_and(|region| self.cordons.covers(node, &region.name))
+    }
+
+    /// Returns the countries of a client and of this node, as its edge.
+    pub fn whereabouts(&self, client: Option<IpAddr>) -> Whereabouts<'_> {
+        let fleet = &self.policy.fleet;
+        let client = match client.map(|address| self.locator.locate(address)) {
+            Some(Location::Known { country, .. }) => Some(country),
+            Some(Location::Unknown) | None => None,
+        };
+        Whereabouts {
+            client,
+            edge: fleet.region(self.here.region).map(|region| region.country),
+            sets: &fleet.sets,
+        }
     }
 
     /// Returns whether this node [is cordoned](Self::is_cordoned).

@@ -78,6 +78,15 @@ impl OpenRequest<'_> {
         if !self.providers.iter().all(|provider| self.keeps_provider(rules, provider)) {
             return Err(Revocation::Provider);
         }
+        let edits_responses = |tenant: &Tenant| {
+            tenant
+                .gate
+                .as_deref()
+                .is_some_and(|gate| gate.has_response_fields(&gate.match_routes(&self.path.path)))
+        };
+        if edits_responses(tenant) && !edits_responses(self.tenant) {
+            return Err(Revocation::Fields);
+        }
         if self.is_connection && !self.keeps_service(snapshot, index, tenant) {
             return Err(Revocation::Service);
         }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use graticule_node_policy::gate::{
     self, Answer, Attestation, Caller, Denial, EdgeCaching, HeldCredential, PasswordCheck, RequestUrl, ask,
 };
 use graticule_node_policy::policy::{
-    Cache, Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, GateRule, Inherited,
-    MatchedRoutes, Privacy, RequestLimits, TenantIndex,
+    Cache, Compression, ConsumerName, DocumentVersion, Encoding, FieldClient, Gate, GateRoute, GateRule,
+    Inherited, MatchedRoutes, Privacy, RequestLimits, TenantIndex,
 };
 use graticule_node_routing::decide::{ClientTransport, Rationale, Snapshot};
 use http::{Method, StatusCode};
@@ -46,6 +47,8 @@ struct GateState {
     is_authorized: bool,
     /// Whether a credential has selected the tenant.
     is_selected: bool,
+    /// Whether rules for fields apply under `routes`.
+    has_fields: bool,
     /// Until when the request waits for the keys of an issuer.
     key_deadline: Option<Instant>,
     outcome: AuthorizerOutcome,
@@ -87,10 +90,12 @@ impl EdgeGate {
         let outdated = self.0.take_if(|state| !Arc::ptr_eq(&state.active.policy, &snapshot.policy));
         let state = self.0.get_or_insert_with(|| {
             let cookies = outdated.map(|outdated| outdated.outcome.cookies.take()).unwrap_or_default();
+            let routes = gate.match_request(&facts.content());
             Box::new(GateState {
                 active: gateway.snapshots.active(snapshot),
                 tenant,
-                routes: gate.match_request(&facts.content()),
+                has_fields: gate.has_fields(&routes),
+                routes,
                 caller: None,
                 is_authorized: false,
                 is_selected: rationale.selected_by.is_some(),
@@ -103,6 +108,7 @@ impl EdgeGate {
             // A renewed cookie may have selected another content rule.
             let routes = gate.match_request(&facts.content());
             if routes != state.routes {
+                state.has_fields = gate.has_fields(&routes);
                 state.routes = routes;
                 state.is_authorized = false;
             }
@@ -171,6 +177,12 @@ impl EdgeGate {
             caller: state.caller.as_ref(),
             is_selected: state.is_selected,
         })
+    }
+
+    /// Returns whether rules for fields apply to the request or its response.
+    #[inline]
+    pub(super) fn has_fields(&self) -> bool {
+        self.0.as_ref().is_some_and(|state| state.has_fields)
     }
 
     /// Returns what has identified the caller, if there is one.
@@ -257,6 +269,10 @@ impl EdgeGate {
             url.is_secure,
             response.headers_mut(),
         );
+        // Header rules must not share what depends on the client.
+        if self.has_fields() && applied.gate.has_field_exceptions(applied.routes) {
+            gate::make_private(response.headers_mut());
+        }
         if is_for_model {
             own_responses::expose_request_id(response.headers_mut());
         }
@@ -275,6 +291,15 @@ impl<'g> AppliedGate<'g> {
     /// Returns the route whose tables change the request and its response.
     pub(super) fn route(self) -> &'g GateRoute {
         self.gate.route(self.routes.exact)
+    }
+
+    pub(super) fn routes(self) -> &'g MatchedRoutes {
+        self.routes
+    }
+
+    /// Returns what the exceptions of rules for fields depend on.
+    pub(super) fn field_client(self, snapshot: &Snapshot, address: Option<IpAddr>) -> FieldClient {
+        FieldClient::of(self.gate, self.routes, self.caller, snapshot.whereabouts(address))
     }
 
     /// Returns the content rule whose policies apply as well.

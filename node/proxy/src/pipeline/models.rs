@@ -33,7 +33,7 @@ mod address;
 mod bill;
 mod call;
 mod health;
-mod json_work;
+pub(super) mod json_work;
 mod long_answer;
 mod misses;
 pub(super) mod own_responses;
@@ -43,7 +43,7 @@ mod stop;
 mod stream;
 mod targets;
 mod token_account;
-mod whole;
+pub(super) mod whole;
 
 use bill::Bill;
 use json_work::JsonWork;

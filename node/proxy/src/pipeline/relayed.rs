@@ -16,6 +16,7 @@ use graticule_node_routing::decide::Snapshot;
 use http::Version;
 
 use super::cache::region::CachedInRegion;
+use super::fields::{FieldStage, Next};
 use super::models::{ModelStage, own_responses};
 use super::regional::{CacheDuty, RegionalHead, RegionalRequest};
 use super::{in_region, last_message, parse, pool};
@@ -72,6 +73,41 @@ impl RelayedRequest {
         };
 
         // Serve in this region.
+        if let Some(gate) = gate
+            && let Some((routes, client)) = gate.fields(record)
+        {
+            let next = if pool == PoolIndex::MODELS {
+                Next::Models {
+                    address: self.client,
+                    providers: gate.attested_providers(),
+                    models: gate.attested_models(),
+                }
+            } else if let Some(duty) = self.cache_duty {
+                Next::Cache { duty, presented: gate.presented() }
+            } else {
+                Next::Pool { may_wait: &|| true }
+            };
+            let is_passed_on = snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.informational);
+            let informational = if is_passed_on { self.informational.as_ref() } else { None };
+            let stage = FieldStage {
+                gateway,
+                snapshot,
+                tenant,
+                pool,
+                routes,
+                client,
+                content_rule,
+                informational,
+                next,
+            };
+            let eviction = record.slot().eviction();
+            let result = eviction.unless_evicted(Box::pin(stage.serve(head, body, record))).await;
+            let response = result.ok_or(Reason::RequestTimeout)?.map_err(|failure| failure.reason)?;
+            if pool == PoolIndex::MODELS {
+                own_responses::record_refusal(record, response.headers());
+            }
+            return Ok(response);
+        }
         if pool == PoolIndex::MODELS {
             let attested = gate.as_ref().and_then(|gate| gate.attested_providers());
             let attested_models = gate.as_ref().and_then(|gate| gate.attested_models());
@@ -91,7 +127,7 @@ impl RelayedRequest {
             let cached =
                 CachedInRegion { gateway, snapshot, tenant, pool, content_rule, body, informational };
             let presented = gate.as_ref().and_then(|gate| gate.presented());
-            Box::pin(cached.serve(head, presented, duty, record)).await
+            Box::pin(cached.serve(head, presented, duty, None, record)).await
         } else {
             let eviction = record.slot().eviction();
             let find_rule = || content_rule;

@@ -95,6 +95,7 @@ fn proxy_errors_are_those_of_rfc_9209() {
         "connection_terminated",
         "connection_timeout",
         "connection_limit_reached",
+        "http_protocol_error",
         "http_request_error",
         "http_request_denied",
         "http_response_incomplete",

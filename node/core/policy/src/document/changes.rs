@@ -14,6 +14,7 @@ use crate::policy::{Fleet, PlanName, Tenant, TenantId};
 
 mod budgets;
 mod differences;
+mod field_sets;
 mod fleet;
 mod gate;
 mod part;
@@ -61,6 +62,7 @@ pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change>
     let regions: Vec<RegionVersions<'_>> =
         paired(indexed(&before.policy.fleet), indexed(&after.policy.fleet)).collect();
     let mut changes = changes_of(&Changed::Fleet, fleet::differences(fleets));
+    changes.extend(changes_of(&Changed::Fleet, field_sets::differences(before, after)));
     changes.extend(plan::changes(before, after, &regions));
     changes.extend(tenant_changes(before, after, &regions));
     for (subject, difference) in takeover::differences(before, after, &regions) {

@@ -130,6 +130,7 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
             version,
             mesh: mesh.value,
             regions,
+            sets: sets.clone(),
             revoked,
             signers,
             providers: Vec::new(),

@@ -271,7 +271,8 @@ fn warn_about_placeholders(node: &Node, diagnostics: &Diagnostics) {
         }
         Value::List(items) => items.iter().for_each(|item| warn_about_placeholders(item, diagnostics)),
         Value::Table(entries) => {
-            for entry in entries {
+            // Rules for fields replace it when they are applied, so that the tenants of a plan share them.
+            for entry in entries.iter().filter(|entry| entry.key != "set" || node.get("at").is_none()) {
                 warn_about_placeholders(&entry.node, diagnostics);
             }
         }

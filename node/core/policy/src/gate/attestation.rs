@@ -19,8 +19,8 @@ use crate::policy::{DocumentVersion, Gate, MatchedRoutes};
 pub struct Attestation {
     /// The keys or authorities that the caller's credential was verified with, if there is a caller.
     pub verifier: Option<Fingerprint>,
-    /// The external authorizer and the blocking firewall that the edge's document demands, if any. They share one word,
-    /// so that a release without a firewall refuses the request, as it does for an unknown authorizer.
+    /// The external authorizer, the blocking firewall and the rules for fields that the edge's document demands, if any.
+    /// They share one word, so that a release without a firewall refuses the request, as it does for an unknown authorizer.
     guards: Option<Fingerprint>,
     /// Whether `x-api-key` is a credential of the gate.
     has_api_keys: bool,
@@ -82,14 +82,15 @@ pub fn must_authorize_again(
     }
 }
 
-fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 2] {
+fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 3] {
     [
+        gate.fields_digest(routes).map(Fingerprint::of),
         combined([gate.ask(routes), gate.second_ask(routes)].map(|ask| Some(Fingerprint::of(ask?.digest)))),
         gate.waf(routes).filter(|waf| waf.blocks).map(|waf| Fingerprint::of(waf.digest())),
     ]
 }
 
-fn combined(guards: [Option<Fingerprint>; 2]) -> Option<Fingerprint> {
+fn combined<const N: usize>(guards: [Option<Fingerprint>; N]) -> Option<Fingerprint> {
     guards.into_iter().flatten().reduce(|a, b| Fingerprint(a.0 ^ b.0))
 }
 

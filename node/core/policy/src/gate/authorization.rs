@@ -53,6 +53,8 @@ pub struct Caller {
     pub is_bearer: bool,
     /// The position of the named place with its credential, among those of its consumer.
     pub place: Option<usize>,
+    /// Its token, if that has identified it.
+    pub token: Option<Rc<VerifiedToken>>,
 }
 
 /// Why a consumer does not accept a client's certificate. The later ones say more about a tenant with several
@@ -185,7 +187,13 @@ fn by_certificate(
         let consumer = &gate.consumers.all()[at];
         match credentials.certificate(consumer, authorities) {
             Some(Ok(subject)) if permits(&Grant { consumer, scopes: &[], claims: &[] }) => {
-                return Ok(Caller { consumer: at, subject: Some(subject), is_bearer: false, place: None });
+                return Ok(Caller {
+                    consumer: at,
+                    subject: Some(subject),
+                    is_bearer: false,
+                    place: None,
+                    token: None,
+                });
             }
             Some(Ok(_)) => not_permitted = Some(Denial::NotPermitted(at)),
             Some(Err(other)) => refusal = refusal.max(Some(other)),
@@ -208,7 +216,7 @@ fn by_presented(
     let may_be_key = if is_bearer { gate.consumers.has_key_consumers() } else { origin.is_for_keys() };
     if !origin.is_for_keys() && (!may_be_key || has_two_dots(value)) {
         match credentials.token(gate, value, place) {
-            Ok(token) => return by_token(gate, &token, place, credentials.unix_time(), permits),
+            Ok(token) => return by_token(gate, token, place, credentials.unix_time(), permits),
             Err(TokenError::Invalid(fault)) => unknown = Denial::Unauthenticated(fault),
             Err(TokenError::MissingKey(missing)) => unknown = Denial::MissingKey(missing),
         }
@@ -222,7 +230,7 @@ fn by_presented(
     } else if expiry.is_some_and(|expiry| credentials.unix_time() >= expiry) {
         Err(Denial::Expired(at))
     } else if permits(&Grant { consumer, scopes: &[], claims: &[] }) {
-        Ok(Caller { consumer: at, subject: None, is_bearer, place: position(consumer, place) })
+        Ok(Caller { consumer: at, subject: None, is_bearer, place: position(consumer, place), token: None })
     } else {
         Err(Denial::NotPermitted(at))
     }
@@ -243,7 +251,7 @@ fn by_password(
         (Some(false), Some(_)) => Err(Denial::Unauthenticated("password")),
         (Some(true), Some(at)) if gate.consumers.all()[at].is_pending => Err(Denial::Pending(at)),
         (Some(true), Some(at)) => {
-            Ok(Some(Caller { consumer: at, subject: Some(user), is_bearer: false, place: None }))
+            Ok(Some(Caller { consumer: at, subject: Some(user), is_bearer: false, place: None, token: None }))
         }
     }
 }
@@ -251,7 +259,7 @@ fn by_password(
 /// A token can belong to several consumers. The caller is the first one that the rules permit.
 fn by_token(
     gate: &Gate,
-    token: &VerifiedToken,
+    token: Rc<VerifiedToken>,
     place: Option<&CredentialPlace>,
     now: u64,
     permits: impl Fn(&Grant<'_>) -> bool,
@@ -266,9 +274,15 @@ fn by_token(
     }
     let permitted =
         consumers.find(|(at, scopes)| permits(&Grant { consumer: &all[*at], scopes, claims: &token.claims }));
-    let (at, _) = permitted.ok_or(Denial::NotPermitted(*first))?;
+    let at = permitted.ok_or(Denial::NotPermitted(*first))?.0;
     let subject = token.subject.clone();
-    Ok(Caller { consumer: *at, subject, is_bearer: place.is_none(), place: position(&all[*at], place) })
+    Ok(Caller {
+        consumer: at,
+        subject,
+        is_bearer: place.is_none(),
+        place: position(&all[at], place),
+        token: Some(token),
+    })
 }
 
 /// Returns whether the credentials of a consumer count in a named place, or in the standard headers for `None`.

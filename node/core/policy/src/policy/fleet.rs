@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use graticule_geo::{Coordinates, Country, Label};
+use graticule_geo::{Coordinates, Country, CountrySets, Label};
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use graticule_node_base::RegionIndex;
 
@@ -17,6 +17,8 @@ pub struct Fleet {
     /// All regions, ordered by name, at most [`REGIONS_MAX`](graticule_node_base::RegionSet::REGIONS_MAX); a
     /// [`RegionIndex`] is a position here.
     pub regions: Vec<Region>,
+    /// The sets of countries, for the rules that are not resolved with their tenant.
+    pub sets: CountrySets,
     /// Nodes whose certificates are revoked.
     pub revoked: BTreeSet<NodeName>,
     /// Who may sign documents, apart from the root signers.

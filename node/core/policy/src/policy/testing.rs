@@ -71,6 +71,7 @@ pub fn fleet(regions: usize) -> Fleet {
         version: DocumentVersion(1),
         mesh: "test".parse().unwrap(),
         regions: (0..regions).map(region).collect(),
+        sets: graticule_geo::CountrySets::default(),
         revoked: BTreeSet::new(),
         signers: Vec::new(),
         pools: Vec::new(),

@@ -257,7 +257,7 @@ fn keyword(diagnostics: &Diagnostics, node: &Node) -> Option<AccessRule> {
     one_of(KEYWORDS)(diagnostics, node)
 }
 
-fn name(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<ConsumerName> {
+pub(super) fn name(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<ConsumerName> {
     let name: ConsumerName = parsed(diagnostics, node)?;
     if consumers.named(name.as_str()).is_none()
         && !consumers.all().is_empty()

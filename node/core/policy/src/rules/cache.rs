@@ -190,10 +190,11 @@ impl Gate {
             .then_some(exact)
     }
 
-    /// Returns whether only the serving node may cache a request, after its authorizer and firewall have agreed.
+    /// Returns whether only the serving node may cache a request, after its authorizer and firewall have agreed, or
+    /// because it applies rules for fields to each hit.
     #[inline]
     pub fn is_cached_after_guards(&self, routes: &MatchedRoutes) -> bool {
-        self.is_guarded(routes) && !self.is_cached_before_waf(routes)
+        self.is_guarded(routes) && !self.is_cached_before_waf(routes) || self.has_fields(routes)
     }
 
     fn is_cached_before_waf(&self, routes: &MatchedRoutes) -> bool {

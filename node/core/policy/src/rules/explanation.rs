@@ -8,7 +8,7 @@ use http::uri::PathAndQuery;
 use serde_json::Value;
 
 use super::consumers::{ClaimName, Consumer};
-use super::shared::FeedLists;
+use super::shared::{FeedLists, Whereabouts};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 
 /// A request that is not sent. It has no credentials; they are assumed to be valid.
@@ -18,6 +18,8 @@ pub struct Hypothesis<'a> {
     pub target: &'a PathAndQuery,
     /// The client's address, if it is known.
     pub client: Option<IpAddr>,
+    /// The countries of the client and of the node that would get it.
+    pub whereabouts: Option<Whereabouts<'a>>,
     /// The lists of the node that would get it.
     pub feeds: &'a FeedLists,
     /// The consumer; `None` for an anonymous client.
@@ -50,9 +52,11 @@ pub(crate) enum Phase {
     Authorize,
     Ask,
     Firewall,
+    RequestFields,
     Cache,
     /// The head of the request is changed for the backend.
     Prepare,
+    ResponseFields,
     ErrorPage,
     ResponseHeaders,
     /// The changes to a response that header rules cannot override.

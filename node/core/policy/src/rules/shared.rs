@@ -9,6 +9,7 @@ mod network_list;
 mod own_response;
 mod prefix;
 mod reader;
+mod whereabouts;
 
 pub use feed::{Feed, FeedLists, FeedName};
 pub use feed_text::{FeedError, parse_feed};
@@ -18,3 +19,4 @@ pub use own_response::{OwnResponse, Page, RequestUrl};
 pub(crate) use own_response::{PLAIN_TEXT, accepts_html, read_page, read_redirect, remove_body_headers};
 pub(crate) use prefix::replace_prefix;
 pub(crate) use reader::{GateReader, TenantParts, canonical_text, is_feed, is_file};
+pub use whereabouts::Whereabouts;

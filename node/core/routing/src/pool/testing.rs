@@ -49,6 +49,7 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
             version: DocumentVersion(1),
             mesh: "test".parse().unwrap(),
             regions: regions.into(),
+            sets: graticule_geo::CountrySets::default(),
             revoked: BTreeSet::new(),
             signers: Vec::new(),
             pools: Vec::new(),

@@ -63,6 +63,10 @@ fn rules_of_the_requests_own_path_and_regions_decide() {
         (&route("/v1"), Err(Revocation::Residency)),
         ("residency = { allow = ['any'], deny = ['country:DE'] }", Err(Revocation::Residency)),
         ("residency = { allow = ['set:EU'], receive = 'allowed' }", Err(Revocation::Receive)),
+        (
+            "residency.allow = ['any']\nfields.response = [{ at = '/a', mask = true }]",
+            Err(Revocation::Fields),
+        ),
         ("residency.allow = ['any']\nsuspended = true", Err(Revocation::TenantSuspended)),
     ] {
         assert_eq!(review(request(&before), &in_us(PROVIDERS, keys)), expected, "{keys}");

@@ -76,5 +76,7 @@ fn routes_agree(old: &GateRoute, new: &GateRoute) -> bool {
         && old.withheld_headers == new.withheld_headers
         && same(old.rewrite.as_ref(), new.rewrite.as_ref())
         && old.rewrites_responses == new.rewrites_responses
+        // An edge must not keep what it has stored before its route had rules for fields.
+        && old.field_rules().is_some() == new.field_rules().is_some()
         && old.privacy() == new.privacy()
 }

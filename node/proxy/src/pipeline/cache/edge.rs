@@ -100,7 +100,7 @@ pub(in crate::pipeline) fn serve_in_region<'a>(
             informational,
         };
         let presented = Some(&facts.request.headers);
-        request.serve(gate.regional_head(&facts.request, &mut None), presented, duty, record).await
+        request.serve(gate.regional_head(&facts.request, &mut None), presented, duty, None, record).await
     })
 }
 

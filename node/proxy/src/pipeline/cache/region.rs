@@ -10,7 +10,9 @@ use graticule_node_cache_core::{CacheStatus, Caller, KeptCookies, Lookup, bypass
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_policy::gate::EdgeCaching;
-use graticule_node_policy::policy::{GateRouteIndex, PoolIndex, Privacy, Tenant, TenantIndex, TrafficSplit};
+use graticule_node_policy::policy::{
+    Ask, GateRouteIndex, PoolIndex, Privacy, Tenant, TenantIndex, TrafficSplit,
+};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::retry::Failure;
 
@@ -67,12 +69,13 @@ pub(in crate::pipeline) fn any_pool(
 
 impl CachedInRegion<'_> {
     /// Like [`in_region::serve`], with the cache. `presented` are the headers with the client's credentials, without
-    /// which the cache does not respond.
+    /// which the cache does not respond. `approver` is the authorizer of a request that has passed its guards already.
     pub(in crate::pipeline) async fn serve(
         self,
         head: RegionalHead<'_>,
         presented: Option<&Headers>,
         duty: CacheDuty,
+        approver: Option<&Ask>,
         record: &mut RequestRecord,
     ) -> AttemptResult {
         let Self { gateway, snapshot, .. } = self;
@@ -109,7 +112,7 @@ impl CachedInRegion<'_> {
         if let Some(reason) = personal_reason(&settings.table, privacy, head) {
             return self.pass_on(head, stages, reason, record).await;
         }
-        let ask = stages.guarded.and_then(|routes| gate.ask(routes));
+        let ask = stages.guarded.and_then(|routes| gate.ask(routes)).or(approver);
         // Any cookie may be the authorizer's session, which `Vary: Cookie` must tell apart unless the key does.
         if (ask.is_none() || settings.table.is_per_caller)
             && let Some(kept) = KeptCookies::of(&settings.table, tenant, &head.headers)

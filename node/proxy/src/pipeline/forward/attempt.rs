@@ -12,7 +12,7 @@ use crate::informational::{InformationalChannel, InformationalResponse, Informat
 use crate::pipeline::edge_request::{Caching, EdgeRequest, Routed};
 use crate::pipeline::models::ModelStage;
 use crate::pipeline::regional::RegionalRequest;
-use crate::pipeline::{AttemptResult, cache, in_region, pool, responses};
+use crate::pipeline::{AttemptResult, cache, fields, in_region, pool, responses};
 
 /// Makes an attempt. `informational` receives the backend's informational responses.
 #[inline]
@@ -31,6 +31,9 @@ pub(super) async fn attempt(
                 .gate
                 .own_response(answer, &edge.facts)
                 .ok_or(Failure::not_sent(Reason::UnknownTenant));
+        }
+        Decision::Local { tenant, pool } if edge.gate.has_fields() => {
+            fields::serve_at_edge(edge, snapshot, tenant, pool, caching, informational).await?
         }
         Decision::Local { tenant, pool: PoolIndex::MODELS } => {
             Box::pin(ask_model(edge, snapshot, tenant)).await?

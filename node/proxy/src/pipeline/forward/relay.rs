@@ -86,6 +86,9 @@ impl RelayAttempt<'_> {
             }
             let mut request =
                 gate.for_tunnel(&self.facts.request, snapshot.policy.plan_version(tenant), caching);
+            if self.gate.has_fields() {
+                gate.field_client(snapshot, self.facts.client).attest(&mut request.headers);
+            }
             if is_for_model {
                 self.attest_model_rules(snapshot, tenant, rationale.client, &mut request.headers);
             }

@@ -13,9 +13,9 @@ use graticule_node_state::NodeState;
 
 /// All work of one request whose duration depends on the length of a body passes here.
 #[derive(Clone)]
-pub(super) struct JsonWork {
-    pub(super) shared: Arc<NodeState>,
-    pub(super) tenant: TenantId,
+pub(in crate::pipeline) struct JsonWork {
+    pub(in crate::pipeline) shared: Arc<NodeState>,
+    pub(in crate::pipeline) tenant: TenantId,
 }
 
 /// A reader that has had a frame or the end of its body on another thread.
@@ -27,7 +27,7 @@ pub(super) struct Advanced {
 
 impl JsonWork {
     /// Runs a job that reads or writes `bytes` of JSON.
-    pub(super) async fn run<T: Send + 'static>(
+    pub(in crate::pipeline) async fn run<T: Send + 'static>(
         &self,
         bytes: usize,
         job: impl FnOnce() -> T + Send + 'static,
@@ -36,6 +36,14 @@ impl JsonWork {
             poll_fn(|cx| poll_turn(cx, bytes)).await;
             return Ok(job());
         }
+        self.run_elsewhere(job).await
+    }
+
+    /// Runs a job that is long, or may be.
+    pub(in crate::pipeline) async fn run_elsewhere<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Reason> {
         self.shared.models.json_threads.run(&self.tenant, job).await.ok_or(Reason::Overloaded)
     }
 
@@ -88,12 +96,12 @@ impl Advanced {
 }
 
 /// Returns whether a worker may handle this much JSON itself.
-pub(super) fn is_short(bytes: usize) -> bool {
+pub(in crate::pipeline) fn is_short(bytes: usize) -> bool {
     bytes <= SHORT_BYTES_MAX
 }
 
 /// Is ready if the task may handle short JSON now. One that has done enough lets the others run first.
-pub(super) fn poll_turn(cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
+pub(in crate::pipeline) fn poll_turn(cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
     poll_slice(cx, bytes, SHORT_BYTES_MAX)
 }
 

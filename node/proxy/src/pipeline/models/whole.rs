@@ -11,14 +11,18 @@ use super::call::Answer;
 use crate::body::Share;
 use crate::response_body::DynBody;
 
-pub(super) struct WholeAnswer {
+pub(in crate::pipeline) struct WholeAnswer {
     rest: Bytes,
     _memory: Share,
 }
 
 impl WholeAnswer {
     pub(super) fn new(answer: Answer) -> Self {
-        Self { rest: answer.output.into(), _memory: answer.memory }
+        Self::of(answer.output.into(), answer.memory)
+    }
+
+    pub(in crate::pipeline) fn of(body: Bytes, memory: Share) -> Self {
+        Self { rest: body, _memory: memory }
     }
 }
 

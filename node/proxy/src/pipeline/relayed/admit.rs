@@ -91,7 +91,7 @@ pub(super) fn relayed(
     idempotency::check_relayed(document, head, &path.path)?;
     let is_deduplicated = idempotency::is_deduplicated(document, &head.method, &path.path, &head.headers);
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
-    let mut gate = RelayedGate::of(&snapshot, tenant, head, &relayed, client)?;
+    let mut gate = RelayedGate::of(&snapshot, tenant, head, &relayed, client, &edge.region)?;
     let mut cache_duty = None;
     let has_split = document.content.iter().any(|rule| rule.split.shares().len() > 1);
     let content_rule = if has_split { document.content_rule(&content) } else { None };

@@ -1,10 +1,12 @@
 //! Applies a tenant's gate to a relayed request. Of the documents of the two nodes, the newer one decides about access.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use graticule_gossip_core::RegionName;
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_mesh::framing::RequestHead;
@@ -13,7 +15,8 @@ use graticule_node_policy::gate::{
     HeldCredential, SUBJECT, Secrets, must_authorize_again,
 };
 use graticule_node_policy::policy::{
-    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, Tenant, TenantIndex, Waf,
+    ClientCountry, Content, CredentialPlace, DocumentVersion, FieldClient, Gate, MatchedRoutes, PlaceKind,
+    Tenant, TenantIndex, Waf,
 };
 use graticule_node_routing::decide::{RelayedRequest, Snapshot};
 
@@ -45,6 +48,8 @@ pub(super) struct RelayedGate {
     models: Option<Box<AttestedModels>>,
     /// The headers with the client's credentials, if this node caches the request.
     presented: Option<Headers>,
+    /// What is known about the client, if this node applies rules for fields.
+    field_client: Option<Box<RefCell<FieldClient>>>,
 }
 
 impl RelayedGate {
@@ -56,6 +61,7 @@ impl RelayedGate {
         head: &RequestHead,
         request: &RelayedRequest<'_>,
         client: Option<IpAddr>,
+        edge: &RegionName,
     ) -> Result<Option<Box<Self>>, Reason> {
         let tenant = snapshot.policy.tenant(index).ok_or(Reason::PolicySkew)?;
         let gate = tenant.gate.as_deref();
@@ -89,6 +95,7 @@ impl RelayedGate {
             }
             models = calls_providers.then(|| Box::new(AttestedModels::read(&head.headers, version)));
         }
+        let has_fields = own.is_some_and(|(gate, routes)| gate.has_fields(routes));
         Ok(Some(Box::new(Self {
             tenant: index,
             attestation,
@@ -102,6 +109,7 @@ impl RelayedGate {
             providers,
             models,
             presented: None,
+            field_client: has_fields.then(|| Box::new(RefCell::new(field_client(snapshot, head, edge)))),
         })))
     }
 
@@ -111,6 +119,14 @@ impl RelayedGate {
 
     pub(super) fn attested_models(&self) -> Option<&AttestedModels> {
         self.models.as_deref()
+    }
+
+    /// Returns the routes and the client of an authenticated request, if rules for fields apply.
+    #[inline]
+    pub(super) fn fields(&self, record: &RequestRecord) -> Option<(&MatchedRoutes, FieldClient)> {
+        let mut client = self.field_client.as_ref()?.take();
+        client.consumer.clone_from(&record.consumer);
+        Some((self.routes.as_ref()?, client))
     }
 
     pub(super) fn has_authorizer(&self) -> bool {
@@ -183,6 +199,9 @@ impl RelayedGate {
                 let authorized =
                     authorize_again(authenticator, tenant, gate, routes, self.attestation, request).await;
                 let caller = authorized.map_err(|denial| refusal(record, gate, &denial))?;
+                if let Some(client) = &self.field_client {
+                    client.borrow_mut().identify(gate, routes, caller.as_ref());
+                }
                 gate::add_identity(gate, caller.as_ref(), &mut request.headers);
                 gate::remove_api_keys(gate, caller.as_ref(), &mut request.headers);
             }
@@ -240,7 +259,7 @@ impl RelayedGate {
     pub(super) fn finish(&self, snapshot: &Snapshot, has_consumer: bool, response: &mut Headers) {
         if let Some(edge) = self.attestation.filter(|edge| edge.caching.is_some()) {
             // The edge would share what only this node knows to be personal, or keep what outdated rules have made.
-            let is_cached_here = self.is_guarded
+            let is_cached_here = (self.is_guarded || self.field_client.is_some())
                 && self.own(snapshot).is_some_and(|(gate, routes)| gate.is_cached_after_guards(routes));
             let is_personal = is_cached_here || has_consumer && edge.verifier.is_none();
             if is_personal || self.version == Ordering::Less {
@@ -282,6 +301,19 @@ impl RelayedGate {
             headers
         })
     }
+}
+
+/// An edge without the rules tells the client's country only if residency depends on it.
+#[inline(never)]
+fn field_client(snapshot: &Snapshot, head: &RequestHead, edge: &RegionName) -> FieldClient {
+    let mut client = FieldClient::attested(&head.headers).unwrap_or_default();
+    if let ClientCountry::Known(country) = head.client {
+        client.country.get_or_insert(country);
+    }
+    let fleet = &snapshot.policy.fleet;
+    client.edge =
+        fleet.region_by_name(edge).and_then(|index| fleet.region(index)).map(|region| region.country);
+    client
 }
 
 /// Longer credentials of a tenant with issuers are taken for tokens, whose digest would cost each request too much.

@@ -55,6 +55,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
             version: DocumentVersion(1),
             mesh: "test".parse().unwrap(),
             regions: regions.iter().map(region).collect(),
+            sets: graticule_geo::CountrySets::default(),
             revoked: BTreeSet::new(),
             signers: Vec::new(),
             pools: Vec::new(),

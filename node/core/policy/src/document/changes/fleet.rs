@@ -50,8 +50,19 @@ fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
 }
 
 fn description(document: &FleetDocument) -> Part {
-    let Fleet { version: _, mesh, regions, revoked: _, signers, providers: _, pools: _, dns, detours, feeds } =
-        document.fleet();
+    let Fleet {
+        version: _,
+        mesh,
+        regions,
+        sets: _,
+        revoked: _,
+        signers,
+        providers: _,
+        pools: _,
+        dns,
+        detours,
+        feeds,
+    } = document.fleet();
     let pools = document.pools.iter().flat_map(|(name, at)| {
         at.value
             .iter()

@@ -21,6 +21,10 @@ pub(in crate::document) fn check_names(
             check.region(&home.value, home.location);
         }
     }
+    let exceptions = document.gate.iter().flat_map(|written| written.gate.all_field_exceptions());
+    for place in exceptions.flat_map(|exception| &exception.from) {
+        check.place(place);
+    }
     document.all_pools().for_each(|(region, pool)| check.region(region, pool.location));
     for (provider, location) in document.models.iter().flat_map(|models| &models.providers) {
         if !names.providers.contains(provider) {

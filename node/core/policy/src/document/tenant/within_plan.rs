@@ -162,7 +162,7 @@ fn lowest_limits(mut own: Node, inherited: &[&Node]) -> Node {
 
 /// Returns whether a route of a plan keeps clients out, or limits them.
 fn is_guarded(route: &Node) -> bool {
-    let keys = ["access", "ask", "waf", "networks", "respond", "limits", "residency", "deprecated"];
+    let keys = ["access", "ask", "waf", "networks", "fields", "respond", "limits", "residency", "deprecated"];
     keys.into_iter().filter_map(|key| route.get(key)).any(|policy| !is_open(policy))
 }
 

@@ -14,6 +14,7 @@ fn anonymous(target: &PathAndQuery) -> Hypothesis<'_> {
         method: &Method::GET,
         target,
         client: None,
+        whereabouts: None,
         feeds: crate::rules::FeedLists::NONE,
         consumer: None,
         scopes: &[],

@@ -133,7 +133,7 @@ impl<'r> GateReader<'r> {
     /// Returns the canonical encoding of a value that has been read, with the digests of the files it names.
     pub(crate) fn canonical(&self, node: &Node) -> Canonical {
         let used = self.used.borrow();
-        encode(node, &|written| match used.get(path_in(written)) {
+        encode(node, false, &|written| match used.get(path_in(written)) {
             Some(Some(digest)) => Canonical::of("file").text(written).bytes(&digest.0),
             _ => Canonical::of("text").text(written),
         })
@@ -157,11 +157,12 @@ fn path_in(written: &str) -> &str {
 
 /// Returns the canonical encoding of a value as it is written.
 pub(crate) fn canonical_text(node: &Node) -> Canonical {
-    encode(node, &|written| Canonical::of("text").text(written))
+    encode(node, false, &|written| Canonical::of("text").text(written))
 }
 
-/// Encodes a value. The order of a list means nothing in any table of the gate.
-fn encode(node: &Node, text: &dyn Fn(&str) -> Canonical) -> Canonical {
+/// Encodes a value. The order of a list means nothing in the tables of the gate, except in and inside of a list of rules
+/// for fields, which have the key `at`.
+fn encode(node: &Node, is_ordered: bool, text: &dyn Fn(&str) -> Canonical) -> Canonical {
     match &node.value {
         Value::Text(written) | Value::Loose(written) => text(written),
         Value::Integer(_) | Value::Float(_) => match node.as_integer() {
@@ -170,9 +171,15 @@ fn encode(node: &Node, text: &dyn Fn(&str) -> Canonical) -> Canonical {
         },
         Value::Boolean(value) => Canonical::of("boolean").number((*value).into()),
         Value::Date => Canonical::of("date"),
-        Value::List(items) => Canonical::of("list").set(items.iter().map(|item| encode(item, text))),
-        Value::Table(entries) => Canonical::of("table")
-            .list(entries.iter().map(|entry| Canonical::of(&entry.key).list([encode(&entry.node, text)]))),
+        Value::List(items) if is_ordered || items.first().is_some_and(|item| item.get("at").is_some()) => {
+            Canonical::of("sequence").list(items.iter().map(|item| encode(item, true, text)))
+        }
+        Value::List(items) => Canonical::of("list").set(items.iter().map(|item| encode(item, false, text))),
+        Value::Table(entries) => Canonical::of("table").list(
+            entries
+                .iter()
+                .map(|entry| Canonical::of(&entry.key).list([encode(&entry.node, is_ordered, text)])),
+        ),
     }
 }
 
