@@ -48,9 +48,9 @@ pub(crate) fn bundle(sources: &mut Sources<'_>) -> Result<Bundle, ImportError> {
         bytes: 0,
     };
     bundler.keep_names(&main)?;
-    let mut root = bundler.part(main.clone(), Kind::Root, String::new(), 0)?;
+    let mut root = bundler.part(&main, Kind::Root, String::new(), 0)?;
     while let Some(Component { site, kind, section, name }) = bundler.pending.pop_front() {
-        let value = bundler.part(site, kind, format!("/components/{section}/{name}"), 3)?;
+        let value = bundler.part(&site, kind, format!("/components/{section}/{name}"), 3)?;
         let not_object = || main.child("components").child(section).error(Fault::Expected("an object"));
         let members = ["components", section]
             .into_iter()
@@ -125,7 +125,7 @@ impl Bundler<'_, '_> {
     }
 
     /// Copies the value at `site`, which exists, for the pointer `to`.
-    fn part(&mut self, site: Site, kind: Kind, to: String, depth: usize) -> Result<Value, ImportError> {
+    fn part(&mut self, site: &Site, kind: Kind, to: String, depth: usize) -> Result<Value, ImportError> {
         self.origins.insert(to.clone(), site.clone());
         let mut cursor = Cursor { from: site.clone(), to };
         self.copy(site.value().unwrap_or(&Value::Null), Some(kind), &mut cursor, depth)
@@ -236,7 +236,7 @@ impl Bundler<'_, '_> {
         // A chain of references writes nothing, but it must use up the limits too.
         self.charge(0, cursor.to.len())?;
         self.inlining.push(key);
-        let copy = self.part(target, kind, cursor.to.clone(), depth);
+        let copy = self.part(&target, kind, cursor.to.clone(), depth);
         self.inlining.pop();
         copy
     }
@@ -337,7 +337,7 @@ fn restore_strings(kind: Kind, key: &str, value: &mut Value) {
         | (Kind::Schema, "title" | "description" | "pattern", value @ Value::Number(_))
         | (Kind::Parameter, "name", value @ Value::Number(_))
         | (Kind::Operation, "operationId" | "summary", value @ Value::Number(_)) => {
-            *value = value.to_string().into()
+            *value = value.to_string().into();
         }
         _ => {}
     }

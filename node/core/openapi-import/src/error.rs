@@ -8,7 +8,7 @@ use graticule_node_openapi::{Fault, Place};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportError {
     /// The path of the file, relative to the folder of the description.
-    pub file: String,
+    pub file: Box<str>,
     pub place: Option<Place>,
     /// The JSON pointer of the value in that file. It is empty if there is none.
     pub pointer: String,
@@ -71,7 +71,7 @@ impl Mistake {
     }
 
     pub(crate) fn in_file(self, file: &str) -> ImportError {
-        ImportError { file: file.to_owned(), place: self.place, pointer: String::new(), cause: self.cause }
+        ImportError { file: file.into(), place: self.place, pointer: String::new(), cause: self.cause }
     }
 }
 

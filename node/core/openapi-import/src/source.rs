@@ -44,7 +44,12 @@ impl Source {
     pub(crate) fn error(&self, pointer: &str, cause: impl Into<Cause>) -> ImportError {
         let locate = if self.is_json { json::locate } else { yaml::locate };
         let place = locate(&self.text, pointer);
-        ImportError { file: self.path.clone(), place, pointer: pointer.to_owned(), cause: cause.into() }
+        ImportError {
+            file: self.path.as_str().into(),
+            place,
+            pointer: pointer.to_owned(),
+            cause: cause.into(),
+        }
     }
 }
 

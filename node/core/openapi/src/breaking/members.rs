@@ -40,7 +40,7 @@ impl<'d> Comparison<'d> {
         let mut compared = BTreeSet::new();
         let mut members = Vec::new();
         while let Some((at, old, new)) = pending.pop_front() {
-            if !compared.insert((addresses(&old), addresses(&new))) {
+            if !compared.insert((addresses(self.old, &old), addresses(self.new, &new))) {
                 continue;
             }
             let mut old = Outline::of(self.old, old, &mut self.budget, 0)?;
@@ -150,8 +150,14 @@ fn list<'d>(schema: &'d Value, keyword: &str) -> &'d [Value] {
     schema[keyword].as_array().map_or(&[], Vec::as_slice)
 }
 
-fn addresses(schemas: &[&Value]) -> Vec<usize> {
-    schemas.iter().map(|schema| std::ptr::from_ref(*schema).addr()).collect()
+/// Returns what identifies schemas. One that is only a reference is its target, so a recursive one is compared once.
+fn addresses(document: &Document, schemas: &[&Value]) -> Vec<usize> {
+    let address = |schema: &&Value| {
+        let is_bare = schema.as_object().is_some_and(|members| members.len() == 1);
+        let target = if is_bare { reference(schema).and_then(|text| document.target(text)) } else { None };
+        std::ptr::from_ref(target.unwrap_or(schema)).addr()
+    };
+    schemas.iter().map(address).collect()
 }
 
 const STEPS_MAX: usize = 2_000_000;
