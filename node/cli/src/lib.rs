@@ -42,6 +42,7 @@ mod managed;
 mod managed_files;
 mod mesh_address;
 mod new_files;
+mod openapi;
 pub mod output;
 mod plan;
 mod publication;
@@ -86,6 +87,9 @@ enum Command {
     Serve(serve::ServeOptions),
     /// Check documents or a node's configuration; exit 1 with every error's line and column
     Check(check::CheckOptions),
+    /// Import the OpenAPI description of an API
+    #[command(subcommand)]
+    Openapi(openapi::OpenApiCommand),
     /// Write starter documents and a node's configuration
     Init(init::InitOptions),
     /// Write the secret file with which another machine joins the fleet to standard output
@@ -223,6 +227,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Node(options) => (wiring.run_node)(options),
         Command::Serve(options) => serve::run(options, wiring),
         Command::Check(options) => check::run(&options, wiring),
+        Command::Openapi(command) => openapi::run(&command),
         Command::Init(options) => init::run(&options),
         Command::Invite(options) => invite::run(&options),
         Command::Join(options) => join::run(&options, wiring),

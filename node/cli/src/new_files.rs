@@ -1,4 +1,4 @@
-//! Creates several files, or none of them.
+//! Writes files atomically: several new ones or none of them, or one in place of another.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
@@ -109,6 +109,17 @@ impl Drop for CreatedFiles {
             let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
         }
     }
+}
+
+/// Replaces the file atomically, so that a program that starts meanwhile never reads a part of it.
+pub(super) fn replace_file(directory: &Path, name: &str, contents: &[u8]) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    let mut file =
+        tempfile::Builder::new().permissions(Permissions::from_mode(0o644)).tempfile_in(directory)?;
+    file.write_all(contents)?;
+    file.as_file().sync_all()?;
+    file.persist(directory.join(name))?;
+    Ok(())
 }
 
 fn parent(path: &Path) -> &Path {

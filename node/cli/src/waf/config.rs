@@ -6,16 +6,16 @@ mod rule_set;
 mod tests;
 mod unicode;
 
-use std::fs::{self, Permissions};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{self, Path, PathBuf};
 use std::thread;
 
 use self::engine::Engine;
 use self::rule_set::RuleSet;
+use crate::new_files::replace_file;
 use crate::output::{print, print_error};
 use crate::{Failure, display_path};
 
@@ -115,17 +115,6 @@ fn path_for_nginx(path: &Path) -> Result<String, Failure> {
             display_path(path)
         ))
     })
-}
-
-/// Replaces the file atomically, so that an engine that starts meanwhile never reads a part of it.
-fn replace_file(directory: &Path, name: &str, contents: &[u8]) -> io::Result<()> {
-    fs::create_dir_all(directory)?;
-    let mut file =
-        tempfile::Builder::new().permissions(Permissions::from_mode(0o644)).tempfile_in(directory)?;
-    file.write_all(contents)?;
-    file.as_file().sync_all()?;
-    file.persist(directory.join(name))?;
-    Ok(())
 }
 
 pub(super) const INSTALLED_RULES: &str = "/usr/local/share/graticule/crs";

@@ -38,6 +38,7 @@ pub(super) mod within_plan;
 
 pub use authority_file::AuthorityFile;
 pub use body::TenantBody;
+pub use claim::normalized_prefix;
 pub(super) use claim::path_prefix;
 pub(super) use content::RawContentRule;
 pub(super) use gate::{GateDocument, TableName};

@@ -213,7 +213,7 @@ pub(super) fn exact_path(diagnostics: &Diagnostics, node: &Node) -> Option<Box<s
 }
 
 /// Returns the normalized form of a path prefix, or what is wrong with it.
-fn normalized_prefix(written: &str) -> Result<Cow<'_, str>, &'static str> {
+pub fn normalized_prefix(written: &str) -> Result<Cow<'_, str>, &'static str> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}".contains(&byte);
     if !written.starts_with('/') {
         Err("expected a path that begins with `/`")
