@@ -52,6 +52,7 @@ pub use tenant::{AuthorityFile, ClaimedHost, ClaimedRequests, TenantBody, Tenant
 pub use version_text::with_version;
 
 pub use crate::digest::Canonical;
+pub use crate::rules::DescriptionUse;
 pub use crate::rules::shared::files::FileReader;
 
 /// All documents, each valid by itself.

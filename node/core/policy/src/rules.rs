@@ -31,6 +31,7 @@ pub(crate) mod headers;
 pub(crate) mod limits;
 mod model_route;
 mod networks;
+mod openapi;
 pub(crate) mod redirect_host;
 pub(crate) mod respond;
 pub(crate) mod rewrite;
@@ -60,8 +61,10 @@ pub use headers::{HeaderRules, Privacy};
 pub use limits::RequestLimits;
 pub use model_route::{ModelRoute, Prompt};
 pub use networks::{NetworkDenial, Networks};
+pub use openapi::{ApiState, OpenApi, UnscopedAccess, Validation};
 pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
+pub use shared::{CompiledApi, DescriptionUse};
 pub use shared::{Feed, FeedError, FeedLists, FeedName, NetworkList, Page, parse_feed};
 pub use url_rewrite::Relocation;
 pub use waf::{FieldKind, RuleRange, Waf, WafField};
@@ -121,6 +124,11 @@ route_policies! {
     }
     Prompt {}
     Deprecation { deprecated: Option<Inherited<Deprecation>>, }
+    OpenApi {
+        openapi: Option<Inherited<OpenApi>>,
+        /// Set while `access` includes the scopes of `openapi`.
+        unscoped_access: Option<UnscopedAccess>,
+    }
     Cache { cache: Option<Inherited<Cache>>, }
     Waf { waf: Option<Inherited<Waf>>, }
 }
@@ -153,6 +161,7 @@ pub struct Gate {
 pub struct Depths {
     pub access: usize,
     pub ask: usize,
+    pub openapi: usize,
     pub respond: usize,
     pub waf: usize,
 }
@@ -321,8 +330,10 @@ impl Gate {
     /// Returns whether rules decide by path which requests reach a backend.
     pub(crate) fn has_restrictions(&self) -> bool {
         let restricts = |route: &GateRoute| {
-            let Depths { access, ask, respond, waf } = route.depths;
-            access + ask + respond + waf > 0 || route.networks.len() > self.general.networks.len()
+            let Depths { access, ask, openapi, respond, waf } = route.depths;
+            access + ask + respond + waf > 0
+                || route.networks.len() > self.general.networks.len()
+                || openapi > 0 && self.apis().any(|(_, api)| api.blocks() || api.scopes().next().is_some())
         };
         self.routes.iter().any(restricts)
     }
@@ -360,12 +371,15 @@ pub(crate) fn reserved_headers<'g>(
     let mut names: Vec<Box<str>> = asks.flat_map(|ask| ask.table.headers.iter().cloned()).collect();
     // The authorizer needs the client's credentials. It can replace them in its approval.
     names.retain(|name| !["authorization", "cookie"].contains(&&**name));
-    if all().filter_map(|route| route.access.as_ref()).any(|access| !access.table.by_method.is_empty()) {
+    let validates = |route: &GateRoute| route.openapi.as_ref().is_some_and(|api| api.table.blocks());
+    if all().filter_map(|route| route.access.as_ref()).any(|access| !access.table.by_method.is_empty())
+        || all().any(validates)
+    {
         names.extend(["x-http-method-override", "x-http-method", "x-method-override"].map(Into::into));
     }
     let is_guarded =
         |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
-    if routes.clone().any(|route| is_guarded(route) || route.depths.waf > 0) {
+    if routes.clone().any(|route| is_guarded(route) || validates(route) || route.depths.waf > 0) {
         names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
     }
     names.sort_unstable();

@@ -12,6 +12,7 @@ use graticule_node_base::RegionIndex;
 use super::{LoadedDocuments, TenantDocument};
 use crate::policy::{Fleet, PlanName, Tenant, TenantId};
 
+mod apis;
 mod budgets;
 mod differences;
 mod fleet;

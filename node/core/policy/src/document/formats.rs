@@ -28,6 +28,9 @@ impl DocumentFormat {
     /// The first format whose nodes amend all versions of a tenant together, change limits at once, and keep memos.
     pub const AMENDMENTS: Self = Self(6);
 
+    /// The format that has added descriptions of APIs, and files of more than 1 MiB in the history.
+    pub const DESCRIPTIONS: Self = Self(6);
+
     /// The first format whose nodes accept all counts of quotas in the history.
     pub const COUNTS: Self = Self(5);
 

@@ -1,6 +1,7 @@
 //! What the edge tells the serving node about the request policies that it has applied.
 
 use std::cmp::Ordering;
+use std::num::NonZeroU64;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::{Headers, KnownName};
@@ -22,6 +23,8 @@ pub struct Attestation {
     /// The external authorizer and the blocking firewall that the edge's document demands, if any. They share one word,
     /// so that a release without a firewall refuses the request, as it does for an unknown authorizer.
     guards: Option<Fingerprint>,
+    /// The description by which the edge's document refuses invalid requests. That it does is also among the `guards`.
+    description: Option<NonZeroU64>,
     /// Whether `x-api-key` is a credential of the gate.
     has_api_keys: bool,
     /// What `authorization` contains, if backends must not get it.
@@ -62,7 +65,8 @@ impl EdgeCaching {
 /// Returns whether the serving node has to authorize a relayed request again. `version` compares its version of the
 /// tenant's document with that of the edge, and `own` is its own gate with the request's routes.
 ///
-/// Fails if the edge's document is at least as new and demands an authorizer or a firewall that this node lacks.
+/// Fails if the edge's document is at least as new and demands an authorizer, a firewall or validation that this node
+/// lacks. Another description counts only if the edge is newer: files have no versions that tell which one is.
 pub fn must_authorize_again(
     attestation: Option<Attestation>,
     version: Ordering,
@@ -78,18 +82,24 @@ pub fn must_authorize_again(
         _ if demanded.is_some() && !own.is_some_and(meets_demand) => Err(Reason::PolicySkew),
         // A gate was added without a new version.
         Ordering::Equal => Ok(attestation.is_none()),
-        Ordering::Less => Ok(false),
+        Ordering::Less => {
+            let attested = attestation.and_then(|attestation| attestation.description);
+            let is_known =
+                |(gate, routes): (&Gate, &MatchedRoutes)| gate.blocking_description(routes) == attested;
+            if attested.is_none() || own.is_some_and(is_known) { Ok(false) } else { Err(Reason::PolicySkew) }
+        }
     }
 }
 
-fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 2] {
+fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 3] {
     [
         combined([gate.ask(routes), gate.second_ask(routes)].map(|ask| Some(Fingerprint::of(ask?.digest)))),
         gate.waf(routes).filter(|waf| waf.blocks).map(|waf| Fingerprint::of(waf.digest())),
+        gate.blocking_description(routes).and(Some(VALIDATION)),
     ]
 }
 
-fn combined(guards: [Option<Fingerprint>; 2]) -> Option<Fingerprint> {
+fn combined(guards: impl IntoIterator<Item = Option<Fingerprint>>) -> Option<Fingerprint> {
     guards.into_iter().flatten().reduce(|a, b| Fingerprint(a.0 ^ b.0))
 }
 
@@ -102,6 +112,7 @@ impl Attestation {
                 Fingerprint::of(consumer.verifier).toggled_by(caller.place.map(|at| &consumer.places[at]))
             }),
             guards: combined(guards(gate, routes)),
+            description: gate.blocking_description(routes),
             has_api_keys: gate.consumers.has_key_consumers(),
             secret: if has_password(gate, caller) {
                 Some(Secret::Password)
@@ -139,6 +150,9 @@ impl Attestation {
         }
         if let Some(DocumentVersion(version)) = self.plan_version {
             line.extend([" ", PLAN, &version.to_string()]);
+        }
+        if let Some(description) = self.description {
+            line.extend([" ", DESCRIPTION, &description.to_string()]);
         }
         if let Some(caching) = self.caching {
             line.extend([" ", caching.word()]);
@@ -235,8 +249,18 @@ impl Attestation {
         let caching = fields
             .clone()
             .find_map(|word| EdgeCaching::ALL.into_iter().find(|caching| caching.word() == word));
+        let description = fields.clone().find_map(|word| word.strip_prefix(DESCRIPTION)?.parse().ok());
         let plan_version = fields.find_map(|word| word.strip_prefix(PLAN)?.parse().ok()).map(DocumentVersion);
-        Some(Self { verifier, guards, has_api_keys: keys != "-", secret, is_selected, plan_version, caching })
+        Some(Self {
+            verifier,
+            guards,
+            description,
+            has_api_keys: keys != "-",
+            secret,
+            is_selected,
+            plan_version,
+            caching,
+        })
     }
 }
 
@@ -245,6 +269,9 @@ const SCHEME: &str = "Graticule";
 const SELECTED: &str = "selected";
 const PASSWORD: &str = "password";
 const PLAN: &str = "plan=";
+const DESCRIPTION: &str = "api=";
+/// The guard that stands for `validate = "block"`.
+const VALIDATION: Fingerprint = Fingerprint(u128::from_be_bytes(*b"openapi validate"));
 const ENCLOSED_KEY: &[u8] = b"Graticule-Key ";
 
 #[cfg(test)]
@@ -337,7 +364,7 @@ mod tests {
         #[test]
         fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, has_password: bool, is_selected: bool, plan: Option<u64>) {
             let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
-            let attestation = Attestation { verifier, guards: ask, has_api_keys: keys > 0, secret: if keys > 1 { Some(Secret::ApiKey) } else { has_password.then_some(Secret::Password) }, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
+            let attestation = Attestation { verifier, guards: ask, description: plan.and_then(NonZeroU64::new), has_api_keys: keys > 0, secret: if keys > 1 { Some(Secret::ApiKey) } else { has_password.then_some(Secret::Password) }, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
             let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
             attestation.write(&mut headers);
             prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));

@@ -199,7 +199,7 @@ impl Gate {
     fn is_cached_before_waf(&self, routes: &MatchedRoutes) -> bool {
         let asks_for_it =
             |route: &GateRoute| route.cache.as_ref().is_some_and(|cache| cache.table.before_waf);
-        self.ask(routes).is_none() && self.restricting(routes).all(asks_for_it)
+        self.ask(routes).is_none() && !self.validates(routes) && self.restricting(routes).all(asks_for_it)
     }
 
     /// Returns how private header rules make the response to a request, or to one that resembles it.

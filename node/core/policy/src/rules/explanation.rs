@@ -50,6 +50,7 @@ pub(crate) enum Phase {
     Authorize,
     Ask,
     Firewall,
+    Validate,
     Cache,
     /// The head of the request is changed for the backend.
     Prepare,

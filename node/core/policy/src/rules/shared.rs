@@ -1,7 +1,9 @@
 //! What several policies use: the reader with its files, lists of networks, pages and redirects.
 
+mod descriptions;
 mod feed;
 mod feed_text;
+mod file_reader;
 pub(crate) mod files;
 mod header_names;
 mod list_file;
@@ -10,8 +12,10 @@ mod own_response;
 mod prefix;
 mod reader;
 
+pub use descriptions::CompiledApi;
 pub use feed::{Feed, FeedLists, FeedName};
 pub use feed_text::{FeedError, parse_feed};
+pub use file_reader::DescriptionUse;
 pub(crate) use header_names::has_name;
 pub use network_list::NetworkList;
 pub use own_response::{OwnResponse, Page, RequestUrl};

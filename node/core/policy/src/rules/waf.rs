@@ -201,7 +201,7 @@ impl Gate {
         tables.reduce(|all, next| Cow::Owned(all.strictest(&next)))
     }
 
-    /// Returns whether an authorizer or a firewall on the serving node has to see a request, so that no edge may cache it.
+    /// Returns whether an authorizer, a firewall or validation on the serving node has to see a request, so that no edge may cache it.
     #[inline]
     pub fn is_guarded(&self, routes: &MatchedRoutes) -> bool {
         let exact = self.route(routes.exact);
@@ -210,6 +210,7 @@ impl Gate {
             || !routes.similar.is_empty()
                 && (self.ask(routes).is_some() || self.firewalls(routes).next().is_some())
             || self.rule_ask(routes).is_some()
+            || self.validates(routes)
     }
 
     /// Returns whether any route has a firewall.

@@ -2,9 +2,9 @@
 
 use graticule_node_http::path_prefix::PathPrefix;
 
-use super::Effect;
 use super::differences::Difference;
 use super::versions::{Versions, paired};
+use super::{Effect, apis};
 use crate::document::TenantDocument;
 use crate::document::tenant::{GateDocument, TableName};
 use crate::policy::{Digest, Gate, GateRoute};
@@ -14,6 +14,7 @@ use crate::rules::route_policy::{Comparison, PolicyKey};
 
 /// Returns one difference for each table that was added, removed or changed, in its text or its files.
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
+    let breaking = apis::breaking(before, after);
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(tables);
     let [before, after] = documents.map(|document| document.map(|document| &*document.gate));
@@ -44,6 +45,7 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
     if found.iter().all(|difference| difference.effect != Effect::Widens) {
         found.extend(lost_header(before, after));
     }
+    found.extend(breaking);
     found
 }
 

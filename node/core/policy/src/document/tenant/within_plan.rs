@@ -8,6 +8,7 @@ use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use graticule_node_reader::value_readers::parse_duration;
 
 use super::plan::{ID_PLACEHOLDER, PlanText, add_networks, path, set};
+use crate::rules::OpenApi;
 use crate::rules::shared::canonical_text;
 
 pub(in crate::document) fn is_set(tenant: &Node) -> bool {
@@ -91,7 +92,8 @@ impl Check<'_> {
         }
         let rules = general.get("content").and_then(Node::as_list).unwrap_or_default();
         let tables = [general].into_iter().chain(routes).chain(rules.iter());
-        let restricts = tables.filter_map(|table| table.get("access")).any(|access| !is_open(access));
+        let restricts = tables.filter_map(|table| table.get("access")).any(|access| !is_open(access))
+            || routes.iter().filter_map(|route| route.get("openapi")).any(OpenApi::demands_scope);
         let excepted = entries(general, "budgets")
             .iter()
             .filter_map(|budget| budget.node.get("except")?.get("consumers"));
@@ -164,6 +166,7 @@ fn lowest_limits(mut own: Node, inherited: &[&Node]) -> Node {
 fn is_guarded(route: &Node) -> bool {
     let keys = ["access", "ask", "waf", "networks", "respond", "limits", "residency", "deprecated"];
     keys.into_iter().filter_map(|key| route.get(key)).any(|policy| !is_open(policy))
+        || route.get("openapi").is_some_and(OpenApi::restricts)
 }
 
 fn is_open(policy: &Node) -> bool {

@@ -9,14 +9,15 @@ use serde_json::Value as Json;
 use super::ClaimCondition;
 
 pub(crate) fn scopes(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Box<str>>> {
-    let scope = |diagnostics: &Diagnostics, node: &Node| {
-        let scope = node.as_text().filter(|scope| !scope.is_empty() && !scope.contains(char::is_whitespace));
-        if scope.is_none() {
-            mismatch(diagnostics, node, "one scope without spaces, such as \"orders:read\"");
-        }
-        scope.map(Into::into)
-    };
     values(SCOPES_MAX, scope)(diagnostics, node)
+}
+
+pub(crate) fn scope(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let scope = node.as_text().filter(|scope| !scope.is_empty() && !scope.contains(char::is_whitespace));
+    if scope.is_none() {
+        mismatch(diagnostics, node, "one scope without spaces, such as \"orders:read\"");
+    }
+    scope.map(Into::into)
 }
 
 /// Reads a table of claims with their accepted values. Nested tables name nested claims.

@@ -2,37 +2,14 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
+use super::descriptions::{DescriptionError, DescriptionFile, Descriptions, digest_of};
+pub use super::file_reader::FileReader;
 use super::network_list::NetworkList;
 use crate::digest::Digest;
-
-/// Provides the files in a directory of documents. Paths are relative to it, and have no `..`.
-pub trait FileReader: Debug + Send + Sync {
-    /// Returns the contents of a file, or why it cannot be read.
-    fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, String>;
-
-    /// Returns the name of a file in diagnostics.
-    fn name(&self, path: &str) -> String {
-        path.to_owned()
-    }
-
-    /// Returns the trusted certificates in the contents of a file, in DER, or what is wrong with it. Readers
-    /// whose documents are only compared need not decode them.
-    fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-        Ok(vec![contents.to_vec()])
-    }
-}
-
-/// Files in memory, by path.
-impl FileReader for BTreeMap<String, Bytes> {
-    fn read(&self, path: &str, _bytes_max: usize) -> Result<Bytes, String> {
-        self.get(path).cloned().ok_or_else(|| "there is no such file".to_owned())
-    }
-}
 
 /// Reads each file once while documents are loaded. Without a reader, documents are checked without their
 /// files, and are not fit to serve requests.
@@ -42,6 +19,7 @@ pub(crate) struct Files {
     read: RefCell<BTreeMap<Box<str>, Result<File, String>>>,
     /// Parsed lists by path and contents, because many tenants can name the same long one.
     lists: RefCell<BTreeMap<FileVersion, Weak<NetworkList>>>,
+    descriptions: Descriptions,
 }
 
 /// The path of a file, and the digest of its contents.
@@ -78,10 +56,22 @@ impl Files {
         Some(self.read.borrow_mut().entry(path.into()).or_insert_with(read).clone())
     }
 
+    /// Returns the description of an API in a file; `None` if there is no reader.
+    pub(crate) fn description(&self, path: &str) -> Option<Result<DescriptionFile, DescriptionError>> {
+        Some(self.descriptions.get(self.reader()?, path))
+    }
+
     /// Returns whether all files still have these contents.
     pub(crate) fn are_unchanged(&self, used: &UsedFiles) -> bool {
-        used.iter()
-            .all(|(path, digest)| self.get(path).and_then(Result::ok).map(|file| file.digest) == *digest)
+        used.iter().all(|(path, digest)| self.digest(path) == *digest)
+    }
+
+    fn digest(&self, path: &str) -> Option<Digest> {
+        if self.descriptions.has(path) && !self.read.borrow().contains_key(path) {
+            digest_of(&self.description(path)?)
+        } else {
+            Some(self.get(path)?.ok()?.digest)
+        }
     }
 
     /// Returns the list in a file: one that is still in use, or else the result of `parse`.
@@ -103,7 +93,11 @@ impl Files {
     /// Forgets the contents of all files, so that they are read again, and returns their paths.
     pub(crate) fn finish(&mut self) -> Vec<Box<str>> {
         self.lists.get_mut().retain(|_, list| list.strong_count() > 0);
-        std::mem::take(self.read.get_mut()).into_keys().collect()
+        let mut paths = self.descriptions.finish();
+        paths.extend(std::mem::take(self.read.get_mut()).into_keys());
+        paths.sort_unstable();
+        paths.dedup();
+        paths
     }
 }
 

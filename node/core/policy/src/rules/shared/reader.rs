@@ -10,6 +10,7 @@ use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{file_path, text};
 
+use super::descriptions::{DescriptionError, DescriptionFile, digest_of};
 use super::feed::FeedName;
 use super::files::{File, Files, UsedFiles};
 use super::list_file;
@@ -85,6 +86,31 @@ impl<'r> GateReader<'r> {
         };
         let file = read?.map_err(report).ok()?;
         Some(NamedFile { path, location: node.location, file })
+    }
+
+    /// Returns the path that `node` names, and the description of an API in that file unless documents are checked
+    /// without their files.
+    pub(crate) fn description(&self, node: &Node) -> Option<(Box<str>, Option<DescriptionFile>)> {
+        let written = text(self.diagnostics, node)?;
+        let path = file_path(self.diagnostics, node.location, path_in(&written))?;
+        let loaded = self.files.description(&path);
+        self.used.borrow_mut().insert(path.clone(), loaded.as_ref().and_then(digest_of));
+        match loaded.transpose() {
+            Ok(file) => return Some((path, file)),
+            Err(DescriptionError::Unreadable(why)) => {
+                let help = "`graticule openapi import` writes it, with at most 16 MiB; paths are relative to the directory \
+                            that has fleet.toml";
+                self.diagnostics.error_with(node.location, format!("`{path}` cannot be read: {why}"), help);
+            }
+            Err(DescriptionError::Invalid { location, message, .. }) => {
+                let help = "`graticule openapi import` converts YAML, and bundles several files into one";
+                self.diagnostics.error_with(node.location, format!("`{path}` has errors"), help);
+                let diagnostics = Diagnostics::new(&self.files.reader()?.name(&path));
+                diagnostics.error(location, message);
+                self.diagnostics.include(diagnostics);
+            }
+        }
+        None
     }
 
     /// Reads a file of certificate authorities.

@@ -1,0 +1,268 @@
+//! `openapi`: the description of the API on a route, who may call it, and whether requests are validated.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{mismatch, one_of, parsed, size};
+
+use super::consumers::grants::scope;
+use super::explanation::{APPLIES, Explanation, Phase};
+use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::shared::{CompiledApi, DescriptionUse, GateReader};
+use super::{Gate, GateRoute, Inherited, MatchedRoutes};
+use crate::digest::Digest;
+use crate::effect::Effect;
+use crate::names::ConsumerName;
+
+mod scopes;
+
+pub use scopes::UnscopedAccess;
+
+/// The API on a route.
+#[derive(Debug, Clone)]
+pub struct OpenApi {
+    /// Its name in logs and in the tenant API.
+    pub name: Box<str>,
+    /// The path of its description.
+    pub file: Box<str>,
+    pub validation: Validation,
+    /// The limit for a body that is validated.
+    pub body_bytes_max: u32,
+    pub state: ApiState,
+    /// The scope that callers need in addition to `access`.
+    pub scope: Option<Box<str>>,
+    /// `None` in documents that are only checked or compared. Those that serve requests always have it.
+    pub api: Option<Arc<CompiledApi>>,
+    /// The digest of the file; `None` if documents are checked without their files.
+    digest: Option<Digest>,
+}
+
+/// What happens to requests that the description does not permit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Validation {
+    Off,
+    /// They are logged and served.
+    Detect,
+    Block,
+}
+
+/// The stage of an API's life. Its end is the route's `deprecated`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ApiState {
+    /// Only consumers with the scope `preview` see and call it.
+    Draft,
+    Published,
+}
+
+impl RoutePolicy for OpenApi {
+    const KEY: &'static str = "openapi";
+    const SCOPE: Scope = Scope::Routes;
+    const FORMAT: u32 = 6;
+    const INNER_KEYS: &'static [FormatRow] =
+        &[(6, "openapi", "file name validate body_bytes_max state scope")];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        section.replace(&mut route.openapi, Self::KEY, |node| read(section.reader, node));
+        section.update_depth(Self::KEY, &mut route.depths.openapi);
+        scopes::add_to_access(section, route);
+    }
+
+    fn effect(change: Comparison<'_>) -> Effect {
+        let [old, new] = [change.old, change.new].map(|route| route.openapi.as_deref());
+        let [old_scopes, new_scopes] =
+            [old, new].map(|api| api.into_iter().flat_map(|api| api.table.scopes()).collect::<Vec<_>>());
+        let of_scopes = if old_scopes == new_scopes {
+            Effect::Neutral
+        } else {
+            Effect::narrows_if(old_scopes.iter().all(|scope| new_scopes.contains(scope)))
+        };
+        let of_validation = match [old, new].map(|api| api.filter(|api| api.table.blocks())) {
+            [None, None] => Effect::Neutral,
+            [None, Some(_)] => Effect::Narrows,
+            // Whether another description permits more cannot be decided.
+            [Some(old), Some(new)]
+                if old.table.digest == new.table.digest && old.path_prefix == new.path_prefix =>
+            {
+                match new.table.body_bytes_max.cmp(&old.table.body_bytes_max) {
+                    std::cmp::Ordering::Less => Effect::Narrows,
+                    std::cmp::Ordering::Equal => Effect::Neutral,
+                    std::cmp::Ordering::Greater => Effect::Widens,
+                }
+            }
+            [Some(_), _] => Effect::Widens,
+        };
+        of_scopes.min(of_validation)
+    }
+
+    fn restriction(node: &Node) -> Restriction {
+        if Self::restricts(node) { Restriction::Replaceable } else { Restriction::None }
+    }
+
+    fn explain(explanation: &mut Explanation<'_>) {
+        let Explanation { gate, routes, request, .. } = *explanation;
+        for written in gate.openapi(routes).into_iter().chain(gate.validating_apis(routes)) {
+            let (result, detail) = written.table.explain_request(
+                written.path_prefix.as_str(),
+                request.method.as_str(),
+                request.target.path(),
+            );
+            explanation.add(Phase::Validate, Self::KEY, &written.path_prefix, result, detail);
+        }
+    }
+}
+
+impl OpenApi {
+    /// The scope that opens drafts.
+    pub const PREVIEW_SCOPE: &str = "preview";
+
+    /// The directory, below that of a tenant, with the descriptions that it has uploaded through the tenant API.
+    pub const UPLOADS: &str = "uploaded-apis";
+
+    const BODY_BYTES_MAX: u32 = 1 << 20;
+
+    /// Returns the scopes that its callers need.
+    pub fn scopes(&self) -> impl Iterator<Item = &str> {
+        let preview = (self.state == ApiState::Draft).then_some(Self::PREVIEW_SCOPE);
+        self.scope.as_deref().into_iter().chain(preview)
+    }
+
+    #[inline]
+    pub fn blocks(&self) -> bool {
+        self.validation == Validation::Block
+    }
+
+    /// Returns the name of an API whose table has none: that of its file without the extension.
+    pub fn name_of_file(path: &str) -> &str {
+        let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
+        name.rsplit_once('.').map_or(name, |(stem, _)| stem)
+    }
+
+    /// Returns whether a value of the key admits only certain consumers.
+    pub(crate) fn demands_scope(node: &Node) -> bool {
+        node.get("scope").is_some() || node.get("state").and_then(Node::as_text) == Some("draft")
+    }
+
+    /// Returns whether a value of the key refuses any request.
+    pub(crate) fn restricts(node: &Node) -> bool {
+        Self::demands_scope(node) || node.get("validate").and_then(Node::as_text) == Some("block")
+    }
+
+    /// Returns the result and the detail of its stage in `why`.
+    fn explain_request(&self, prefix: &str, method: &str, path: &str) -> (&'static str, String) {
+        let state = if self.state == ApiState::Draft { "draft" } else { "API" };
+        let found = self.api.as_ref().map(|api| api.description.find(prefix, method, path));
+        let (is_described, operation) = match found {
+            Some(Ok(found)) => (true, format!(", operation {}", found.operation.name)),
+            Some(Err(graticule_node_openapi::Mismatch::Path)) => (false, " has no such path".to_owned()),
+            Some(Err(graticule_node_openapi::Mismatch::Method { allowed })) => {
+                (false, format!(" has only {allowed} for this path"))
+            }
+            None => (true, String::new()),
+        };
+        let validation = match self.validation {
+            Validation::Off => "requests are not validated",
+            Validation::Detect => "invalid requests are logged",
+            Validation::Block => "invalid requests are refused",
+        };
+        let result = if self.blocks() && !is_described { "refuses" } else { APPLIES };
+        (result, format!("{state} {}{operation}; {validation}", self.name))
+    }
+}
+
+impl Gate {
+    /// Returns the API of a request.
+    #[inline]
+    pub fn openapi<'g>(&'g self, routes: &MatchedRoutes) -> Option<&'g Inherited<OpenApi>> {
+        self.route(routes.exact).openapi.as_ref()
+    }
+
+    /// Returns the APIs that validate a request: its own first, then those of routes that its path resembles.
+    pub fn validating_apis<'g>(
+        &'g self,
+        routes: &'g MatchedRoutes,
+    ) -> impl Iterator<Item = &'g Inherited<OpenApi>> {
+        let own = self.openapi(routes);
+        let similar =
+            self.applying(routes, |depths| depths.openapi).filter_map(|(_, route)| route.openapi.as_ref());
+        let others = similar.filter(move |other| own.is_none_or(|own| !Arc::ptr_eq(own, other)));
+        own.into_iter().chain(others).filter(|api| api.table.validation != Validation::Off)
+    }
+
+    /// Returns whether the serving node validates a request.
+    #[inline]
+    pub fn validates(&self, routes: &MatchedRoutes) -> bool {
+        (self.openapi(routes).is_some() || !routes.similar.is_empty())
+            && self.validating_apis(routes).next().is_some()
+    }
+
+    /// Returns each API with the route in which it is written.
+    pub fn apis(&self) -> impl Iterator<Item = (&GateRoute, &OpenApi)> {
+        self.routes.iter().filter_map(|route| {
+            let written = route.openapi.as_ref()?;
+            (written.path_prefix == route.path_prefix).then_some((route, &written.table))
+        })
+    }
+
+    /// Returns a short digest of the description by which a request can be refused, if there is one.
+    #[inline]
+    pub(crate) fn blocking_description(&self, routes: &MatchedRoutes) -> Option<NonZeroU64> {
+        if self.openapi(routes).is_none() && routes.similar.is_empty() {
+            return None;
+        }
+        let api = self.validating_apis(routes).find(|api| api.table.blocks())?;
+        Some(NonZeroU64::MIN | api.table.digest.map_or(0, |digest| digest.prefix()))
+    }
+}
+
+fn read(reader: &GateReader<'_>, node: &Node) -> Option<OpenApi> {
+    let diagnostics = reader.diagnostics;
+    if node.as_table().is_none() {
+        mismatch(diagnostics, node, "false, or a table such as { file = \"apis/orders.json\" }");
+        return None;
+    }
+    let table = Table::open(diagnostics, node, KEYS)?;
+    let name = table.optional("name", parsed::<ConsumerName>);
+    let validation = table.or("validate", Validation::Off, one_of(VALIDATIONS));
+    let body_bytes_max = table.or("body_bytes_max", OpenApi::BODY_BYTES_MAX, size(1..=1 << 20));
+    let state = table.or("state", ApiState::Published, one_of(STATES));
+    let scope = table.optional("scope", scope).map(|scope| scope.value);
+    let (file, described) = table.required("file", |_, node| reader.description(node))?.value;
+    let (digest, api) = described.map_or((None, None), |described| (Some(described.digest), described.api));
+    if let Some(api) = &api
+        && validation != Validation::Off
+        && reader.files.reader().is_some_and(|files| files.description_use(&file) == DescriptionUse::Requests)
+    {
+        compile_validator(diagnostics, node, &file, api);
+    }
+    let name = name.as_ref().map_or_else(|| OpenApi::name_of_file(&file), |name| name.value.as_str()).into();
+    Some(OpenApi { name, file, validation, body_bytes_max, state, scope, api, digest })
+}
+
+fn compile_validator(diagnostics: &Diagnostics, node: &Node, file: &str, api: &CompiledApi) {
+    match api.compile_validator() {
+        Ok(validator) => {
+            if let [first, others @ ..] = validator.unchecked() {
+                let more =
+                    if others.is_empty() { String::new() } else { format!(", and {} more", others.len()) };
+                let message = format!("a rule in `{file}` is not checked: {first}{more}");
+                diagnostics.warn(node.location, message, "let the backend check it");
+            }
+        }
+        Err(error) => diagnostics.error_with(
+            node.location,
+            format!("a schema in `{file}` cannot be used: {error}"),
+            "correct the schema, or remove `validate`",
+        ),
+    }
+}
+
+const KEYS: &[Key] = &[key("file", "\"apis/orders.json\""), keys("name validate body_bytes_max state scope")];
+const VALIDATIONS: &[(&str, Validation)] =
+    &[("off", Validation::Off), ("detect", Validation::Detect), ("block", Validation::Block)];
+const STATES: &[(&str, ApiState)] = &[("draft", ApiState::Draft), ("published", ApiState::Published)];
+
+#[cfg(test)]
+mod tests;

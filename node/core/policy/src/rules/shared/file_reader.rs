@@ -1,0 +1,52 @@
+//! The source of the files that documents name.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use bytes::Bytes;
+
+use crate::digest::Digest;
+
+/// Provides the files in a directory of documents. Paths are relative to it, and have no `..`.
+pub trait FileReader: Debug + Send + Sync {
+    /// Returns the contents of a file, or why it cannot be read.
+    fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, String>;
+
+    /// Returns the name of a file in diagnostics.
+    fn name(&self, path: &str) -> String {
+        path.to_owned()
+    }
+
+    /// Returns a number that is certain to differ between any two contents of a file, if there is one.
+    fn version(&self, _path: &str) -> Option<u64> {
+        None
+    }
+
+    /// Returns what a file is needed for if a route names it as the description of an API.
+    fn description_use(&self, _path: &str) -> DescriptionUse {
+        DescriptionUse::Requests
+    }
+
+    /// Returns the trusted certificates in the contents of a file, in DER, or what is wrong with it. Readers
+    /// whose documents are only compared need not decode them.
+    fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+        Ok(vec![contents.to_vec()])
+    }
+}
+
+/// Files in memory, by path.
+impl FileReader for BTreeMap<String, Bytes> {
+    fn read(&self, path: &str, _bytes_max: usize) -> Result<Bytes, String> {
+        self.get(path).cloned().ok_or_else(|| "there is no such file".to_owned())
+    }
+}
+
+/// What a loaded description is needed for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DescriptionUse {
+    Requests,
+    /// It is only compared with another version, so its schemas are not compiled.
+    Comparison,
+    /// It is known to be valid, and the same in all compared documents. It is not read, and this digest stands for it.
+    Unchanged(Digest),
+}
