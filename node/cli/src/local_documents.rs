@@ -1,14 +1,15 @@
 //! Reads the documents of a directory that are to be published.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use graticule_node_api::history::SignedDocument;
-use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath, FILE_BYTES_MAX};
 use graticule_node_control::documents::Documents;
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_policy::document::{LoadedDocuments, with_life, written_life};
-use graticule_node_reader::source::Source;
+use graticule_node_reader::encoding::decode;
 use graticule_node_runtime::world::World;
 
 use super::output::print_error;
@@ -98,15 +99,15 @@ pub(super) fn named_text(documents: &Documents, path: &str) -> Result<String, Fa
     let reader = documents.file_reader();
     let name = reader.name(path);
     let length = std::fs::metadata(documents.directory().join(path)).map_or(0, |metadata| metadata.len());
-    if length > Source::BYTES_MAX as u64 {
-        let limit = Source::BYTES_MAX >> 20;
+    if length > FILE_BYTES_MAX as u64 {
+        let limit = FILE_BYTES_MAX >> 20;
         let problem = format!(
             "it has {length} bytes, and files of a history at most {limit} MiB; divide it into several"
         );
         return Err(unpublishable(&name, &problem));
     }
-    let contents = reader.read(path, Source::BYTES_MAX).map_err(|problem| unpublishable(&name, &problem))?;
-    Source::new(&name, contents).decoded().ok_or_else(|| unpublishable(&name, NOT_TEXT))
+    let contents = reader.read(path, FILE_BYTES_MAX).map_err(|problem| unpublishable(&name, &problem))?;
+    decode(&contents).map(Cow::into_owned).map_err(|_| unpublishable(&name, NOT_TEXT))
 }
 
 fn unpublishable(name: &str, problem: &str) -> Failure {

@@ -37,10 +37,15 @@ impl Adoption {
     }
 }
 
+/// Returns the document that decides whether the tenant API manages the one at `path`: for an upload, its tenant's.
+pub(super) fn deciding(path: &DocumentPath) -> DocumentPath {
+    path.uploader().map_or_else(|| path.clone(), |tenant| DocumentPath::tenant(&tenant))
+}
+
 impl PublishedDocuments {
     /// Returns the changes that are being rolled out, except those of tenants that the tenant API manages.
     pub(super) fn rollouts(&self) -> impl Iterator<Item = u64> {
-        let unmanaged = self.paths().filter(|path| !Adoption::None.leaves(self, path, None));
+        let unmanaged = self.paths().filter(|path| !Adoption::None.leaves(self, &deciding(path), None));
         let changes = unmanaged.filter_map(|path| Some(self.rolling(path)?.change));
         changes.collect::<BTreeSet<_>>().into_iter()
     }

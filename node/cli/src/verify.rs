@@ -62,10 +62,11 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
 
 /// Compares the documents, except for the tenants that the tenant API manages.
 fn plan(published: &PublishedDocuments, local: &LocalDocuments) -> Result<Plan, Failure> {
-    let (managed, differences): (Vec<_>, Vec<_>) = published
-        .differences(local)
-        .into_iter()
-        .partition(|new| Adoption::None.leaves(published, &new.path, new.text.as_deref()));
+    let (managed, differences): (Vec<_>, Vec<_>) =
+        published.differences(local).into_iter().partition(|new| {
+            let deciding = super::managed::deciding(&new.path);
+            Adoption::None.leaves(published, &deciding, local.texts.get(&deciding).map(String::as_str))
+        });
     // If the managed tenants do not fit the directory, their removal is shown as its consequence.
     let with_managed = (!managed.is_empty()).then(|| published.load_with(&differences).ok()).flatten();
     Ok(Plan::of(&published.load()?, with_managed.as_ref().unwrap_or(&local.loaded), differences.len()))

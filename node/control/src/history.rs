@@ -193,6 +193,15 @@ impl HistoryHandle {
         answer.await.ok()
     }
 
+    /// Runs a job that copies so many `bytes`, on the background thread if that takes long.
+    pub(crate) async fn copying<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        if bytes <= INLINE_BYTES_MAX { Some(job()) } else { self.background.run(job).await }
+    }
+
     /// Returns the encoded response to a request of another node.
     pub async fn respond(&self, request: Request) -> Bytes {
         let response = self.call(|reply| HistoryCall::Request { request, is_forwarded: true, reply }).await;
@@ -306,4 +315,6 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(24);
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
 /// The maximum number of queued messages of each kind.
 const CALLS_MAX: usize = 256;
+/// Copying this much takes less than a millisecond.
+pub(crate) const INLINE_BYTES_MAX: usize = 1 << 20;
 const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -36,6 +36,7 @@ mod leases;
 mod link;
 mod links;
 mod load;
+mod long_messages;
 mod loss;
 mod lost;
 mod on_demand;

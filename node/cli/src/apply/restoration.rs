@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use graticule_node_consensus::history::DocumentPath;
 
 use super::draft::Draft;
-use crate::managed::Adoption;
+use crate::managed::{Adoption, deciding};
 use crate::managed_files::{has_same_keys, restored_text, with_suspension};
 use crate::output::{listed, print_error};
 use crate::published::{PublishedDocuments, named_files};
@@ -59,7 +59,7 @@ pub(super) fn leave_the_rest(draft: &mut Draft, published: &PublishedDocuments) 
     });
     draft.is_whole = false;
     rest.filter(|(path, text)| {
-        !Adoption::None.leaves(published, path, Some(text)) && published.differs(path, Some(text))
+        !Adoption::None.leaves(published, &deciding(path), Some(text)) && published.differs(path, Some(text))
     })
     .map(|(path, _)| path)
     .collect()

@@ -8,6 +8,7 @@ use graticule_node_policy::document::{with_life, written_life};
 use super::draft::{DesiredText, Draft};
 use crate::Failure;
 use crate::export_base::ExportBase;
+use crate::managed::deciding;
 use crate::output::listed;
 use crate::published::{Difference, PublishedDocuments, Rolling, is_same_text};
 
@@ -34,11 +35,13 @@ impl Selection {
         let paths: BTreeSet<_> = draft.texts.keys().chain(published.paths()).collect();
         for path in paths {
             let Some(desired) = draft.desired(path) else { continue };
-            let is_restored = draft.restored.contains(path) && published.text(path).is_none();
-            if !is_restored && draft.adoption.leaves(published, path, desired) {
-                selection.managed.push(path.clone());
-            } else {
+            let deciding = deciding(path);
+            let is_restored = draft.restored.contains(&deciding) && published.text(&deciding).is_none();
+            let local = draft.texts.get(&deciding).map(String::as_str);
+            if is_restored || !draft.adoption.leaves(published, &deciding, local) {
                 selection.add(path, desired, published, base);
+            } else if deciding == *path {
+                selection.managed.push(deciding);
             }
         }
         if selection.differences.iter().any(|new| new.text.is_none() && new.path.kind() == DocumentKind::File)

@@ -75,7 +75,14 @@ fn pack<'r>(groups: impl Iterator<Item = &'r Vec<NewRevision>>) -> Vec<Vec<NewRe
     let mut batches: Vec<Vec<NewRevision>> = Vec::new();
     let mut free_bytes = 0;
     for group in groups {
-        if group.iter().map(size).sum::<usize>() > free_bytes {
+        let bytes = group.iter().map(size).sum::<usize>();
+        // Only fleets that can receive long entries accept such a file. It then takes effect with its document.
+        if bytes <= LONG_BATCH_BYTES_MAX && group.iter().any(has_long_file) {
+            batches.push(group.clone());
+            free_bytes = 0;
+            continue;
+        }
+        if bytes > free_bytes {
             free_bytes = 0;
         }
         for revision in group {
@@ -118,6 +125,11 @@ fn parsed(signed: &SignedDocument) -> Option<Arc<TenantDocument>> {
     check_tenant(&Source::new("tenant.toml", signed.text.as_deref()?), None).0
 }
 
+fn has_long_file(revision: &NewRevision) -> bool {
+    let texts = [&revision.document.text, &revision.fallback.text];
+    texts.into_iter().flatten().any(|text| text.len() > Source::BYTES_MAX)
+}
+
 /// Returns an upper bound for the bytes of a revision in the log.
 fn size(revision: &NewRevision) -> usize {
     [&revision.document, &revision.fallback]
@@ -126,9 +138,9 @@ fn size(revision: &NewRevision) -> usize {
         .sum()
 }
 
-/// Leaves room in an entry of the log.
+/// Leaves room in an entry of the log of every release.
 const BATCH_BYTES_MAX: usize = 3 << 20;
-const _: () = assert!(BATCH_BYTES_MAX < Entry::BYTES_MAX);
+const LONG_BATCH_BYTES_MAX: usize = Entry::BYTES_MAX - (1 << 20);
 /// The path, version, key and signature of a document.
 const SIGNATURE_BYTES_MAX: usize = 512;
 

@@ -141,11 +141,11 @@ fn invalid_documents_are_a_finding() {
 #[test]
 fn list_above_the_limit_is_refused_with_its_size() {
     let directory = Directory::new();
-    directory.write("deny.txt", &"192.0.2.1\n".repeat(110_000));
+    directory.write("deny.txt", &format!("# {}\n192.0.2.1\n", "a".repeat(17_000_000 - 13)));
     directory.write(ACME, &(text("acme") + "[networks]\ndeny = ['file:deny.txt']\n"));
     let Err(Failure::Failed(message)) = LocalDocuments::read(&directory.path("")) else { panic!() };
     assert!(
-        message.contains("deny.txt") && message.contains("1100000 bytes") && message.contains("1 MiB"),
+        message.contains("deny.txt") && message.contains("17000000 bytes") && message.contains("16 MiB"),
         "{message}"
     );
 }

@@ -21,10 +21,17 @@ impl FileReader for DirectoryFiles {
             self.disk.read(&self.directory.join(path), bytes_max).map_err(|error| error.to_string())?;
         // Keys of the node can be next to the documents. Errors quote lines, and the history copies files.
         // Without its NUL bytes, UTF-16 reads as ASCII.
-        if String::from_utf8_lossy(&contents).replace('\0', "").contains(PRIVATE_KEY_LABEL) {
+        let text = String::from_utf8_lossy(&contents).replace('\0', "");
+        if text.contains(PRIVATE_KEY_LABEL) && !is_description(&text) {
             return Err("it contains a private key, and documents must not refer to such files".to_owned());
         }
         Ok(contents.into())
+    }
+
+    fn version(&self, path: &str) -> Option<u64> {
+        // The stamps of a history come from signatures. Those of real files can miss a change.
+        self.disk.stamped_list(&self.directory.join("tenants"))?;
+        self.disk.stamp(&self.directory.join(path)).ok()
     }
 
     fn name(&self, path: &str) -> String {
@@ -34,6 +41,12 @@ impl FileReader for DirectoryFiles {
     fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
         parse_listed(contents)
     }
+}
+
+/// Returns whether a text describes an API. Those have keys among their examples.
+fn is_description(text: &str) -> bool {
+    text.trim_start_matches(['\u{feff}', '\u{fffd}']).trim_start().starts_with('{')
+        && text.contains("\"openapi\"")
 }
 
 /// The end of the first line of every kind of private key in PEM.
@@ -64,6 +77,12 @@ mod tests {
                 assert!(error.contains("private key") && !error.contains("c2VjcmV0"), "{error}");
             }
         }
+    }
+
+    #[test]
+    fn key_may_be_an_example_in_a_description_but_in_no_other_json() {
+        assert!(read(br#"{"openapi":"3.1.0","example":"-----BEGIN RSA PRIVATE KEY-----"}"#).is_ok());
+        assert!(read(br#"{"private_key":"-----BEGIN PRIVATE KEY-----"}"#).is_err());
     }
 
     #[test]

@@ -3,10 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use graticule_gossip_core::{Member, NodeName, RegionName};
 use graticule_node_base::BodyError;
-use graticule_node_consensus::history::{Entry, Notice, Request, Response};
+use graticule_node_consensus::history::{ALL_FILES_BYTES_MAX, Entry, Notice, Request, Response};
 use graticule_node_consensus::raft::MESSAGE_BYTES_MAX;
 use graticule_node_mesh::framing::StreamKind;
 use graticule_node_policy::document::DocumentFormat;
@@ -14,7 +14,8 @@ use graticule_node_runtime::task;
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 
-use super::streams::{CALL_TIMEOUT, HISTORY_TIMEOUT, read_all};
+use super::long_messages::{HISTORY_TIMEOUT, TIME_PER_MIB, read_long, time_for, write_long};
+use super::streams::CALL_TIMEOUT;
 use super::{Link, Mesh};
 
 /// What this node has told all peers about its history.
@@ -29,6 +30,13 @@ impl Mesh {
     pub(crate) fn notify(&self, node: &NodeName, notice: &Notice) {
         if let Some(link) = self.links.to(node) {
             send(&link, notice.encode().into());
+        }
+    }
+
+    /// Like [`notify`](Self::notify), for a long notice that is encoded in parts.
+    pub(crate) fn notify_in_parts(&self, node: &NodeName, parts: Vec<Bytes>) {
+        if let Some(link) = self.links.to(node) {
+            send_parts(&link, parts);
         }
     }
 
@@ -93,9 +101,18 @@ impl Mesh {
     /// Sends a request with a small response to a node, and returns that response.
     pub(crate) async fn call_history(&self, node: &NodeName, request: &Request) -> Result<Response, String> {
         let link = self.links.to(node).ok_or_else(|| format!("there is no tunnel to `{node}`"))?;
-        let called = timeout(CALL_TIMEOUT, call_history(&link.connection, request)).await;
-        let called =
-            called.map_err(|_| format!("`{node}` did not answer within {} s", CALL_TIMEOUT.as_secs()))?;
+        let bytes = if let Request::Submit(Entry::Change(change)) = request { change.bytes() } else { 0 };
+        let request = request.clone();
+        let encode = move || Bytes::from(request.encode());
+        let encoded = match &self.history {
+            Some(history) => {
+                history.copying(bytes, encode).await.ok_or("encoding the request has panicked")?
+            }
+            None => encode(),
+        };
+        let time = CALL_TIMEOUT + TIME_PER_MIB * (bytes >> 20) as u32;
+        let called = timeout(time, call_encoded(&link.connection, encoded)).await;
+        let called = called.map_err(|_| format!("`{node}` did not answer within {} s", time.as_secs()))?;
         if called.as_ref().is_ok_and(Bytes::is_empty) {
             return Err(format!(
                 "`{node}` takes no part in the history; add `[history]` to its configuration"
@@ -112,8 +129,8 @@ impl Mesh {
     }
 
     pub(super) async fn take_notice(&self, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
-        let bytes = timeout(HISTORY_TIMEOUT, read_all(&mut stream, NOTICE_BYTES_MAX)).await??;
-        let notice = Notice::decode(&bytes)?;
+        let bytes = read_long(&mut stream, NOTICE_BYTES_MAX).await?;
+        let notice = Notice::decode_shared(&bytes)?;
         if let Some(history) = &self.history {
             history.notice(link.peer.node.clone(), notice);
         }
@@ -126,47 +143,51 @@ impl Mesh {
         mut receiver: RecvStream,
     ) -> Result<(), BodyError> {
         let history = self.history.as_ref().ok_or("this node takes no part in the history")?;
-        let request = Request::decode(&read_all(&mut receiver, REQUEST_BYTES_MAX).await?)?;
-        sender.write_chunk(history.respond(request).await).await?;
-        sender.finish()?;
-        Ok(())
+        let bytes = read_long(&mut receiver, REQUEST_BYTES_MAX).await?;
+        let request = history.copying(bytes.len(), move || Request::decode(&bytes)).await;
+        let response =
+            timeout(HISTORY_TIMEOUT, history.respond(request.ok_or("decoding the request has panicked")??))
+                .await?;
+        write_long(&mut sender, vec![response]).await
     }
 }
 
 /// Sends a request about the history and returns the encoded response.
 pub(crate) async fn call_history(connection: &Connection, request: &Request) -> Result<Bytes, BodyError> {
-    let called = async {
-        let (mut sender, mut receiver) = connection.open_bi().await?;
-        sender.write_chunk(framed(&request.encode())).await?;
-        sender.finish()?;
-        read_all(&mut receiver, RESPONSE_BYTES_MAX).await
-    };
-    let called = timeout(HISTORY_TIMEOUT, called).await;
-    called.map_err(|_| format!("the response takes more than {} s", HISTORY_TIMEOUT.as_secs()))?
+    call_encoded(connection, request.encode().into()).await
+}
+
+async fn call_encoded(connection: &Connection, request: Bytes) -> Result<Bytes, BodyError> {
+    let (mut sender, mut receiver) = timeout(HISTORY_TIMEOUT, connection.open_bi()).await??;
+    write_long(&mut sender, framed(vec![request])).await?;
+    read_long(&mut receiver, RESPONSE_BYTES_MAX).await
 }
 
 fn send(link: &Link, message: Bytes) {
+    send_parts(link, vec![message]);
+}
+
+fn send_parts(link: &Link, parts: Vec<Bytes>) {
     let Ok(slot) = Arc::clone(&link.notice_slots).try_acquire_owned() else { return };
     let connection = link.connection.clone();
+    let time = time_for(parts.iter().map(Bytes::len).sum());
     task::spawn_detached("history notice", async move {
         let sending = async {
             let mut stream = connection.open_uni().await?;
-            stream.write_chunk(framed(&message)).await?;
-            stream.finish()?;
+            write_long(&mut stream, framed(parts)).await?;
             // The slot limits what has not arrived yet.
             let _ = stream.stopped().await;
             Ok::<_, BodyError>(())
         };
         // What is lost is repeated.
-        let _ = timeout(HISTORY_TIMEOUT, sending).await;
+        let _ = timeout(time, sending).await;
         drop(slot);
     });
 }
 
-fn framed(message: &[u8]) -> Bytes {
-    let mut whole = BytesMut::from(&StreamKind::History.preface()[..]);
-    whole.extend_from_slice(message);
-    whole.freeze()
+fn framed(mut parts: Vec<Bytes>) -> Vec<Bytes> {
+    parts.insert(0, Bytes::copy_from_slice(&StreamKind::History.preface()));
+    parts
 }
 
 /// Notices are repeated every 2 s, and a peer forgets one after 10 s.
@@ -175,5 +196,5 @@ const TURNS: u64 = 3;
 const ENVELOPE_BYTES_MAX: usize = 1_024;
 const NOTICE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + ENVELOPE_BYTES_MAX;
 const REQUEST_BYTES_MAX: usize = Entry::BYTES_MAX + ENVELOPE_BYTES_MAX;
-/// All documents of a fleet, in up to four versions.
-const RESPONSE_BYTES_MAX: usize = 512 << 20;
+/// All documents of a fleet, in up to four versions, and all files.
+const RESPONSE_BYTES_MAX: usize = (512 << 20) + ALL_FILES_BYTES_MAX;

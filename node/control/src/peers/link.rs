@@ -13,7 +13,7 @@ use quinn::Connection;
 use rand::Rng;
 use tokio::time::timeout;
 
-use super::streams::HISTORY_TIMEOUT;
+use super::long_messages::HISTORY_TIMEOUT;
 use super::tracking::Outage;
 use super::{Mesh, Role};
 
@@ -112,7 +112,7 @@ impl Mesh {
             };
             tracing::info!(node = %peer.node, "tunnel renewed with a newer certificate");
             task::spawn_detached("replaced tunnel", async move {
-                // No call takes longer.
+                // Only the longest messages of the history take longer, and these are repeated.
                 if timeout(HISTORY_TIMEOUT, &mut serving).await.is_err() {
                     tunnel::close_superseded(&connection);
                 }

@@ -113,8 +113,7 @@ impl Mesh {
             let mesh = Rc::clone(self);
             let link = Rc::clone(link);
             task::spawn_detached("control stream", async move {
-                let outcome = timeout(HISTORY_TIMEOUT, mesh.answer(&link, sender, receiver)).await;
-                if let Err(error) = outcome.unwrap_or_else(|_| Err("timed out".into())) {
+                if let Err(error) = mesh.answer(&link, sender, receiver).await {
                     tracing::debug!(node = %link.peer.node, %error, "cannot answer a request on a control tunnel");
                 }
             });
@@ -287,7 +286,5 @@ const CALL_BYTES_MAX: usize = 4 * 1024;
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a chunk that is read from a stream at once.
 const READ_BYTES_MAX: usize = 64 * 1024;
-/// The time for a call about the history. All documents of a large fleet take seconds on a slow link.
-pub(super) const HISTORY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time from the first byte of a peer's request to the last byte of the answer.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);

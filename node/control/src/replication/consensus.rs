@@ -177,6 +177,7 @@ impl SharedConsensus {
     fn execute(&self, output: Output<'_, LeaseReply>) {
         match output {
             Output::Send { to, notice } => self.mesh.notify(to, notice),
+            Output::SendParts { to, parts } => self.mesh.notify_in_parts(to, parts),
             Output::Broadcast(notice) => self.mesh.broadcast(notice),
             // The node may have stopped waiting.
             Output::Answer { reply, answer } => drop(reply.send(answer)),

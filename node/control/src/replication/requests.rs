@@ -5,10 +5,12 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Progress, Request, Response,
-    SubmitError, VoterChange, check_change_with, check_fallbacks_readable, check_readable, summary,
+    SubmitError, VoterChange, check_change_with, check_fallbacks_readable, check_readable, check_size_for,
+    summary,
 };
 use graticule_node_consensus::raft::{Replica, ReplicaError};
 use graticule_node_consensus::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
@@ -36,9 +38,16 @@ type Reply = oneshot::Sender<Response>;
 
 /// A change that has passed the leader's checks.
 enum Accepted {
-    New(Entry),
+    /// The encoded entry.
+    New(Bytes),
     /// The log has it at this index, for example because the response to the first attempt was lost.
     Known(u64),
+}
+
+impl Accepted {
+    fn of(entry: &Entry) -> Self {
+        Self::New(entry.encode().into())
+    }
 }
 
 impl Requests {
@@ -83,6 +92,13 @@ impl Requests {
         catch_up: &CatchUp,
     ) {
         let catalogue = documents.catalogue();
+        // A leader of an earlier release would drop the call without a reason.
+        if let Request::Submit(Entry::Change(change)) = &request
+            && let Some((node, format)) = self.context.mesh.oldest_node()
+            && let Err(problem) = check_size_for(change, &node, format)
+        {
+            return send(reply, Response::rejected(&problem));
+        }
         let response = match request {
             Request::Since(index) => self.records_since(index, catalogue),
             Request::Report(change) => {
@@ -161,15 +177,15 @@ impl Requests {
         let accepted = match entry {
             Entry::Change(change) => self.accept(change, catalogue).await,
             Entry::Halt(Halt { change, reason, .. }) => {
-                Ok(Accepted::New(Entry::Halt(rollouts::halt(&self.context, catalogue, change, reason).await)))
+                Ok(Accepted::of(&Entry::Halt(rollouts::halt(&self.context, catalogue, change, reason).await)))
             }
             Entry::Memo(mut memo) => {
                 if let Some(call) = &mut memo.call {
                     call.accepted_ms = self.context.wall_ms();
                 }
-                Ok(Accepted::New(Entry::Memo(memo)))
+                Ok(Accepted::of(&Entry::Memo(memo)))
             }
-            entry @ Entry::Counts(_) => Ok(Accepted::New(entry)),
+            entry @ Entry::Counts(_) => Ok(Accepted::of(&entry)),
             Entry::Stage(_) | Entry::Voter(_) | Entry::Holders(_) => {
                 Err("only the leader writes such entries".to_owned())
             }
@@ -188,7 +204,7 @@ impl Requests {
                 }
             }
             Ok(Accepted::New(entry)) => {
-                match self.context.consensus.change(|consensus| consensus.propose(&entry, now)) {
+                match self.context.consensus.change(|consensus| consensus.propose_encoded(entry, now)) {
                     Ok(position) => return self.pending.add(Awaited::Entry(position), now, reply, send),
                     Err(ReplicaError::NotLeader(_)) => Response::ask_again(),
                     Err(error) => Response::rejected(&error),
@@ -226,7 +242,7 @@ impl Requests {
                 check_fallbacks_readable(claims, &catalogue, &change, &node, format)?;
             }
             let summary = Some(summary(&catalogue, change.main_revisions()));
-            Ok(Accepted::New(Entry::Change(Change { summary, ..change })))
+            Ok(Accepted::of(&Entry::Change(Change { summary, ..change })))
         };
         let mut claims = self.claims.take();
         let checking = self.context.background.run(move || (check(&mut claims), claims));

@@ -8,10 +8,13 @@ mod admission;
 mod amendment;
 mod catalogue;
 mod claim_index;
+mod compared_files;
 mod document_path;
 mod entry;
 mod erasures;
+mod file_limits;
 mod in_force;
+mod long_votes;
 mod memo;
 mod messages;
 mod outcome;
@@ -25,13 +28,13 @@ mod signature;
 mod signer_networks;
 mod signer_rights;
 mod summary;
+mod tenant_check;
 #[cfg(test)]
 pub(crate) mod testing;
 mod unchecked;
 
 pub use acceptance::{
     ChangeRefusal, check_change, check_change_with, check_fallbacks_readable, check_founding, check_readable,
-    check_tenant_document,
 };
 pub use catalogue::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
@@ -42,6 +45,7 @@ pub use claim_index::ClaimIndex;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
 pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
 pub use erasures::{Erasure, Erasures};
+pub use file_limits::{ALL_FILES_BYTES_MAX, FILE_BYTES_MAX, check_size_for};
 pub use in_force::DocumentsInForce;
 pub use memo::{CallRecord, Memo};
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
@@ -54,4 +58,5 @@ pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_reg
 pub use signature::{Contents, Signature, SignedDocument};
 pub use signer_rights::{RecordProblem, RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 pub use summary::summary;
+pub use tenant_check::{check_tenant_document, check_tenant_document_with};
 pub use unchecked::UncheckedDocuments;

@@ -10,7 +10,6 @@ use graticule_node_policy::document::{
     check_plan, check_tenant, first_conflict, load, load_with_files,
 };
 use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
-use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::{MANAGED_MARK, Source};
 
 use super::admission::Admissions;
@@ -19,6 +18,7 @@ use super::catalogue::Catalogue;
 use super::claim_index::ClaimIndex;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
+use super::file_limits::{check_file_for, check_files, check_sizes};
 use super::messages::CONFLICT_TAG;
 use super::outcome::{Outcome, first_error, valid};
 use super::permission::needs_stages;
@@ -68,6 +68,7 @@ pub fn check_change_with(
     let proposal = Proposal { catalogue, change, root, rights: root.rights(published.as_ref()), index };
     catalogue.check(change).map_err(|rejection| rejection.to_string())?;
     proposal.check_signatures().map_err(ChangeRefusal::Signature)?;
+    check_files(catalogue, change)?;
     let fleet = proposal.check_documents(&Outcome::active(catalogue))?;
     let fleet = fleet.fleet();
     change
@@ -99,56 +100,9 @@ pub fn check_change_with(
     Ok(proposal.check_immediate()?)
 }
 
-/// Returns the errors and warnings of one tenant's document with the active fleet document, plans and files, and with
-/// the limits of its signer. Other tenants are not compared.
-pub fn check_tenant_document(
-    catalogue: &Catalogue,
-    rights: &SignerRights,
-    document: &SignedDocument,
-) -> Vec<Diagnostic> {
-    let Some(source) = document.source() else { return Vec::new() };
-    let exceeded = rights.exceeded_plan_limits(&document.key, &source);
-    let active = Outcome::active(catalogue);
-    let plans = active.plans();
-    let fleet = active.fleet().ok();
-    let (tenant, more) = plans.check_tenant(&source, fleet.as_deref());
-    let mut found = causes(exceeded, more);
-    // A leader of an earlier release does not check this, so the tenant API cannot leave it to the leader.
-    if let Some((tenant, fleet)) = tenant.as_ref().zip(fleet.as_ref())
-        && !found.iter().any(Diagnostic::is_error)
-    {
-        let admissions = Admissions { catalogue, rights, fleet, plans_before: &plans, plans_after: &plans };
-        found.extend(admissions.errors(document, tenant));
-    }
-    if let Some(Err(problem)) = tenant.map(|tenant| active.check_files(&tenant)) {
-        let diagnostics = Diagnostics::new(&source.name);
-        diagnostics.error(Location::Document, problem);
-        found.extend(diagnostics.into_diagnostics());
-    }
-    found
-}
-
-/// Combines the limits that a signer has `exceeded` with the `other` diagnostics of a document, without those that
-/// only follow from another.
-fn causes(mut exceeded: Vec<Diagnostic>, mut other: Vec<Diagnostic>) -> Vec<Diagnostic> {
-    let is_unknown_name = |found: &Diagnostic| matches!(found.cause, Cause::UnknownKey | Cause::UnknownBase);
-    // No signer can write a misspelled key or plan.
-    exceeded.retain(|limit| {
-        let is_here = |found: &Diagnostic| {
-            found.file == limit.file && found.line == limit.line && found.column == limit.column
-        };
-        !other.iter().any(|found| is_here(found) && is_unknown_name(found))
-    });
-    // The plan may have all that the tenant lacks without it.
-    let lacks_plan =
-        exceeded.iter().any(|limit| matches!(&limit.cause, Cause::MissingKey(key) if &**key == "plan"));
-    other.retain(|found| !exceeded.contains(found) && (!lacks_plan || is_unknown_name(found)));
-    exceeded.extend(other);
-    exceeded
-}
-
 /// Checks the documents with which a history begins.
 pub fn check_founding(documents: &[SignedDocument], root: RootSigners<'_>) -> Result<(), String> {
+    check_sizes(&Catalogue::default(), documents.iter())?;
     let loaded = load_all(documents)?;
     let fleet = &loaded.policy.fleet;
     let mesh = root.mesh;
@@ -204,7 +158,11 @@ pub fn check_readable<'d>(
     node: &NodeName,
     format: DocumentFormat,
 ) -> Result<(), String> {
-    for document in documents.into_iter().filter(|document| document.path.kind() != DocumentKind::File) {
+    for document in documents {
+        if document.path.is_file() {
+            check_file_for(document, node, format)?;
+            continue;
+        }
         if document.path.is_plan() && format < DocumentFormat::PLANS {
             return Err(format!(
                 "{}: `{node}` runs an earlier release that has no plans; upgrade all nodes first",

@@ -31,6 +31,7 @@ mod record;
 mod recovery;
 mod texts;
 mod update;
+mod uploads;
 
 pub use change_record::{ChangeRecord, ChangeState, ChangedDocument};
 pub(super) use document_record::DocumentRecord;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use graticule_node_policy::policy::{PlanName, TenantId};
+use graticule_node_policy::policy::{OpenApi, PlanName, TenantId};
 
 /// The path of a document, as in a directory of documents: `fleet.toml`, `tenants/ID.toml`,
 /// `plans/NAME.toml`, or another file that documents refer to.
@@ -50,6 +50,25 @@ impl DocumentPath {
 
     pub fn plan(name: &PlanName) -> Self {
         Self(format!("{PLANS}{name}{EXTENSION}").into())
+    }
+
+    /// Returns the path of a description that is uploaded through the tenant API. Fails for a tenant whose id is the
+    /// name of a directory of documents.
+    pub fn upload(tenant: &TenantId, name: &str) -> Option<Self> {
+        let path: Self = format!("{tenant}/{UPLOADS}/{name}.json").parse().ok()?;
+        path.uploader().is_some().then_some(path)
+    }
+
+    /// Returns the tenant whose upload has this path.
+    pub fn uploader(&self) -> Option<TenantId> {
+        let (tenant, rest) = self.0.split_once('/')?;
+        let is_upload = rest.strip_prefix(UPLOADS)?.starts_with('/') && !self.0.starts_with(PLANS);
+        if is_upload { tenant.parse().ok() } else { None }
+    }
+
+    /// Returns a range of paths that includes all uploads of a tenant.
+    pub(super) fn uploads(tenant: &TenantId) -> Range<Self> {
+        Self(format!("{tenant}/{UPLOADS}/").into())..Self(format!("{tenant}/{UPLOADS}0").into())
     }
 
     /// Returns a range of paths that includes those of all plans.
@@ -151,6 +170,7 @@ impl fmt::Debug for DocumentPath {
 const FLEET: &str = "fleet.toml";
 const TENANTS: &str = "tenants/";
 const PLANS: &str = "plans/";
+const UPLOADS: &str = OpenApi::UPLOADS;
 const EXTENSION: &str = ".toml";
 const PATH_BYTES_MAX: usize = 255;
 

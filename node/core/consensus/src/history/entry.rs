@@ -131,6 +131,11 @@ impl Change {
         self.revisions.iter().map(|revision| &revision.document)
     }
 
+    /// Returns the size of all its texts.
+    pub fn bytes(&self) -> usize {
+        self.revisions.iter().map(|revision| revision.document.bytes() + revision.fallback.bytes()).sum()
+    }
+
     /// Returns whether it replaces each of the versions that are in force of one tenant, in the order of
     /// [`Catalogue::versions_in_force`](super::Catalogue::versions_in_force). Their rollout continues, or stays halted.
     pub fn is_amendment(&self) -> bool {

@@ -43,6 +43,8 @@ impl<'a> Outcome<'a> {
     /// Returns a document, unless it is removed or was never published.
     pub(super) fn get(&self, path: &DocumentPath) -> Option<&'a SignedDocument> {
         let document = self.replaced.get(path).copied().or_else(|| self.catalogue.active(path));
+        // Only some nodes may have a new upload, together with the version of its tenant that names it.
+        let document = document.or_else(|| self.catalogue.latest_upload(path));
         document.filter(|document| document.contents.is_some())
     }
 

@@ -1,6 +1,6 @@
 //! Compares what documents permit before and after a change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::slice;
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use graticule_node_policy::document::{LoadedDocuments, load_with_files};
 use graticule_node_reader::source::MANAGED_MARK;
 
 use super::catalogue::{Catalogue, DocumentRecord};
+use super::compared_files::ComparedFiles;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Revision;
 use super::outcome::Outcome;
@@ -112,10 +113,11 @@ fn versions_from<'a>(
 ) -> [Option<LoadedDocuments>; 2] {
     let after = before.clone().with(revisions.iter().map(|revision| &revision.document));
     let tenants = affected_tenants(catalogue, &after);
+    let changed: BTreeSet<_> = after.replaced().collect();
     [before, &after].map(|outcome| {
         let sources =
             tenants.iter().filter_map(|path| outcome.get(path)?.source()).chain(outcome.plan_sources());
-        let files: BTreeMap<_, _> = outcome.files().filter_map(SignedDocument::file).collect();
+        let files = ComparedFiles::new(outcome.files(), &changed);
         let fleet = outcome.get(&DocumentPath::fleet())?.source()?;
         load_with_files(&fleet, &sources.collect::<Vec<_>>(), Arc::new(files)).ok()
     })

@@ -110,6 +110,11 @@ impl SignedDocument {
         document.map(|document| document.fleet().clone())
     }
 
+    /// Returns the size of the contents.
+    pub fn bytes(&self) -> usize {
+        self.contents.as_deref().map_or(0, <[u8]>::len)
+    }
+
     /// Returns the digest of the contents.
     pub fn digest(&self) -> Option<Digest> {
         self.contents.as_ref().map(|contents| Digest::of(&**contents))

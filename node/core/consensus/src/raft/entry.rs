@@ -107,8 +107,8 @@ pub(super) fn positions(previous: Position, entries: &[LogEntry], term: u64) -> 
     is_possible.then(|| LogEntries::from_iter(previous.into(), entries))
 }
 
-/// The maximum length of a command's payload: 4 MiB.
-pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
+/// The maximum length of a command's payload: 40 MiB, for a file of 16 MiB and the version to return to.
+pub const PAYLOAD_BYTES_MAX: usize = 40 << 20;
 /// The maximum index of a snapshot that another voter has sent. Indexes that are counted up from it cannot
 /// overflow.
 pub(super) const SNAPSHOT_INDEX_MAX: u64 = u64::MAX / 2;

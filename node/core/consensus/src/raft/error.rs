@@ -11,7 +11,7 @@ pub enum ReplicaError {
     #[error("this voter is not the leader")]
     NotLeader(Option<VoterId>),
     /// The payload exceeds [`PAYLOAD_BYTES_MAX`](super::PAYLOAD_BYTES_MAX).
-    #[error("the entry exceeds 4 MiB")]
+    #[error("the entry exceeds 40 MiB")]
     TooLarge,
     /// The voter belongs to a history already.
     #[error("this node already belongs to a history")]

@@ -113,7 +113,24 @@ impl VoterMessage {
         }
     }
 
-    /// Decodes a whole message, which has at most [`MESSAGE_BYTES_MAX`]. Payloads are copied, so that an
+    /// Returns the encoding in parts if the message ends with a long payload, whose memory the last part shares.
+    pub(crate) fn encode_long(&self) -> Option<Vec<Bytes>> {
+        let Self::AppendCall(call) = self else { return None };
+        let LogEntry::Command(payload) = call.entries.last()? else { return None };
+        if payload.len() <= MESSAGE_PAYLOAD_BYTES {
+            return None;
+        }
+        let mut without_payload = call.clone();
+        *without_payload.entries.last_mut()? = LogEntry::Command(Bytes::new());
+        let mut head = BytesMut::new();
+        Self::AppendCall(without_payload).encode(&mut head);
+        // The head ends with the length and the kind of the last entry.
+        let kind_at = head.len() - 1;
+        head[kind_at - LENGTH_BYTES..kind_at].copy_from_slice(&(payload.len() as u32 + 1).to_be_bytes());
+        Some(vec![head.freeze(), payload.clone()])
+    }
+
+    /// Decodes a whole message, which has at most [`MESSAGE_BYTES_MAX`]. Short payloads are copied, so that an
     /// entry does not keep the memory of all others.
     pub fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
         if bytes.len() > MESSAGE_BYTES_MAX {
@@ -177,7 +194,12 @@ impl AppendCall {
         for _ in 0..count {
             let length = bytes.try_get_u32()? as usize;
             let entry = bytes.get(..length).ok_or(DecodeError::Truncated)?;
-            call.entries.push(LogEntry::decode(Bytes::copy_from_slice(entry))?);
+            let entry = if length > MESSAGE_PAYLOAD_BYTES {
+                bytes.slice(..length)
+            } else {
+                Bytes::copy_from_slice(entry)
+            };
+            call.entries.push(LogEntry::decode(entry)?);
             bytes.advance(length);
         }
         Ok(call)

@@ -41,6 +41,11 @@ pub enum Output<'a, L> {
         to: &'a NodeName,
         notice: &'a Notice,
     },
+    /// Sends a long notice that is encoded in parts.
+    SendParts {
+        to: &'a NodeName,
+        parts: Vec<Bytes>,
+    },
     /// Sends a notice to all connected nodes.
     Broadcast(&'a Notice),
     Answer {
@@ -157,7 +162,12 @@ impl<L> Consensus<L> {
     }
 
     pub fn propose(&mut self, entry: &Entry, now: Moment) -> Result<Position, ReplicaError> {
-        self.replica.propose(entry.encode().into(), now)
+        self.propose_encoded(entry.encode().into(), now)
+    }
+
+    /// Like [`propose`](Self::propose), for an entry that can take long to encode.
+    pub fn propose_encoded(&mut self, entry: Bytes, now: Moment) -> Result<Position, ReplicaError> {
+        self.replica.propose(entry, now)
     }
 
     /// Returns the committed entries that the catalogue lacks, with their indexes.
@@ -329,6 +339,13 @@ impl<L> Consensus<L> {
     fn flush_replica(&mut self, now: Moment, emit: &mut impl FnMut(Output<'_, L>)) -> bool {
         let output = self.replica.ready();
         for (voter, message) in output.send {
+            if let Some((parts, node)) =
+                message.encode_long().and_then(|parts| Some((parts, self.node_of(voter)?)))
+            {
+                let parts = Notice::encode_vote(self.replica.id().0, voter.0, parts);
+                emit(Output::SendParts { to: &node, parts });
+                continue;
+            }
             let mut encoded = BytesMut::new();
             message.encode(&mut encoded);
             let notice = Notice::Vote { from: self.replica.id().0, to: voter.0, message: encoded.freeze() };

@@ -1,7 +1,10 @@
 //! Tests that the limits for new documents hold for every version of a change, and spare what is in force.
 
+use graticule_node_reader::diagnostics::Diagnostic;
+
 use super::*;
 use crate::history::Revision;
+use crate::history::check_tenant_document;
 use crate::history::testing::{Author, append, change, fleet, immediate, mesh, published};
 
 const PLAN: &str = "pools = 'app'\naccess = 'anyone'\nmatch = [{ host = '{id}.app.example' }]\nresidency = { allow = ['country:DE'], binding = true }";

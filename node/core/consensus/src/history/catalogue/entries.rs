@@ -194,7 +194,14 @@ impl Catalogue {
             Ending::Kept => FailureOutcome::Halted,
         };
         // The reason for a change of several documents can quote the others.
-        let reason = if change.documents.len() == 1 { reason } else { reason.and(Some(SHARED_REASON)) };
+        let subjects: BTreeSet<_> = change
+            .documents
+            .iter()
+            .map(|changed| {
+                changed.path.uploader().map_or_else(|| changed.path.clone(), |id| DocumentPath::tenant(&id))
+            })
+            .collect();
+        let reason = if subjects.len() == 1 { reason } else { reason.and(Some(SHARED_REASON)) };
         for changed in &change.documents {
             let Some(mut record) = self.document(&changed.path).cloned() else { continue };
             if changed.path.is_tenant()

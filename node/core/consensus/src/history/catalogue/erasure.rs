@@ -13,7 +13,7 @@ use super::change_record::{ChangeRecord, ChangeState};
 use super::document_record::DocumentRecord;
 use super::kept_text::{KeptText, TextOrigin};
 use super::record::{Record, RecordKey};
-use crate::history::document_path::DocumentPath;
+use crate::history::document_path::{DocumentKind, DocumentPath};
 use crate::history::erasures::{Erasure, Erasures};
 
 impl Catalogue {
@@ -177,6 +177,10 @@ impl Catalogue {
             }
             let text = String::from_utf8_lossy(text);
             files.retain(|file| !text.contains(file.as_str()));
+        }
+        // Its uploads are its own, whichever texts are kept, and whoever else mentions them.
+        if let DocumentKind::Tenant(id) = tenant.path.kind() {
+            files.extend(self.upload_records(&id).into_iter().map(|upload| upload.path.clone()));
         }
         files
     }

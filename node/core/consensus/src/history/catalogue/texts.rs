@@ -63,6 +63,13 @@ impl Catalogue {
                 record.failure = None;
                 self.erase_summaries(&record.path);
             }
+            if record.path.uploader().is_some() {
+                // A tenant chooses their number and sizes.
+                earlier.clear();
+                if self.is_withdrawn_upload(&record) {
+                    record.previous = None;
+                }
+            }
             trim(&mut earlier, Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
             record.texts = Some(Box::new(Texts { origin: origin.clone(), earlier }));
             self.put_document(record);

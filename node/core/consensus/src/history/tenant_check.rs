@@ -1,0 +1,67 @@
+//! Finds all errors in the document of one tenant, so that the tenant API can point at them.
+
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
+
+use super::admission::Admissions;
+use super::catalogue::Catalogue;
+use super::outcome::Outcome;
+use super::signature::SignedDocument;
+use super::signer_rights::SignerRights;
+
+/// Returns the errors and warnings of one tenant's document with the active fleet document, plans and files, and with
+/// the limits of its signer. Other tenants are not compared.
+pub fn check_tenant_document(
+    catalogue: &Catalogue,
+    rights: &SignerRights,
+    document: &SignedDocument,
+) -> Vec<Diagnostic> {
+    check_tenant_document_with(catalogue, rights, document, None)
+}
+
+/// Like [`check_tenant_document`], for a document that is published together with a `file`.
+pub fn check_tenant_document_with(
+    catalogue: &Catalogue,
+    rights: &SignerRights,
+    document: &SignedDocument,
+    file: Option<&SignedDocument>,
+) -> Vec<Diagnostic> {
+    let Some(source) = document.source() else { return Vec::new() };
+    let exceeded = rights.exceeded_plan_limits(&document.key, &source);
+    let active = Outcome::active(catalogue).with(file);
+    let plans = active.plans();
+    let fleet = active.fleet().ok();
+    let (tenant, more) = plans.check_tenant(&source, fleet.as_deref());
+    let mut found = causes(exceeded, more);
+    // A leader of an earlier release does not check this, so the tenant API cannot leave it to the leader.
+    if let Some((tenant, fleet)) = tenant.as_ref().zip(fleet.as_ref())
+        && !found.iter().any(Diagnostic::is_error)
+    {
+        let admissions = Admissions { catalogue, rights, fleet, plans_before: &plans, plans_after: &plans };
+        found.extend(admissions.errors(document, tenant));
+    }
+    if let Some(Err(problem)) = tenant.map(|tenant| active.check_files(&tenant)) {
+        let diagnostics = Diagnostics::new(&source.name);
+        diagnostics.error(Location::Document, problem);
+        found.extend(diagnostics.into_diagnostics());
+    }
+    found
+}
+
+/// Combines the limits that a signer has `exceeded` with the `other` diagnostics of a document, without those that
+/// only follow from another.
+fn causes(mut exceeded: Vec<Diagnostic>, mut other: Vec<Diagnostic>) -> Vec<Diagnostic> {
+    let is_unknown_name = |found: &Diagnostic| matches!(found.cause, Cause::UnknownKey | Cause::UnknownBase);
+    // No signer can write a misspelled key or plan.
+    exceeded.retain(|limit| {
+        let is_here = |found: &Diagnostic| {
+            found.file == limit.file && found.line == limit.line && found.column == limit.column
+        };
+        !other.iter().any(|found| is_here(found) && is_unknown_name(found))
+    });
+    // The plan may have all that the tenant lacks without it.
+    let lacks_plan =
+        exceeded.iter().any(|limit| matches!(&limit.cause, Cause::MissingKey(key) if &**key == "plan"));
+    other.retain(|found| !exceeded.contains(found) && (!lacks_plan || is_unknown_name(found)));
+    exceeded.extend(other);
+    exceeded
+}
