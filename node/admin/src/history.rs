@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -21,12 +21,7 @@ use tokio::time::timeout;
 
 use super::problems::{bad_query, by_a_page, in_background, no_history, panicked, parameters, problem};
 use super::requirement::Requirement;
-use super::{AdminState, confirmation, history_position};
-
-/// The limit for the documents in one call.
-pub(super) fn body_limit() -> DefaultBodyLimit {
-    DefaultBodyLimit::max(BODY_BYTES_MAX)
-}
+use super::{AdminState, confirmation, history_position, long_bodies};
 
 pub(super) async fn overview(
     State(state): State<Arc<AdminState>>,
@@ -193,7 +188,7 @@ pub(super) async fn found(
     State(state): State<Arc<AdminState>>,
     Extension(requirement): Extension<Requirement>,
     headers: HeaderMap,
-    body: Bytes,
+    body: Body,
 ) -> Response {
     let founding = async {
         let history = changeable(&state, &headers)?;
@@ -223,7 +218,7 @@ pub(super) async fn change(
     State(state): State<Arc<AdminState>>,
     Extension(requirement): Extension<Requirement>,
     headers: HeaderMap,
-    body: Bytes,
+    body: Body,
 ) -> Response {
     let changing = async {
         let history = changeable(&state, &headers)?;
@@ -285,9 +280,10 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
 /// Reads and converts a body on the background thread, because it can contain all documents of a fleet.
 async fn read_large<T: DeserializeOwned + 'static, U: Send + 'static>(
     state: &AdminState,
-    body: Bytes,
+    body: Body,
     convert: fn(T) -> Result<U, Problem>,
 ) -> Result<U, Problem> {
+    let body = long_bodies::read(body, BODY_BYTES_MAX).await?;
     let converted = state.background.run(move || read(&body).and_then(convert)).await;
     converted.ok_or_else(super::problems::panicked)?
 }
@@ -391,7 +387,8 @@ pub(super) async fn unconfirmed(
     asking.await.unwrap_or_else(problem)
 }
 
-const BODY_BYTES_MAX: usize = 64 << 20;
+/// The limit for the documents in one call. Escapes in JSON can double the size of a description.
+const BODY_BYTES_MAX: usize = 256 << 20;
 /// How long a change without `require_all` waits for the nodes.
 const BRIEF_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a call that only asks waits for them.

@@ -49,6 +49,7 @@ mod history_use;
 mod host;
 mod key_uses;
 mod lists;
+mod long_bodies;
 mod metrics_page;
 mod missing_endpoints;
 mod models;
@@ -259,9 +260,9 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::HistoryTexts => get(history::texts),
         Route::HistoryUse => get(history_use::get),
         Route::HistoryUnconfirmed => get(history::unconfirmed),
-        Route::HistoryFound => post(history::found).layer(history::body_limit()),
+        Route::HistoryFound => post(history::found),
         Route::HistoryRecover => post(history::recover),
-        Route::HistoryChanges => post(history::change).layer(history::body_limit()),
+        Route::HistoryChanges => post(history::change),
         Route::HistoryVoters => post(history::voters),
         Route::HistoryHalt => post(history::halt),
         Route::Metrics => get(handlers::metrics),

@@ -18,6 +18,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::{AdminState, key_uses, quotas, requirement};
 
 mod amendment;
+mod apis;
 mod batches;
 mod call;
 mod certificate;
@@ -36,6 +37,8 @@ mod resources;
 mod revocations;
 mod rollouts;
 mod serving;
+mod unused_uploads;
+mod upload;
 mod usage;
 mod values;
 mod writes;
@@ -48,6 +51,7 @@ use draft::Signer;
 use refusal::Refusal;
 use repetitions::Repetition;
 pub(super) use serving::{answer_remote, is_remote_call};
+use upload::UploadLanes;
 pub(super) use usage::{answer_about_usage, is_about_usage};
 
 /// What a node with `admin.signing_key` needs to change tenants.
@@ -57,13 +61,19 @@ pub struct TenantPublisher {
     batches: Batches,
     /// Calls for one tenant take turns, because all but one would otherwise lose the race for the next version.
     turns: Box<[Mutex<()>]>,
+    upload_lanes: UploadLanes,
 }
 
 impl TenantPublisher {
     /// Creates a publisher that signs with `key`. `root` are the keys of the root signers.
     pub fn new(key: SigningKey, root: Vec<SignerKey>) -> Self {
         let turns = std::iter::repeat_with(Mutex::default).take(TURNS).collect();
-        Self { signer: Arc::new(Signer::new(key, root)), batches: Batches::new(), turns }
+        Self {
+            signer: Arc::new(Signer::new(key, root)),
+            batches: Batches::new(),
+            turns,
+            upload_lanes: UploadLanes::default(),
+        }
     }
 
     async fn turn(&self, tenant: &TenantId) -> MutexGuard<'_, ()> {
@@ -87,7 +97,11 @@ pub(super) fn router() -> Router<Arc<AdminState>> {
 /// Sends the changes of callers and the proofs of domains to the leader, until the future is dropped.
 pub(super) async fn publish(state: &AdminState) {
     if let Some((publisher, history)) = state.tenant_publisher.as_ref().zip(state.history.as_ref()) {
-        tokio::join!(publisher.batches.run(history), Box::pin(proofs::watch(state, history)));
+        tokio::join!(
+            publisher.batches.run(history),
+            Box::pin(proofs::watch(state, history)),
+            Box::pin(unused_uploads::watch(state, history))
+        );
     }
 }
 
@@ -113,6 +127,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         TenantRoute::GetCertificate | TenantRoute::PutCertificate | TenantRoute::DeleteCertificate => {
             return Box::pin(certificate::respond(&state, &call, body)).await;
         }
+        TenantRoute::ListApis => return read(apis::list).await,
+        TenantRoute::GetApi => return read(apis::get).await,
+        TenantRoute::PutApi => return Box::pin(apis::put(&state, history, call, body)).await,
         TenantRoute::ListConsumers => return read(reads::consumers).await,
         TenantRoute::ListKeys | TenantRoute::GetKey => {
             let (Target::Consumer(consumer) | Target::Key { consumer, .. }) = &call.target else {
@@ -161,8 +178,14 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         | TenantRoute::DeleteDomain
         | TenantRoute::DeleteTopUp
         | TenantRoute::DeleteConsumer
-        | TenantRoute::DeleteKey
-        | TenantRoute::EraseTexts => Action::Delete,
+        | TenantRoute::DeleteApi
+        | TenantRoute::DeleteKey => Action::Delete,
+        TenantRoute::EraseTexts => {
+            if !call.options.dry_run {
+                Box::pin(unused_uploads::remove_of(&state, history, call.tenant()?)).await;
+            }
+            Action::Delete
+        }
     };
     writes::change(&state, history, call, action).await
 }

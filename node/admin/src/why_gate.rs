@@ -82,7 +82,7 @@ impl<'g> Credentials<'g> {
 #[derive(Debug, Default)]
 pub(super) struct GateExplanation {
     pub(super) stages: Vec<WhyStage>,
-    /// The reason for which the access rules refuse the request.
+    /// The reason for which the access rules or the description of an API refuse the request.
     pub(super) refusal: Option<Reason>,
     waf: Option<Waf>,
     /// Whether only the serving node may cache, after its authorizer and firewall.
@@ -142,6 +142,8 @@ impl GateExplanation {
             if has_stage("waf") { "at this edge, before the firewall" } else { "at this edge" }
         } else if has_stage("waf") {
             "at the serving node, after the firewall"
+        } else if self.is_cached_after_guards && has_stage("openapi") && !has_stage("ask") {
+            "at the serving node, after validation"
         } else if has_stage("ask") {
             "at the serving node, after the authorizer"
         } else if may_store_here {
@@ -174,12 +176,14 @@ pub(super) fn explain(
     let client = request.query.ip;
     let request =
         Hypothesis { method, target: &target, client, feeds, consumer, scopes: &scopes, claims: &claims };
-    let stages = explain_stages(gate, &routes, &request).into_iter().map(describe);
+    let stages: Vec<_> = explain_stages(gate, &routes, &request).into_iter().map(describe).collect();
     let unavailable = consumer.and_then(|consumer| lack_of_keys(consumer, issuers));
     let needs_keys = unavailable.is_some()
         && explain_access(gate, &routes, &Hypothesis { consumer: None, ..request }).is_some();
     let refusal =
         if needs_keys { Some(Reason::IssuerUnavailable) } else { explain_access(gate, &routes, &request) };
+    let is_undescribed = |stage: &WhyStage| stage.stage == "openapi" && stage.result == "refuses";
+    let refusal = refusal.or(stages.iter().any(is_undescribed).then_some(Reason::RequestInvalid));
     let waf = gate.waf(&routes).map(Cow::into_owned);
     Ok(GateExplanation {
         stages: unavailable.into_iter().chain(stages).collect(),

@@ -1,5 +1,6 @@
 //! The tenant API: creates, changes and removes tenants, their domains, consumers and keys.
 
+mod apis;
 mod calls;
 mod certificate;
 mod description;
@@ -9,6 +10,7 @@ mod types;
 mod usage;
 mod values;
 
+pub use apis::{ApiList, ApiResource};
 pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;

@@ -3,6 +3,7 @@
 use graticule_node_policy::policy::HostPattern;
 use serde_json::Value;
 
+use crate::apis;
 use crate::domains::{self, DOMAINS, HOST, PROOFS};
 use crate::json::{InvalidValue, Object, merge, without_nulls};
 use crate::pointer::child;
@@ -31,6 +32,8 @@ pub enum Target {
     },
     /// The top-up with this id.
     TopUp(String),
+    /// The API with this name.
+    Api(String),
 }
 
 /// What happens to a target.
@@ -110,6 +113,7 @@ impl Target {
             }
             Self::Domain { id, host } => domains::claims(document, id, host).then(|| named_domain(host)),
             Self::TopUp(id) => values::top_up(document, id).cloned(),
+            Self::Api(name) => apis::find(document, name),
         }
     }
 
@@ -123,6 +127,7 @@ impl Target {
                 format!("{}/{KEYS}/{at}", child("/consumers", owner))
             }
             Self::TopUp(id) => child("/top_ups", id),
+            Self::Api(_) => return pointer.starts_with("/route/").then_some(""),
             Self::Domain { .. } => return pointer.starts_with("/domains/").then_some(""),
         };
         pointer.strip_prefix(&prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -130,13 +135,20 @@ impl Target {
 
     /// Completes the object that replaces `old`, so that a repeated sign-up revokes no keys and lifts no block.
     fn completed(&self, new: &Object, old: Option<&Object>) -> Object {
-        let mut new = without_nulls(new);
+        let sent = new;
+        let mut new = without_nulls(sent);
         let block = match self {
             Self::Tenant => SUSPENDED,
             Self::Consumer(_) => PENDING,
             Self::TopUp(_) => return values::repeated_top_up(new, old),
+            Self::Api(_) => return apis::completed(sent, old),
             Self::Key { .. } | Self::Domain { .. } => return new,
         };
+        if let Some(old) = old
+            && *self == Self::Tenant
+        {
+            apis::keep_uploaded(&mut new, old);
+        }
         for (key, kept) in old.map(|old| values::for_plan_of(&new, old)).unwrap_or_default() {
             if values::KEPT.contains(&key.as_str()) {
                 new.entry(key).or_insert(kept);
@@ -156,7 +168,9 @@ impl Target {
         let children = match self {
             Self::Tenant => CONSUMERS,
             Self::Consumer(_) if OTHER_CREDENTIALS.iter().all(|key| !new.contains_key(*key)) => KEYS,
-            Self::Consumer(_) | Self::Key { .. } | Self::Domain { .. } | Self::TopUp(_) => return new,
+            Self::Consumer(_) | Self::Key { .. } | Self::Domain { .. } | Self::TopUp(_) | Self::Api(_) => {
+                return new;
+            }
         };
         let none_yet = (children == KEYS).then(|| Value::Array(Vec::new()));
         if let Some(kept) = old.and_then(|old| old.get(children)).cloned().or(none_yet) {
@@ -179,7 +193,7 @@ impl Target {
                 return Err(error.with_help("leave it out; to change only a known version, send If-Match"));
             }
             Self::Tenant => ("id", id),
-            Self::Consumer(_) | Self::TopUp(_) => return Ok(new),
+            Self::Consumer(_) | Self::TopUp(_) | Self::Api(_) => return Ok(new),
             Self::Domain { host, .. } => return Ok(named_domain(host)),
             Self::Key { name, .. } => (NAME, name.as_str()),
         };
@@ -207,6 +221,10 @@ impl Target {
             }
             Self::TopUp(id) => {
                 return Ok(Some(values::with_top_up(current.ok_or(EditError::NotFound)?.clone(), id, new)));
+            }
+            Self::Api(name) => {
+                let document = current.ok_or(EditError::NotFound)?.clone();
+                return apis::with_api(document, name, new).map(Some).ok_or(EditError::Exists);
             }
             Self::Consumer(name) => (name, new),
             Self::Key { consumer: owner, name } => {

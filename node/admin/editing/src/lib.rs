@@ -1,7 +1,8 @@
 //! Edits the documents of tenants as JSON, for the tenant API.
 //!
-//! Apart from consumers, their keys, domains and values, the crate knows no key of a document. The policy crate validates the result.
+//! Apart from consumers, their keys, domains, APIs and values, the crate knows no key of a document. The policy crate validates the result.
 
+mod apis;
 mod domains;
 mod edit;
 mod json;
@@ -12,6 +13,7 @@ mod text;
 mod transplant;
 mod values;
 
+pub use apis::{DEFAULT_PREFIX, PATH_PREFIX, apis};
 pub use domains::{PROOFS, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};

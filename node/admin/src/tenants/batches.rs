@@ -96,13 +96,13 @@ async fn submit(history: &HistoryHandle, change: Change) -> Result<u64, SubmitEr
 
 impl Submission {
     fn may_share(&self) -> bool {
-        self.change.immediate && !self.change.is_amendment()
+        self.change.immediate
+            && !self.change.is_amendment()
+            && self.change.documents().all(|new| new.path.is_tenant())
     }
 
     fn bytes(&self) -> usize {
-        let signed =
-            self.change.revisions.iter().flat_map(|revision| [&revision.document, &revision.fallback]);
-        signed.filter_map(|signed| signed.contents.as_deref()).map(<[u8]>::len).sum()
+        self.change.bytes()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reads the path, query, headers and body of a call, and checks that its caller may make it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -11,15 +12,17 @@ use axum::response::Response;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
-use graticule_node_editing::{Object, Precondition, Target, parse_object};
+use graticule_node_editing::{Object, PATH_PREFIX, Precondition, Target, parse_object};
 use graticule_node_ownership::parse_domain;
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId, TopUp};
 use graticule_node_reader::source::Source;
 use graticule_node_telemetry::usage::is_month;
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::refusal::{Refusal, field_error};
+use super::upload::Upload;
 use crate::access::Caller;
 use crate::problems::panicked;
 use crate::{AdminState, requirement};
@@ -50,6 +53,8 @@ pub(super) struct Call {
     pub(super) seed: [u8; 16],
     /// The time of the fleet when it has arrived, in seconds since 1970.
     pub(super) now_s: u64,
+    /// The description in its body, once that has been read.
+    pub(super) upload: Option<Arc<Upload>>,
 }
 
 /// The parameters of a query.
@@ -65,6 +70,8 @@ pub(super) struct Options {
     pub(super) consumer: Option<String>,
     pub(super) month: Option<String>,
     pub(super) check: Option<bool>,
+    /// The keys that it sets for an API. `null` removes one.
+    pub(super) api: Object,
     pub(super) dry_run: bool,
     pub(super) wait: bool,
     pub(super) now: bool,
@@ -102,7 +109,10 @@ impl Call {
             (Some(consumer), None) => Target::Consumer(consumer),
             (None, _) => match tenant.as_ref().zip(names.get("host")) {
                 Some((id, typed)) => Target::Domain { id: id.to_string(), host: host(route, typed)? },
-                None => names.get("top_up").map_or(Ok(Target::Tenant), |id| top_up(id))?,
+                None => match valid("api")? {
+                    Some(name) => Target::Api(name),
+                    None => names.get("top_up").map_or(Ok(Target::Tenant), |id| top_up(id))?,
+                },
             },
         };
         let change = names.get("change").map(|change| change.parse()).transpose();
@@ -137,6 +147,7 @@ impl Call {
             new_life,
             seed,
             now_s,
+            upload: None,
         })
     }
 
@@ -174,6 +185,10 @@ impl Options {
                 Parameter::Limit => options.limit = Some(limit(key, value)?),
                 Parameter::Month => options.month = Some(month(key, value)?),
                 Parameter::Check => options.check = Some(flag(key, value)?),
+                Parameter::Prefix | Parameter::Validate | Parameter::State | Parameter::Scope => {
+                    let name = if *parameter == Parameter::Prefix { PATH_PREFIX } else { parameter.name() };
+                    options.api.insert(name.to_owned(), api_setting(*parameter, value)?);
+                }
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
                 Parameter::Now => options.now = flag(key, value)?,
@@ -238,6 +253,19 @@ pub(super) fn is_name(text: &str) -> bool {
 
 fn name(parameter: &str, value: &str) -> Result<String, Refusal> {
     is_name(value).then(|| value.to_owned()).ok_or_else(|| Refusal::parameter(parameter, EXPECTED_NAME))
+}
+
+fn api_setting(parameter: Parameter, value: &str) -> Result<Value, Refusal> {
+    let (is_valid, expected) = match parameter {
+        Parameter::Scope if value.is_empty() => return Ok(Value::Null),
+        Parameter::Prefix => (value.starts_with('/'), "expected a path such as `/v2`"),
+        Parameter::Validate => {
+            (matches!(value, "off" | "detect" | "block"), "expected `off`, `detect` or `block`")
+        }
+        Parameter::State => (matches!(value, "draft" | "published"), "expected `draft` or `published`"),
+        _ => (!value.contains(char::is_whitespace), "expected one scope without spaces"),
+    };
+    if is_valid { Ok(value.into()) } else { Err(Refusal::parameter(parameter.name(), expected)) }
 }
 
 fn top_up(id: &str) -> Result<Target, Refusal> {

@@ -7,7 +7,7 @@ use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
     CallRecord, Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, Revision, RootSigners,
-    SignedDocument, check_change_with, check_tenant_document,
+    SignedDocument, check_change_with, check_tenant_document_with,
 };
 use graticule_node_control::history::HistoryState;
 use graticule_node_control::history::signing_key::SigningKey;
@@ -26,6 +26,7 @@ use super::{owners, revocations, values};
 
 mod immediate;
 mod repeated;
+mod uploads;
 
 /// Signs on behalf of callers.
 pub(super) struct Signer {
@@ -179,6 +180,8 @@ impl Proposal<'_> {
         self.check_access(tenant, &latest, if is_posted { old.is_some() } else { existed })?;
         let new = self.edited(tenant, &latest, old.as_ref(), existed)?;
         let result = new.as_ref().and_then(|new| self.edit.target.find(new));
+        let uploaded = self.uploaded_file(tenant, old.as_ref(), new.as_ref())?;
+        let is_same = new == old && uploaded.is_none();
         let is_erasure =
             self.call.route == TenantRoute::EraseTexts && self.has_erasable_texts(tenant, &latest)?;
         existed |= is_erasure;
@@ -198,7 +201,7 @@ impl Proposal<'_> {
         if old.as_ref().is_some_and(|old| !owners::shows(&self.call.caller, old)) {
             return Ok(draft);
         }
-        if new == old && !is_erasure && !is_adoption {
+        if is_same && !is_erasure && !is_adoption {
             match &amendment {
                 Some(amendment) if amendment.is_empty() => {
                     return Ok(Draft {
@@ -218,13 +221,17 @@ impl Proposal<'_> {
         let nonce = self.call.nonce;
         let next = NextVersion { tenant, document: new.as_ref(), life: draft.life.as_ref(), nonce };
         let revision = self.signer.revise(catalogue, self.mesh(), &next)?;
-        let validated = new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, new));
+        let file = uploaded.as_ref().map(|uploaded| &uploaded.document);
+        let validated =
+            new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, file, new));
         draft.warnings = validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?;
+        draft.warnings.extend(self.check_upload(old.as_ref(), draft.result.as_ref())?);
         self.check_signer(&revision)?;
         let both = old.as_ref().zip(new.as_ref());
         let is_domain = matches!(self.edit.target, Target::Domain { .. });
         let is_access = is_domain || both.is_none_or(|(old, new)| Edit::changes_only_access(old, new));
-        let is_routine = is_access || self.may_amend && self.is_routine(&draft.latest, &revision);
+        let is_routine =
+            uploaded.is_none() && (is_access || self.may_amend && self.is_routine(&draft.latest, &revision));
         let mut amended = None;
         if is_routine
             && !is_domain
@@ -232,11 +239,12 @@ impl Proposal<'_> {
         {
             amended = self.amend(tenant, &amendment, Some(draft.existed))?;
         }
-        if amended.is_some() || new == old && draft.latest.rollout.is_some() {
+        if amended.is_some() || is_same && draft.latest.rollout.is_some() {
             return Ok(Draft { change: amended, ..draft });
         }
         let revoked = both.map(|(old, new)| revocations::revoked(self.edit, old, new)).unwrap_or_default();
         let mut change = self.change(vec![revision], &revoked, Some(draft.existed), is_erasure);
+        self.add_files(&mut change, uploaded, new.as_ref())?;
         change.immediate = is_routine || self.call.options.now;
         if draft.latest.rollout.is_none() && (is_thorough || !change.immediate) {
             self.examine(&mut change)?;
@@ -304,6 +312,7 @@ impl Proposal<'_> {
                 Target::Tenant => format!("the tenant `{tenant}` exists already"),
                 Target::Domain { host, .. } => format!("the domain `{host}` exists already"),
                 Target::TopUp(id) => format!("the top-up `{id}` exists already"),
+                Target::Api(name) => format!("the API `{name}` exists already"),
                 Target::Consumer(name) => format!("the consumer `{name}` exists already"),
                 Target::Key { name, .. } => format!("the key `{name}` exists already"),
             };
@@ -347,6 +356,10 @@ impl Proposal<'_> {
             EditError::NotFound => Refusal::not_found(tenant, &Target::Tenant),
             EditError::Invalid(error) => Refusal::invalid(vec![field_error(error)]),
             EditError::Exists if matches!(self.edit.target, Target::TopUp(_)) => values::other_top_up(),
+            EditError::Exists if matches!(self.edit.target, Target::Api(_)) => {
+                let detail = "another API of the tenant has this prefix; choose another `prefix`, or remove that API first";
+                Refusal::new(409, "prefix-taken", "Prefix taken", detail)
+            }
             EditError::Exists => {
                 Refusal::new(409, "key-exists", "Key exists", "").with_errors(vec![FieldError {
                     pointer: "/name".to_owned(),
@@ -358,12 +371,17 @@ impl Proposal<'_> {
     }
 
     /// Checks `signed`, the text of `document`, as `graticule check` does and against the limits of the signer.
-    /// Returns its warnings.
-    fn validate(&self, signed: &SignedDocument, document: &Object) -> Result<Vec<FieldError>, Refusal> {
+    /// `file` is published with it. Returns its warnings.
+    fn validate(
+        &self,
+        signed: &SignedDocument,
+        file: Option<&SignedDocument>,
+        document: &Object,
+    ) -> Result<Vec<FieldError>, Refusal> {
         let Some(rights) = &self.history.rights else { return Ok(Vec::new()) };
         let path = &signed.path;
         let text = signed.contents.as_deref().unwrap_or_default();
-        let found = check_tenant_document(&self.history.catalogue, rights, signed);
+        let found = check_tenant_document_with(&self.history.catalogue, rights, signed, file);
         if found.is_empty() {
             return Ok(Vec::new());
         }

@@ -50,6 +50,12 @@ impl Refusal {
             Target::TopUp(id) => {
                 Self::new(404, "unknown-top-up", "Unknown top-up", format!("`{tenant}` has no top-up `{id}`"))
             }
+            Target::Api(name) => Self::new(
+                404,
+                "unknown-api",
+                "Unknown API",
+                format!("the document of `{tenant}` has no API `{name}`"),
+            ),
             Target::Consumer(name) => {
                 let detail = format!("the document of `{tenant}` has no consumer `{name}`");
                 Self::new(404, "unknown-consumer", "Unknown consumer", detail)

@@ -6,12 +6,12 @@ use axum::Json;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{
-    ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource, TopUpResource,
+    ApiResource, ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource, TopUpResource,
 };
 use graticule_node_consensus::history::{
     Catalogue, Contents, DocumentPath, DocumentVersions, FailureOutcome, SignedDocument,
 };
-use graticule_node_editing::{OWNER, Object, Target, entity_tag, from_toml, is_managed};
+use graticule_node_editing::{OWNER, Object, PATH_PREFIX, Target, entity_tag, from_toml, is_managed};
 use graticule_node_policy::document::{Plans, TenantDocument, written_life};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
 use graticule_node_reader::source::Source;
@@ -156,6 +156,7 @@ impl Shown {
             }
             Target::Domain { .. } => (tag, Json(found)).into_response(),
             Target::TopUp(id) => (tag, Json(top_up(id, &found, self.rollout))).into_response(),
+            Target::Api(name) => (tag, Json(api(name, &found, self.rollout))).into_response(),
             Target::Key { .. } => {
                 (tag, Json(KeyResource { key: secret, rollout: self.rollout, ..key(&found) })).into_response()
             }
@@ -185,6 +186,19 @@ pub(super) fn key(key: &Object) -> KeyResource {
         last_used: None,
         key: None,
         rollout: None,
+    }
+}
+
+pub(super) fn api(name: &str, found: &Object, rollout: Option<Rollout>) -> ApiResource {
+    ApiResource {
+        name: name.to_owned(),
+        prefix: text(found, PATH_PREFIX).unwrap_or_default(),
+        file: text(found, "file").unwrap_or_default(),
+        validate: text(found, "validate").unwrap_or_else(|| "off".to_owned()),
+        state: text(found, "state").unwrap_or_else(|| "published".to_owned()),
+        scope: text(found, "scope"),
+        description: None,
+        rollout,
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{Rollout, RolloutState};
-use graticule_node_consensus::history::{ChangeState, DocumentPath};
+use graticule_node_consensus::history::{ChangeState, ChangedDocument, DocumentPath};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_policy::policy::TenantId;
 use tokio::time::{sleep, timeout};
@@ -130,6 +130,9 @@ pub(super) fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Op
             ..Rollout::default()
         });
     };
+    let is_own = |document: &ChangedDocument| {
+        document.path == path || document.path.uploader().as_ref() == Some(tenant)
+    };
     let (state, reason) = match &record.state {
         ChangeState::Rolling { .. } => (RolloutState::Rolling, None),
         ChangeState::Active => (RolloutState::Active, record.failures.as_ref()),
@@ -141,7 +144,7 @@ pub(super) fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Op
         version: record.documents.iter().find(|document| document.path == path)?.version,
         state,
         // The reason for a change of several documents can quote the others.
-        reason: reason.filter(|_| record.documents.len() == 1).cloned(),
+        reason: if record.documents.iter().all(is_own) { reason.cloned() } else { None },
         nodes: record.state.nodes().iter().map(ToString::to_string).collect(),
         ..Rollout::default()
     })

@@ -82,7 +82,11 @@ async fn identity(state: &AdminState, call: &Call, body: &Object) -> Result<Opti
     }
     let call = call.clone();
     let body = Value::Object(body.clone());
-    let hashing = move || Identity::of(&call, || Canonical::default().text(&body.to_string()));
+    let hashing = move || {
+        let request = Canonical::default().text(&body.to_string());
+        let uploaded = call.upload.iter().map(|upload| Digest::of(&*upload.contents));
+        Identity::of(&call, || uploaded.fold(request, |request, digest| request.bytes(&digest.0)))
+    };
     state.background.run(hashing).await.ok_or_else(|| panicked().into())
 }
 
@@ -123,20 +127,17 @@ impl<'w> Write<'w> {
         edit: Edit,
         identity: Option<Identity>,
     ) -> Result<Self, Refusal> {
-        let Some(publisher) = &state.tenant_publisher else {
-            let detail = "this node cannot sign; set `admin.signing_key` in its node.toml, or call a node that has one";
-            return Err(Refusal::new(409, "no-signing-key", "No signing key", detail));
-        };
+        let publisher = state.tenant_publisher.as_ref().ok_or_else(no_signing_key)?;
         if history.state().catalogue.index() == 0 {
             let detail = "the fleet has no history yet; begin one with `graticule history init DIR`";
             return Err(Refusal::new(409, "no-history", "No history", detail));
         }
         let view = state.view.borrow();
         let mut live = view.live();
-        let needed = if call.route == TenantRoute::PutDomain {
-            DocumentFormat::DOMAINS
-        } else {
-            DocumentFormat::PLANS
+        let needed = match call.route {
+            TenantRoute::PutDomain => DocumentFormat::DOMAINS,
+            TenantRoute::PutApi => DocumentFormat::DESCRIPTIONS,
+            _ => DocumentFormat::PLANS,
         };
         let earlier =
             live.find(|node| DocumentFormat::of_node(node.document_format, &node.software) < needed);
@@ -404,7 +405,17 @@ impl Outcome {
 
 /// Returns the version that the tenant's latest document has after a change.
 fn latest_version(change: &Change) -> u64 {
-    change.documents().last().map_or(0, |document| document.version)
+    change
+        .documents()
+        .filter(|document| document.path.is_tenant())
+        .last()
+        .map_or(0, |document| document.version)
+}
+
+pub(super) fn no_signing_key() -> Refusal {
+    let detail =
+        "this node cannot sign; set `admin.signing_key` in its node.toml, or call a node that has one";
+    Refusal::new(409, "no-signing-key", "No signing key", detail)
 }
 
 fn remaining_files(tenant: &TenantId) -> FieldError {

@@ -98,6 +98,22 @@ fn in_query(parameter: Parameter) -> Value {
         Parameter::Check => {
             ("With `false`, no record is looked up; with `true`, also the delegation of the zone", flag)
         }
+        Parameter::Prefix => (
+            "The `path_prefix` of the route; for a new API by default the path of its first server, or `/`",
+            json!({ "type": "string", "pattern": "^/", "examples": ["/v2"] }),
+        ),
+        Parameter::Validate => (
+            "Whether requests are validated",
+            json!({ "type": "string", "enum": ["off", "detect", "block"] }),
+        ),
+        Parameter::State => (
+            "Only consumers with the scope `preview` can call a draft",
+            json!({ "type": "string", "enum": ["draft", "published"] }),
+        ),
+        Parameter::Scope => (
+            "The scope that callers need; empty for none",
+            json!({ "type": "string", "pattern": "^[!-~]*$" }),
+        ),
         Parameter::DryRun => ("Checks the change without publishing it", flag),
         Parameter::Wait => ("Waits up to a minute for the end of the rollout", flag),
         Parameter::Now => {
@@ -151,7 +167,7 @@ const ERRORS: [(&str, &str); 8] = [
     ("400", "A parameter or the body cannot be read"),
     ("401", "The token is missing or unknown"),
     ("403", "The token or the node's signer may not do this"),
-    ("404", "There is no such tenant, domain, consumer, key, quota, top-up or change"),
+    ("404", "There is no such tenant, domain, API, consumer, key, quota, top-up or change"),
     ("409", "The state of the fleet does not permit this"),
     ("429", "Too many calls; repeat the call later"),
     ("503", "The history has no leader; repeat the call"),
@@ -162,7 +178,7 @@ const UPLOAD_ERROR: (&str, &str) = ("422", "The certificate or the key cannot be
 
 const CHANGE_ERRORS: [(&str, &str); 3] = [
     ("412", "The condition of a header does not hold"),
-    ("413", "The body is larger than 1 MiB"),
+    ("413", "The body is larger than 1 MiB, or a description than 16 MiB"),
     (
         "422",
         "The resulting document is invalid, see `pointer`; or another request has had this `Idempotency-Key`",

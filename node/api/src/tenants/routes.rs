@@ -3,6 +3,7 @@
 use http::Method;
 use schemars::{Schema, SchemaGenerator};
 
+use super::apis::{ApiDescription, ApiList, ApiResource};
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
 use super::erasure::ErasureResource;
 use super::types::{
@@ -78,7 +79,7 @@ routes! {
         &[Parameter::After, Parameter::Limit, Parameter::Plan, Parameter::Owner, Parameter::Metadata], => TenantPage;
     GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
         &[], => TenantResource;
-    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains`, `suspended`, `owner`, `values` and `metadata` unless the body has them",
+    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains`, `suspended`, `owner`, `values`, `metadata` and uploaded APIs unless the body has them",
         CHANGE, TenantDocument => TenantResource;
     PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
         CHANGE, TenantPatch => TenantResource;
@@ -121,6 +122,14 @@ routes! {
     CheckDomain: POST "/v1/tenants/{id}/domains/{host}/check", "Looks up the records of a domain now, and records its proof if they have one",
         &[], => DomainResource;
     DeleteDomain: DELETE "/v1/tenants/{id}/domains/{host}", "Removes a domain, also from `match`",
+        CHANGE, => Removal;
+    ListApis: GET "/v1/tenants/{id}/apis", "The routes of a tenant that have the description of an API",
+        &[], => ApiList;
+    GetApi: GET "/v1/tenants/{id}/apis/{api}", "An API with its description",
+        &[], => ApiResource;
+    PutApi: PUT "/v1/tenants/{id}/apis/{api}", "Publishes a description in JSON or YAML, and its route; the API keeps the settings that the query lacks",
+        API_CHANGE, ApiDescription => ApiResource;
+    DeleteApi: DELETE "/v1/tenants/{id}/apis/{api}", "Removes a description, and with it the validation and the scope of its route",
         CHANGE, => Removal;
     ListConsumers: GET "/v1/tenants/{id}/consumers", "The consumers of a tenant, in pages",
         PAGE, => ConsumerPage;
@@ -165,6 +174,14 @@ pub enum Parameter {
     Month,
     /// Whether to look up DNS records.
     Check,
+    /// The `path_prefix` of the route of an API.
+    Prefix,
+    /// Whether requests are validated: `off`, `detect` or `block`.
+    Validate,
+    /// The state of an API: `draft` or `published`.
+    State,
+    /// The scope that the callers of an API need; empty for none.
+    Scope,
     /// Checks a change without publishing it.
     DryRun,
     /// Waits for rollouts.
@@ -192,6 +209,10 @@ impl Parameter {
             Self::Consumer => "consumer",
             Self::Month => "month",
             Self::Check => "check",
+            Self::Prefix => "prefix",
+            Self::Validate => "validate",
+            Self::State => "state",
+            Self::Scope => "scope",
             Self::DryRun => "dry_run",
             Self::Wait => "wait",
             Self::Now => "now",
@@ -202,5 +223,16 @@ impl Parameter {
 }
 
 const PAGE: &[Parameter] = &[Parameter::After, Parameter::Limit];
+const API_CHANGE: &[Parameter] = &[
+    Parameter::Prefix,
+    Parameter::Validate,
+    Parameter::State,
+    Parameter::Scope,
+    Parameter::DryRun,
+    Parameter::Wait,
+    Parameter::Now,
+    Parameter::Adopt,
+    Parameter::RequireAll,
+];
 const CHANGE: &[Parameter] =
     &[Parameter::DryRun, Parameter::Wait, Parameter::Now, Parameter::Adopt, Parameter::RequireAll];

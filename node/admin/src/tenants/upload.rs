@@ -1,0 +1,124 @@
+//! The description of an API that a call uploads.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use graticule_node_api::tenants::FieldError;
+use graticule_node_consensus::history::{Contents, DocumentPath};
+use graticule_node_openapi::{Description, breaking_changes};
+use graticule_node_openapi_import::{ImportError, Imported, SOURCE_BYTES_MAX, import_text};
+use graticule_node_policy::policy::TenantId;
+use graticule_node_reader::source::Source;
+use graticule_node_validation::{SchemaError, Validator};
+use http_body::Body as _;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::timeout;
+
+use super::refusal::Refusal;
+
+/// A valid description, in the form in which it is published.
+#[derive(Debug)]
+pub(super) struct Upload {
+    pub(super) path: DocumentPath,
+    pub(super) contents: Contents,
+    description: Description,
+    warnings: Vec<String>,
+    /// The rules that validation cannot check, or why it cannot use the description at all.
+    unchecked: OnceLock<Result<Vec<SchemaError>, SchemaError>>,
+}
+
+/// Limits the long descriptions in memory. All of one tenant use the same lane, so it cannot occupy the others.
+#[derive(Debug, Default)]
+pub(super) struct UploadLanes([Mutex<()>; LANES]);
+
+impl Upload {
+    pub(super) const BODY_BYTES_MAX: usize = SOURCE_BYTES_MAX;
+
+    /// Reads JSON or YAML. This takes long.
+    pub(super) fn read(path: DocumentPath, body: &[u8]) -> Result<Self, Refusal> {
+        let Imported { description, warnings, .. } =
+            import_text("body", body).map_err(|error| import_refusal(&error))?;
+        let contents = Contents(Bytes::copy_from_slice(description.text().as_bytes()));
+        Ok(Self { path, contents, description, warnings, unchecked: OnceLock::new() })
+    }
+
+    /// Returns the prefix of a route for which the caller has chosen none.
+    pub(super) fn default_prefix(&self) -> &str {
+        Some(self.description.server_path()).filter(|path| !path.is_empty()).unwrap_or("/")
+    }
+
+    /// Returns the warnings for its use on a route, in place of the description `replaced`. This takes long.
+    pub(super) fn check(
+        &self,
+        prefix: &str,
+        validates: bool,
+        replaced: Option<&Contents>,
+    ) -> Result<Vec<FieldError>, Refusal> {
+        let old = replaced.filter(|old| **old != self.contents).and_then(|old| Description::read(old).ok());
+        let breaking =
+            old.iter().flat_map(|old| breaking_changes(old, &self.description, prefix.trim_end_matches('/')));
+        let breaking = breaking.map(|change| format!("breaking: {change}"));
+        let mut warnings: Vec<_> =
+            breaking.chain(self.warnings.iter().cloned()).map(|detail| finding("", detail)).collect();
+        if validates {
+            let compile =
+                || Validator::new(&self.description).map(|validator| validator.unchecked().to_vec());
+            match self.unchecked.get_or_init(compile) {
+                Ok(unchecked) => warnings.extend(
+                    unchecked
+                        .iter()
+                        .map(|rule| finding(&rule.pointer, format!("not checked: {}", rule.problem))),
+                ),
+                Err(error) => return Err(invalid(finding(&error.pointer, error.to_string()))),
+            }
+        }
+        let more = warnings.len().saturating_sub(WARNINGS_MAX);
+        warnings.truncate(WARNINGS_MAX);
+        warnings.extend((more > 0).then(|| finding("", format!("and {more} more"))));
+        Ok(warnings)
+    }
+}
+
+impl UploadLanes {
+    /// Waits until a tenant may send a body of this length. A short one needs no lane.
+    pub(super) async fn enter(
+        &self,
+        tenant: &TenantId,
+        body_bytes: Option<u64>,
+    ) -> Result<Option<MutexGuard<'_, ()>>, Refusal> {
+        if body_bytes.is_some_and(|bytes| bytes <= Source::BYTES_MAX as u64) {
+            return Ok(None);
+        }
+        let mut hasher = DefaultHasher::new();
+        tenant.hash(&mut hasher);
+        let lane = timeout(LANE_WAIT_MAX, self.0[hasher.finish() as usize % LANES].lock()).await;
+        let detail = "other long descriptions are being uploaded; repeat the call";
+        lane.map(Some).map_err(|_| Refusal::new(429, "too-many-uploads", "Too many uploads", detail))
+    }
+}
+
+/// Returns the length that a body has announced.
+pub(super) fn announced_bytes(body: &Body) -> Option<u64> {
+    body.size_hint().exact()
+}
+
+fn import_refusal(error: &ImportError) -> Refusal {
+    if error.is_too_large() {
+        return Refusal::new(413, "large-body", "Large body", error);
+    }
+    invalid(finding(&error.pointer, error.to_string()))
+}
+
+fn invalid(error: FieldError) -> Refusal {
+    Refusal::new(422, "invalid-description", "Invalid description", "").with_errors(vec![error])
+}
+
+fn finding(pointer: &str, detail: String) -> FieldError {
+    FieldError { pointer: pointer.to_owned(), detail, help: None }
+}
+
+const LANES: usize = 8;
+const LANE_WAIT_MAX: Duration = Duration::from_mins(2);
+const WARNINGS_MAX: usize = 200;
