@@ -58,6 +58,10 @@ pub(crate) fn stand_ins(
             Rewriter { owner: Some(id), ..rewriter }.tenant(directory.written(tenant)?),
         );
     }
+    if documents.values().any(|text| text.contains(DESCRIPTION)) {
+        let description = r#"{"openapi":"3.1.0","info":{"title":"Simulated","version":"1"},"paths":{"/":{"get":{}}}}"#;
+        documents.insert(DESCRIPTION.to_owned(), description.to_owned());
+    }
     let ports = calls.iter().map(|call| call.port).filter(|port| ![HTTP_PORT, HTTPS_PORT].contains(port));
     let mut gates = tenants.iter().filter_map(|tenant| directory.tenant(*tenant).gate.as_deref());
     Ok(StandIns {
@@ -251,6 +255,11 @@ impl Rewriter<'_> {
             // Backends approve such a request, and do not record it.
             set(ask, "path", CHECK_PATH);
         }
+        if let Some(api) = table(route, "openapi") {
+            // Simulated requests follow no description. They have its scopes.
+            set(api, "file", DESCRIPTION);
+            api.remove("validate");
+        }
         if let Some(deprecated) = table(route, "deprecated") {
             // The simulated clock has another date.
             let sunset = deprecated.remove("sunset").and_then(|sunset| unix_time(sunset.as_str()?));
@@ -324,6 +333,7 @@ fn listed<'t>(outer: &'t mut Table, key: &str) -> impl Iterator<Item = &'t mut T
 }
 
 const AUTHORITY: &str = "simulated-authority.pem";
+const DESCRIPTION: &str = "simulated-api.json";
 const KEY_SET: &str = "simulated-keys.json";
 const PAGE: &str = "simulated-page.txt";
 const ALL_CLIENTS: &str = "0.0.0.0/0";
