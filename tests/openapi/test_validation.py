@@ -1,6 +1,7 @@
 """The validation of requests beside other policies, on the serving node and through a tunnel."""
 
 import gzip
+import hashlib
 import json
 import threading
 from http.server import BaseHTTPRequestHandler
@@ -36,6 +37,7 @@ DESCRIPTION = {
             "post": {"operationId": "addPet", "requestBody": PET_BODY},
         },
         "/pets/{id}": {"get": {"operationId": "getPet", "parameters": [parameter("id", "path")]}},
+        "/account": {"get": {"parameters": [parameter(name, "header", "string") | {"required": True} for name in ("X-Api-Key", "X-Shop")]}},
         "/pets/mine": {"get": {}},
         "/files/{name}": {"post": {"requestBody": {"content": {"*/*": {}}}}},
         "/files/{name}/owner": {"post": {"requestBody": PET_BODY}},
@@ -45,6 +47,8 @@ SECRET = "value-7391"
 VALID = post({"name": None}, "application/json; charset=utf-8", "/v2/pets")
 INVALID = post({"name": "a", "friends": [{"name": [SECRET]}]}, "application/json; charset=utf-8", "/v2/pets")
 MISTAKE = {"pointer": "/body/friends/0/name", "detail": "must be of type null or string"}
+KEY = "key-of-the-application-0123456789"
+KEY_DIGEST = hashlib.sha256(KEY.encode()).hexdigest()
 GZIP = [("content-encoding", "gzip")]
 
 
@@ -87,6 +91,7 @@ class Validation(Case):
             ("block", "block", ""),
             ("detect", "detect", ""),
             ("off", "off", ""),
+            ("keyed", "block", f'access = "consumers"\nheaders.request.x-shop = "1"\n[consumers.app]\nkeys = ["sha256:{KEY_DIGEST}"]'),
             ("counted", "block", ""),
             ("cached", "block", "cache = { before_waf = true }"),
             ("rewritten", "block", 'rewrite = "/internal"\ncors.origins = ["https://app.test"]'),
@@ -149,6 +154,11 @@ class Validation(Case):
         self.expect(200, Request("/v2/pets?n=1&other=a", [("n", "2"), ("cookie", "a=b; n=3")]))
         request = Request(f"/v2/pets?n={SECRET}", [("n", SECRET), ("cookie", f"a=b; n={SECRET}")])
         self.expect(400, request, "/query/n", "/header/n", "/cookie/n")
+
+    def test_headers_that_the_node_takes_or_sets_are_not_required(self) -> None:
+        self.expect(400, Request("/v2/account"), "/header/x-api-key", "/header/x-shop")
+        self.expect(200, Request("/v2/account", [("x-api-key", KEY)]), tenant="keyed")
+        self.expect(401, Request("/v2/unknown"), tenant="keyed")
 
     def test_no_spelling_of_a_path_avoids_its_operation(self) -> None:
         self.expect(200, post({}, target="/v2/files/a%2Fb"))

@@ -135,6 +135,9 @@ IDEMPOTENCY_KEYS = Feature(
     shows=lambda exchange: any(arrival.values("idempotency-key") for arrival in exchange.reached("backend")),
 )
 
+VALID_ORDER = Request("/described/orders/{marker}", body=lambda marker, _: {"order": str(marker)})
+INVALID_ORDER = replace(VALID_ORDER, body=lambda marker, _: {"order": [str(marker)]})
+
 PROOF = Feature(
     "proof of ownership",
     plan={"prove_domains": True},
@@ -227,6 +230,14 @@ FEATURES = (
         # An engine gets this body in several parts.
         requests=(Request("/orders/{marker}", body=lambda marker, _: [marker, *map(str, range(600))]),),
         shows=lambda exchange: exchange.reached("engine"),
+    ),
+    Feature(
+        "validation",
+        plan={"route": [{"path_prefix": "/described", "openapi": {"file": "apis/orders.json", "validate": "block"}}]},
+        requests=(VALID_ORDER, INVALID_ORDER),
+        refusal=400,
+        is_permanent=True,
+        shows=lambda exchange: exchange.request is INVALID_ORDER and "request-invalid" in exchange.headers.get("proxy-status", ""),
     ),
     Feature(
         "threat feed",

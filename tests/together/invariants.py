@@ -3,7 +3,7 @@
 from collections import Counter
 from datetime import datetime
 
-from features import IDEMPOTENCY_KEYS
+from features import IDEMPOTENCY_KEYS, INVALID_ORDER, VALID_ORDER
 from journal import BEGAN_UNIX
 from markers import ANONYMOUS, PLATFORM, Secret
 from places import REGIONS, STRANGER
@@ -93,6 +93,14 @@ def posts_arrive_at_most_once(journal, _):
         if exchange.request.body and not may_be_repeated and len(executions) > 1:
             places = " and ".join(f"in {arrival.region} at {arrival.time:.2f}" for arrival in executions)
             yield exchange.life.tenant, f"backends got the POST {exchange} {places}"
+
+
+def only_invalid_requests_fail_validation(journal, _):
+    for exchange in journal.exchanges.values():
+        if exchange.request is INVALID_ORDER and exchange.reached("backend"):
+            yield exchange.life.tenant, f"a backend got the invalid {exchange}"
+        if exchange.request is VALID_ORDER and "request-invalid" in exchange.headers.get("proxy-status", ""):
+            yield exchange.life.tenant, f"the valid {exchange} was refused as invalid"
 
 
 def tls_ends_in_permitted_regions(journal, possible):
@@ -274,6 +282,7 @@ INVARIANTS = (
     requests_never_reach_a_stranger,
     requests_follow_the_rules,
     posts_arrive_at_most_once,
+    only_invalid_requests_fail_validation,
     tls_ends_in_permitted_regions,
     quic_handshakes_fail_outside,
     open_connections_follow_the_rules,

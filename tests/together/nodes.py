@@ -8,6 +8,7 @@ import shutil
 from urllib.request import urlopen
 
 import wire
+from descriptions import DESCRIPTIONS
 from domains import STRANGERS_PLAN
 from harness import TIMEOUT_S, Process, eventually, run, self_signed
 from journal import now
@@ -30,6 +31,8 @@ class Fleet:
         for plan in plans:
             write_toml(self.documents / f"plans/{plan.name}.toml", plan.document())
         write_toml(self.documents / f"plans/{STRANGER}.toml", STRANGERS_PLAN)
+        for path, description in DESCRIPTIONS.items():
+            write_file(self.documents / path, json.dumps(description))
         run("graticule", "check", self.documents)
         run("graticule", "ca", "init", directory / "authority", "--mesh", "together")
         self.certificate, _ = self_signed(directory / "certificates", "hosts", "DNS:*.app.test,DNS:*.own.test,DNS:api.test")

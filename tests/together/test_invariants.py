@@ -4,7 +4,7 @@ import unittest
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from features import BASE_REQUEST, BY_KEY, IDEMPOTENCY_KEYS, PAYMENT, PAYMENT_WITH_KEY, Request
+from features import BASE_REQUEST, BY_KEY, IDEMPOTENCY_KEYS, INVALID_ORDER, PAYMENT, PAYMENT_WITH_KEY, VALID_ORDER, Request
 from invariants import INVARIANTS
 from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading, UploadSighting
 from markers import Marker, Secret
@@ -107,6 +107,14 @@ class Invariants(unittest.TestCase):
         self.expect()
         payment.request = PAYMENT
         self.expect("posts_arrive_at_most_once")
+
+    def test_validation_refuses_exactly_the_invalid_requests(self):
+        order = self.send(5, VALID_ORDER)
+        self.expect()
+        order.request = INVALID_ORDER
+        self.expect("only_invalid_requests_fail_validation")
+        order.request, order.headers = VALID_ORDER, {"proxy-status": 'us-1; details="request-invalid"'}
+        self.expect("only_invalid_requests_fail_validation")
 
     def test_confined_request_is_decrypted_inside(self):
         self.life.is_confined = True

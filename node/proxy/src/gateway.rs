@@ -21,6 +21,7 @@ use crate::relay::Tunnels;
 use crate::response_body::{EncoderSlots, ResponseBody};
 use crate::upstream::Connections;
 
+mod api_record;
 mod authenticator;
 mod date;
 mod meter;
@@ -32,6 +33,7 @@ mod slots;
 mod snapshots;
 mod terms;
 
+pub(crate) use api_record::ApiRecord;
 pub(crate) use authenticator::{Authenticator, Evidence, KeyWait, NotAuthorized};
 use date::DateCache;
 pub use meter::Meter;

@@ -4,7 +4,7 @@
 //! edge:       parse -> route -> authenticate -> admit -> cache -> forward -> finish
 //! forward:    attempt (in_region, or relay) -> fail over -> route -> authenticate -> attempt ...
 //! relayed:    check residency -> admit -> authenticate -> in_region -> finish
-//! in_region:  authorize externally -> firewall -> cache -> rewrite request -> pool -> rewrite response
+//! in_region:  authorize externally -> firewall -> validate -> cache -> rewrite request -> pool -> rewrite response
 //! ```
 //!
 //! These four modules have the order of the phases, and the others their details. On routes to models, [`models`] takes
@@ -34,6 +34,7 @@ mod other_pools;
 mod parse;
 mod pool;
 mod route;
+mod validation;
 
 // What the phases share.
 mod edge_body;

@@ -113,6 +113,7 @@ impl Round<'_> {
             let erased = state.shared.erased_lives();
             state.purge_retries.forget(|tenant| erased.covers_id(tenant.as_str()));
             state.shared.accounting.consumers().forget_replaced(|id, life| erased.covers(id.as_str(), life));
+            state.shared.accounting.operations().forget(|id, life| erased.covers(id.as_str(), life));
             // These have no lives, so those of a successor begin again.
             let is_erased = |tenant: &TenantId| tenants.binary_search(tenant).is_ok();
             state.shared.models.meters.forget(is_erased);

@@ -19,6 +19,7 @@ pub mod template;
 pub mod testing;
 pub mod text;
 pub mod turns;
+pub mod validation_outcome;
 pub mod waf_outcome;
 
 pub use refusal::Reason;

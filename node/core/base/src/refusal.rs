@@ -233,6 +233,11 @@ reasons! {
         proxy_error: "connection_terminated", title: "The firewall cannot inspect the rest of this upload.",
         cause: Cause::Request, retry_after: SOON,
     }
+    /// The description of the route's API does not permit the request. The status can also be 404, 405 or 415.
+    RequestInvalid {
+        label: "request-invalid", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
+        title: "The request does not match the description of the API.", cause: Cause::Request,
+    }
     /// The path and query of the request exceed their limit.
     TargetTooLong {
         label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
@@ -339,6 +344,7 @@ impl Reason {
     pub const fn closest_in_0_1_0(self) -> Self {
         match self {
             Self::NtlmNotSupported => Self::NotSupported,
+            Self::RequestInvalid => Self::BadRequest,
             Self::TargetTooLong => Self::HeadersTooLarge,
             Self::BudgetExceeded
             | Self::BudgetUnavailable

@@ -8,11 +8,13 @@ use graticule_node_base::waf_outcome::{RuleMatch, WafOutcome};
 use graticule_node_http::headers::TraceId;
 use graticule_node_policy::policy::AddressMask;
 
+mod api_call;
 mod filter;
 mod json;
 mod model_calls;
 mod timestamp;
 
+pub use api_call::ApiCall;
 pub use filter::EntryFilter;
 use json::{Object, key};
 pub use model_calls::{CallResult, ModelCall, ModelCalls};
@@ -43,6 +45,8 @@ pub struct Entry<'a> {
     pub first_byte: Option<Duration>,
     /// What the firewall of this node has found, if the request has reached it.
     pub waf: Option<&'a WafOutcome>,
+    /// Set if the request's route has a description.
+    pub api: Option<&'a ApiCall<'a>>,
     /// Personal data; `None` if the tenant's rules do not permit this region to record it.
     pub personal: Option<PersonalData<'a>>,
 }
@@ -126,6 +130,9 @@ impl Entry<'_> {
                     write_matches(object, &verdict.matches);
                 }
             }
+        }
+        if let Some(api) = self.api {
+            api.write(object);
         }
         if let Some(LastBackend { pool, address, attempts }) = self.backend {
             object.label(key!("pool"), pool);

@@ -1,6 +1,7 @@
 //! The spans and log lines of requests, as they wait for their export by OTLP.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
@@ -41,6 +42,8 @@ pub struct Span {
     pub client: Option<IpAddr>,
     pub method: String,
     pub host: String,
+    /// The operation in the description of the request's route.
+    pub operation: Option<Arc<str>>,
 }
 
 /// A line of the access log.

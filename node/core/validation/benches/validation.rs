@@ -44,8 +44,9 @@ fn order(bencher: Bencher<'_, '_>, bytes: usize) {
         path_forms: &[],
         query: "",
         headers: &headers,
+        is_gateway_header: &|_| false,
     };
-    bencher.counter(BytesCount::of_str(&body)).bench(|| {
+    bencher.counter(BytesCount::of_str(&body)).bench_local(|| {
         assert!(validator.reads_body(&description, &request));
         let verdict = validator.check(&description, &request, Body::Read(body.as_bytes()), Effort::Long);
         assert!(matches!(verdict, Verdict::Valid));

@@ -57,6 +57,11 @@ impl<'r> Parameters<'r> {
         self.query.len() + self.cookies.len() + self.request.headers.len()
     }
 
+    pub(crate) fn is_required(&self, parameter: &Parameter) -> bool {
+        parameter.required
+            && !(parameter.location == Location::Header && (self.request.is_gateway_header)(&parameter.name))
+    }
+
     /// Returns the values of a parameter as strings, or arrays and objects of them. There is none if it is absent, and
     /// there are several for a repeated header or cookie.
     pub(crate) fn values(&self, parameter: &Parameter, shape: &Shape) -> Result<Vec<Value>, Malformed> {

@@ -1,7 +1,7 @@
 //! The parts of a request that are validated.
 
 /// A request as the client has sent it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct Request<'a> {
     /// The prefix of the route that has the description.
     pub prefix: &'a str,
@@ -14,6 +14,8 @@ pub struct Request<'a> {
     pub query: &'a str,
     /// Names and values.
     pub headers: &'a [(&'a [u8], &'a [u8])],
+    /// Returns whether the gateway takes or sets the header with this name, so that it cannot be required here.
+    pub is_gateway_header: &'a dyn Fn(&str) -> bool,
 }
 
 /// What is known of a request's body.

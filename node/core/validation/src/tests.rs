@@ -36,7 +36,15 @@ impl Api {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let headers: Vec<_> =
             headers.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())).collect();
-        let request = Request { prefix: "/", method, path, path_forms: &[], query, headers: &headers };
+        let request = Request {
+            prefix: "/",
+            method,
+            path,
+            path_forms: &[],
+            query,
+            headers: &headers,
+            is_gateway_header: &|_| false,
+        };
         let body = if body.is_empty() { Body::Empty } else { Body::Read(body.as_bytes()) };
         self.validator.check(&self.description, &request, body, effort)
     }

@@ -246,7 +246,7 @@ impl Check<'_> {
             Err(Malformed(detail)) if entry.is_some() => return self.mistakes.add(&part(), "", detail),
             Err(_) => return,
         };
-        if values.is_empty() && parameter.required {
+        if values.is_empty() && parameters.is_required(parameter) {
             // An object whose members are parameters of their own is written as nothing if it is empty.
             let is_spread = parameter.explode && parameter.location == Location::Query && shape.is_object();
             match entry {

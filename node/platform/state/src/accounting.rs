@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_runtime::world::Clock;
-use graticule_node_telemetry::metrics::ConsumerSeries;
+use graticule_node_telemetry::metrics::{ConsumerSeries, OperationSeries};
 use graticule_node_telemetry::usage::{Amounts, Period, UnsavedUsage, UsageKey};
 
 /// The counts of all workers. Requests never take its locks: workers do, a few times a second.
 #[derive(Debug, Default)]
 pub struct Accounting {
     consumers: Mutex<ConsumerSeries>,
+    operations: Mutex<OperationSeries>,
     /// Set before the workers start, if usage is recorded.
     pub usage: OnceLock<Arc<UsageQueue>>,
 }
@@ -21,6 +22,11 @@ impl Accounting {
     pub fn consumers(&self) -> MutexGuard<'_, ConsumerSeries> {
         // Counters are usable even if a holder of the lock has panicked.
         self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the metrics of the operations of APIs.
+    pub fn operations(&self) -> MutexGuard<'_, OperationSeries> {
+        self.operations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -134,6 +134,7 @@ mod tests {
             accepted: None,
             first_byte: None,
             waf: None,
+            api: None,
             personal: Some(personal),
         };
         tails.record(&entry, now);

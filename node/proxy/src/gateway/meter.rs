@@ -14,13 +14,16 @@ use graticule_node_telemetry::metrics::ConsumerRequests;
 use graticule_node_telemetry::usage::{Amounts, ModelAmounts, UsageKey};
 use tokio::sync::Notify;
 
+use super::api_record::ApiRecord;
 use crate::body::Traffic;
 use crate::response_body::BodyObserver;
 
 mod counters;
+mod operations;
 mod uploads;
 
 use counters::Counters;
+use operations::OperationCounters;
 use uploads::MeteredUploads;
 
 /// The counts of one worker that the rest of the node does not have yet.
@@ -31,6 +34,7 @@ pub struct Meter {
     /// `None` if usage is not recorded.
     queue: Option<Arc<UsageQueue>>,
     finished: RefCell<Counters<ConsumerRequests>>,
+    operations: RefCell<OperationCounters>,
     usage: RefCell<Counters<Amounts>>,
     /// The tokens since the last flush. Only documents name providers and models, which limits the keys.
     models: RefCell<BTreeMap<UsageKey, Amounts>>,
@@ -62,6 +66,7 @@ impl Meter {
             shared,
             clock,
             finished: RefCell::default(),
+            operations: RefCell::default(),
             usage: RefCell::default(),
             models: RefCell::default(),
             uploads: RefCell::default(),
@@ -112,6 +117,20 @@ impl Meter {
         self.wake();
     }
 
+    /// Counts a finished request to an API for the metrics. `is_named` says whether its operation may be recorded here.
+    pub(super) fn count_operation(
+        &self,
+        tenant: &Tenant,
+        call: &ApiRecord,
+        is_named: bool,
+        outcome: &Outcome,
+    ) {
+        let validation = call.validation.borrow().as_ref().map(|validation| validation.result);
+        let class = Class::of(outcome.status);
+        self.operations.borrow_mut().of(tenant, call, is_named).count(outcome.role, class, validation);
+        self.wake();
+    }
+
     /// Hands the counts over periodically, while there are any.
     pub async fn run(self: Rc<Self>) {
         loop {
@@ -133,6 +152,10 @@ impl Meter {
             for (key, requests) in finished {
                 series.add(key.tenant, key.life, key.consumer, &requests, now);
             }
+        }
+        let operations = self.operations.take();
+        if !operations.is_empty() {
+            operations.add_to(&mut self.shared.accounting.operations(), self.clock.now());
         }
         if let Some(queue) = &self.queue {
             self.uploads.borrow_mut().count();

@@ -22,9 +22,10 @@ use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
-use graticule_node_telemetry::access_log::{LastBackend, ModelCalls, PersonalData};
+use graticule_node_telemetry::access_log::{ApiCall, LastBackend, ModelCalls, PersonalData};
 use graticule_node_telemetry::usage::Amounts;
 
+use super::api_record::ApiRecord;
 use super::meter::{BackendBytes, MeteredRequest};
 use super::recorder::RequestRecorder;
 use super::slots::Slot;
@@ -58,6 +59,8 @@ pub(crate) struct RequestRecord {
     consumer_fault: Option<&'static str>,
     /// The outcome can change while an upload is sent.
     pub(crate) waf: OnceCell<Rc<RefCell<WafOutcome>>>,
+    /// Set if the request's route has a description.
+    pub(crate) api: OnceCell<Box<ApiRecord>>,
     protocol: Protocol,
     started_at: Moment,
     accepted: Option<Moment>,
@@ -143,6 +146,7 @@ impl RequestRecord {
             consumer: None,
             consumer_fault: None,
             waf: OnceCell::new(),
+            api: OnceCell::new(),
             protocol,
             started_at,
             accepted: None,
@@ -226,6 +230,12 @@ impl RequestRecord {
         self.outcome.status = Some(reason.row().status);
         // A response that this node generates is complete.
         self.outcome.complete = true;
+    }
+
+    /// Records that validation has refused the request with a response of `status`.
+    pub(crate) fn refused_as_invalid(&mut self, status: u16) {
+        self.outcome.reason = Some(Reason::RequestInvalid);
+        self.outcome.status = Some(status);
     }
 
     /// Returns the client's country according to the last decision.
@@ -393,6 +403,17 @@ impl RequestRecord {
         }
     }
 
+    /// Counts a request to an API, whose operation tells its purpose.
+    #[cold]
+    fn count_operation(&mut self) {
+        if let Some(status) = self.api.get().and_then(|call| call.refusal.get()) {
+            self.refused_as_invalid(status);
+        }
+        if let Some((call, tenant)) = self.api.get().zip(self.tenant()) {
+            self.recorder.meter.count_operation(tenant, call, self.recorded().is_some(), &self.outcome);
+        }
+    }
+
     fn tenant(&self) -> Option<&Tenant> {
         let (active, summary) = self.decision.as_ref()?;
         active.policy.tenant(summary.tenant?).map(Arc::as_ref)
@@ -474,6 +495,12 @@ impl RequestRecord {
         }
         let waf = self.waf.get().map(|outcome| outcome.borrow());
         let model_calls = self.model_calls();
+        let api = self.api.get().map(|call| (call, call.validation.borrow()));
+        let api = api.as_ref().map(|(call, validation)| ApiCall {
+            api: &call.api.table.name,
+            operation: call.operation_name().map(|name| &**name),
+            validation: validation.as_ref(),
+        });
         let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
         entry.regions[1] = self.region().map(|region| region.name.as_str());
         entry.decision = summary.label;
@@ -484,6 +511,7 @@ impl RequestRecord {
         entry.tenant = Some(tenant.id.as_str());
         entry.backend = self.last_backend(tenant);
         entry.waf = waf.as_deref();
+        entry.api = api.as_ref();
         entry.personal = self.personal_data(mask, model_calls.as_deref());
         self.recorder.write(&entry, now);
         if let Some(logs) = self.recorder.logs() {
@@ -530,6 +558,9 @@ impl Drop for RequestRecord {
         {
             self.outcome.reason = Some(reason);
             self.outcome.complete = false;
+        }
+        if self.api.get().is_some() {
+            self.count_operation();
         }
         let now = self.recorder.clock.now();
         let outcome = self.final_outcome(now);

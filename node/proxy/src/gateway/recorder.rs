@@ -140,6 +140,7 @@ impl RequestRecorder {
             accepted: None,
             first_byte: None,
             waf: None,
+            api: None,
             personal: None,
         }
     }

@@ -25,7 +25,9 @@ use super::models::own_responses;
 use super::parse::RequestFacts;
 use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
 use crate::body::RequestBody;
-use crate::gateway::{ActivePolicy, Authenticator, Evidence, Gateway, KeyWait, NotAuthorized, RequestRecord};
+use crate::gateway::{
+    ActivePolicy, ApiRecord, Authenticator, Evidence, Gateway, KeyWait, NotAuthorized, RequestRecord,
+};
 use crate::message::{Response, UpstreamRequest};
 use crate::response_body::{EncoderSlot, EncoderSlots, ResponseBody};
 
@@ -125,6 +127,9 @@ impl EdgeGate {
         let tenant =
             state.active.policy.tenant(state.tenant).ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
         let gate = tenant.gate.as_deref().ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
+        if let Some(api) = gate.openapi(&state.routes) {
+            record.api = ApiRecord::new(api, &facts.request).into();
+        }
         let evidence = if state.is_selected {
             Evidence::Selected
         } else {

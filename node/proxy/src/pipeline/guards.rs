@@ -1,22 +1,24 @@
-//! The checks that only the serving node makes, in their order: the external authorizers, then the firewall.
+//! The checks that only the serving node makes, in their order: the external authorizers, the firewall, validation.
+
+use std::sync::Arc;
 
 use graticule_node_base::Reason;
 use graticule_node_policy::policy::MatchedRoutes;
 
-use super::firewall;
 use super::regional::{GuardedRequest, RegionalScope, RegionalStages};
+use super::{firewall, responses, validation};
 use crate::message::{Response, UpstreamRequest};
-use crate::upstream::PooledBody;
+use crate::response_body::ResponseBody;
 
 mod authorizer;
 
-/// Returns the authorizer's response if it rejects the request.
+/// Returns the response of an authorizer or of validation, if one rejects the request.
 pub(super) async fn check(
     guarded: GuardedRequest<'_>,
     routes: &MatchedRoutes,
     stages: RegionalStages<'_>,
     request: &mut UpstreamRequest,
-) -> Result<Option<Response<PooledBody>>, Reason> {
+) -> Result<Option<Response<ResponseBody>>, Reason> {
     let GuardedRequest { gateway, snapshot, tenant, record, .. } = guarded;
     let scope = RegionalScope { gateway, snapshot, tenant, slot: record.slot() };
     let tenant = snapshot.policy.tenant(tenant).ok_or(Reason::PolicySkew)?;
@@ -24,16 +26,29 @@ pub(super) async fn check(
     if let Some(ask) = gate.ask(routes)
         && let Some(rejection) = authorizer::authorize(scope, ask, stages, request).await?
     {
-        return Ok(Some(rejection));
+        return Ok(Some(responses::from_backend(rejection)));
     }
     if let Some(ask) = gate.second_ask(routes)
         && let Some(rejection) = Box::pin(authorizer::authorize(scope, ask, stages, request)).await?
     {
         stages.outcome.is_by_second.set(true);
-        return Ok(Some(rejection));
+        return Ok(Some(responses::from_backend(rejection)));
     }
     if let Some(waf) = gate.waf(routes) {
         firewall::inspect(&guarded, tenant, &waf, request).await?;
+    }
+    if gate.validates(routes) {
+        for api in gate.validating_apis(routes) {
+            let rules = validation::Rules {
+                api: Arc::clone(api),
+                tenant: Arc::clone(tenant),
+                routes: routes.clone(),
+            };
+            // Boxed, because it would enlarge the future of the other checks.
+            if let Some(refusal) = Box::pin(validation::check(&guarded, &rules, request)).await? {
+                return Ok(Some(refusal));
+            }
+        }
     }
     Ok(None)
 }

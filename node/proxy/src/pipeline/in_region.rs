@@ -28,7 +28,7 @@ pub(super) async fn serve(
                     .await
                     .map_err(Failure::not_sent)?
             {
-                return Ok(responses::from_backend(rejection));
+                return Ok(rejection);
             }
 
             // Rewrite the request.

@@ -23,7 +23,7 @@ use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
 
 use super::regional::{GuardedRequest, RegionalHead, RegionalScope};
-use super::{AttemptResult, guards, responses};
+use super::{AttemptResult, guards};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
@@ -76,7 +76,7 @@ impl ModelStage<'_> {
             && let Some(rejection) =
                 Box::pin(guards::check(guarded, routes, stages, head)).await.map_err(Failure::not_sent)?
         {
-            return Ok(responses::from_backend(rejection));
+            return Ok(rejection);
         }
         let path = path::read(head.target.path()).map_err(Failure::not_sent)?;
         let result = self.respond(stages.route, head, &path).await;

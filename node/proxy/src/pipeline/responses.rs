@@ -222,6 +222,15 @@ pub(super) fn is_marked_as_undelivered(response: &Headers) -> bool {
     response.get(REGION.name()) == Some(UNDELIVERED_MARK)
 }
 
+/// Tells the edge that a response is a refusal by validation. The mark is in the same header as that of a rejection.
+pub(super) fn mark_as_invalid(response: &mut Headers) {
+    response.insert_known(REGION, INVALID_MARK);
+}
+
+pub(super) fn is_marked_as_invalid(response: &Headers) -> bool {
+    response.get(REGION.name()) == Some(INVALID_MARK)
+}
+
 /// Returns whether a response from a tunnel has any mark.
 pub(super) fn is_marked(response: &Headers) -> bool {
     response.contains(REGION.name())
@@ -252,6 +261,7 @@ const REJECTION_MARK: &[u8] = b"(authorizer)";
 const SECOND_REJECTION_MARK: &[u8] = b"(second authorizer)";
 const SKEW_MARK: &[u8] = b"(skew)";
 const UNDELIVERED_MARK: &[u8] = b"(undelivered)";
+const INVALID_MARK: &[u8] = b"(invalid)";
 const PROVIDER_MARK: &str = "(provider) ";
 const IDLE_MARK: &str = "(idle) ";
 const PROXY_STATUS: &str = "proxy-status";

@@ -1,4 +1,4 @@
-//! Metrics of consumers and of usage records.
+//! Metrics of consumers, operations and usage records.
 
 use std::sync::atomic::Ordering;
 
@@ -18,10 +18,17 @@ pub(super) fn write(
     let consumers = {
         let mut consumers = accounting.consumers();
         consumers.expire(now);
-        consumers.forget_replaced(has_successor);
+        consumers.forget_replaced(&has_successor);
         consumers.clone()
     };
     consumers.write(page);
+    let operations = {
+        let mut operations = accounting.operations();
+        operations.expire(now);
+        operations.forget(has_successor);
+        operations.clone()
+    };
+    operations.write(page);
     if let Some(queue) = accounting.usage.get() {
         write_usage(queue, page);
     }

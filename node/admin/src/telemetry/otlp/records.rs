@@ -114,6 +114,7 @@ fn attributes(span: &Span) -> Vec<KeyValue> {
         ("http.response.status_code", outcome.status.map(|status| integer(status.into()))),
         ("error.type", error.or_else(|| has_failed(span).then(|| text("incomplete")))),
         ("graticule.region", span.region.as_ref().map(|region| text(region.as_str()))),
+        ("graticule.operation", span.operation.as_deref().map(text)),
         ("graticule.accepted_us", span.accepted.map(|time| integer(time.as_micros() as u64))),
         ("client.address", client.map(|(address, suffix)| format!("{address}{suffix}").into())),
     ];
@@ -170,6 +171,7 @@ pub(super) mod tests {
             region: "eu".parse().ok(),
             client: "203.0.113.7".parse().ok(),
             method: "GET".to_owned(),
+            operation: None,
             host: "acme.example".to_owned(),
         }
     }

@@ -70,6 +70,7 @@ const STEPS: &str = "
     waf-body-encoded      -      -     -        -       -       -         -       region  -
     waf-unavailable       -      -     -        region  region  region+   node    node    node
     waf-interrupted       -      -     -        -       -       -         -       region  -
+    request-invalid       -      -     -        -       -       -         -       region  -
     target-too-long       -      -     -        -       -       -         -       region  -
     tenant-suspended      -      -     -        -       -       -         -       region  -
     rules-changed         -      -     -        region  region  region+   region  region  region

@@ -34,6 +34,7 @@ fn entry(node: &str) -> Entry<'_> {
         accepted: None,
         first_byte: None,
         waf: None,
+        api: None,
         personal: None,
     }
 }

@@ -100,7 +100,7 @@ impl CachedInRegion<'_> {
                 .await
                 .map_err(Failure::not_sent)?
             {
-                return Ok(responses::from_backend(rejection));
+                return Ok(rejection);
             }
         }
 

@@ -66,8 +66,11 @@ pub(super) async fn attempt(
             .await?
         }
     };
-    if response.status().as_u16() >= 429 && responses::is_marked_as_undelivered(response.headers()) {
+    let status = response.status().as_u16();
+    if status >= 429 && responses::is_marked_as_undelivered(response.headers()) {
         edge.budgets.refund(&edge.gateway, &edge.failover, Reason::ProviderUnavailable);
+    } else if status >= 400 && responses::is_marked_as_invalid(response.headers()) {
+        edge.record.refused_as_invalid(status);
     }
     if let Some(input) = &mut edge.body.upgrade_input {
         input.set_idle_timeout(responses::marked_upgrade_timeout(response.headers()));

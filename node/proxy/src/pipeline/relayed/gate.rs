@@ -17,7 +17,7 @@ use graticule_node_policy::policy::{
 };
 use graticule_node_routing::decide::{RelayedRequest, Snapshot};
 
-use crate::gateway::{Authenticator, Evidence, NotAuthorized, RequestRecord};
+use crate::gateway::{ApiRecord, Authenticator, Evidence, NotAuthorized, RequestRecord};
 use crate::informational::InformationalSender;
 use crate::message::UpstreamRequest;
 use crate::pipeline::regional::{AuthorizerOutcome, CacheDuty, RegionalHead, RegionalStages};
@@ -165,6 +165,9 @@ impl RelayedGate {
         request: &mut UpstreamRequest,
         record: &mut RequestRecord,
     ) -> Result<(), Reason> {
+        if let Some(api) = self.own(snapshot).and_then(|(gate, routes)| gate.openapi(routes)) {
+            record.api = ApiRecord::new(api, request).into();
+        }
         // The keys are removed below.
         let may_have_key = self.must_authorize || self.attestation.is_some_and(Attestation::may_have_key);
         let secrets =

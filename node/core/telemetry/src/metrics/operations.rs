@@ -1,0 +1,176 @@
+//! Counts requests by the operation of an API, with a limited number of labels.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_base::outcome::{Class, Role};
+use graticule_node_base::validation_outcome::ValidationResult;
+use graticule_node_policy::policy::{Life, TenantId};
+use graticule_node_shared::Moment;
+
+use super::{Exposition, Kind, TenantSeries};
+
+/// Numbers of finished requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct OperationRequests {
+    by_class: [[u64; Class::ALL.len()]; Role::ALL.len()],
+    by_result: [u64; ValidationResult::ALL.len()],
+}
+
+impl OperationRequests {
+    pub fn count(&mut self, role: Role, class: Class, validation: Option<ValidationResult>) {
+        self.by_class[role as usize][class as usize] += 1;
+        if let Some(result) = validation {
+            self.by_result[result as usize] += 1;
+        }
+    }
+
+    fn add(&mut self, more: &Self) {
+        let sums = self.by_class.iter_mut().flatten().chain(&mut self.by_result);
+        sums.zip(more.by_class.iter().flatten().chain(&more.by_result)).for_each(|(sum, more)| *sum += more);
+    }
+}
+
+/// An operation of one of a tenant's APIs.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OperationLabel {
+    pub api: Box<str>,
+    /// `None` for the requests that match no operation.
+    pub operation: Option<Arc<str>>,
+}
+
+/// The requests to APIs since the start of the node. Operations get labels in the order of their first requests, but
+/// a tenant never has more than it leaves free. The others share one.
+#[derive(Debug, Clone, Default)]
+pub struct OperationSeries {
+    tenants: BTreeMap<TenantId, TenantOperations>,
+    labels: usize,
+    rest: OperationRequests,
+}
+
+#[derive(Debug, Clone, Default)]
+struct TenantOperations {
+    life: Life,
+    /// With the time of the last request.
+    operations: BTreeMap<OperationLabel, (OperationRequests, Moment)>,
+}
+
+impl OperationSeries {
+    /// Adds requests of a tenant. Without a label, they count for the shared one.
+    pub fn add(
+        &mut self,
+        tenant: TenantId,
+        life: Life,
+        label: Option<OperationLabel>,
+        requests: &OperationRequests,
+        now: Moment,
+    ) {
+        if self.tenants.get(&tenant).is_some_and(|own| own.life != life) {
+            self.forget(|id, _| *id == tenant);
+        }
+        let own = self.tenants.get(&tenant).map(|own| &own.operations);
+        let has_room = self.labels + own.map_or(0, BTreeMap::len) < LABELS_MAX;
+        let is_admitted = |label: &OperationLabel| has_room || own.is_some_and(|own| own.contains_key(label));
+        let Some(label) = label.filter(is_admitted) else { return self.rest.add(requests) };
+        let own =
+            self.tenants.entry(tenant).or_insert(TenantOperations { life, operations: BTreeMap::new() });
+        let (sum, last_request) = own.operations.entry(label).or_insert_with(|| {
+            self.labels += 1;
+            (OperationRequests::default(), now)
+        });
+        sum.add(requests);
+        *last_request = now;
+    }
+
+    /// Frees the labels of operations that have been idle for a day.
+    pub fn expire(&mut self, now: Moment) {
+        for own in self.tenants.values_mut() {
+            own.operations.retain(|_, (_, last_request)| now.since(*last_request) < IDLE_MAX);
+        }
+        self.forget(|_, _| false);
+    }
+
+    /// Forgets the operations of tenants that are erased or replaced.
+    pub fn forget(&mut self, is_gone: impl Fn(&TenantId, &Life) -> bool) {
+        self.tenants.retain(|tenant, own| !own.operations.is_empty() && !is_gone(tenant, &own.life));
+        self.labels = self.tenants.values().map(|own| own.operations.len()).sum();
+    }
+
+    /// Adds the metric families, unless no API has had a request.
+    pub fn write(&self, page: &mut Exposition) {
+        if self.tenants.is_empty() && self.rest == OperationRequests::default() {
+            return;
+        }
+        let help = "Finished requests to APIs with a description, by operation and status class.";
+        page.family("graticule_operation_requests_total", Kind::Counter, help);
+        for ([tenant, api, operation], requests) in self.labelled() {
+            for (role, counts) in Role::ALL.into_iter().zip(requests.by_class) {
+                for (class, count) in Class::ALL.into_iter().zip(counts).filter(|(_, count)| *count > 0) {
+                    let labels = [tenant, api, operation, ("role", role.label()), ("class", class.label())];
+                    page.sample(&labels, count as f64);
+                }
+            }
+        }
+        let help = "Requests by operation and the result of their validation.";
+        page.family("graticule_validation_requests_total", Kind::Counter, help);
+        for ([tenant, api, operation], requests) in self.labelled() {
+            let counts = ValidationResult::ALL.into_iter().zip(requests.by_result);
+            for (result, count) in counts.filter(|(_, count)| *count > 0) {
+                page.sample(&[tenant, api, operation, ("result", result.label())], count as f64);
+            }
+        }
+    }
+
+    fn labelled(&self) -> impl Iterator<Item = ([(&'static str, &str); 3], &OperationRequests)> {
+        let own = self.tenants.iter().flat_map(|(tenant, own)| {
+            own.operations.iter().map(move |(label, (requests, _))| {
+                ([tenant.as_str(), &*label.api, label.operation.as_deref().unwrap_or(UNKNOWN)], requests)
+            })
+        });
+        own.chain([([TenantSeries::OTHER; 3], &self.rest)]).map(|([tenant, api, operation], requests)| {
+            ([("tenant", tenant), ("api", api), ("operation", operation)], requests)
+        })
+    }
+}
+
+const LABELS_MAX: usize = 1_000;
+const UNKNOWN: &str = "(unknown)";
+/// How long an operation without requests keeps its label.
+const IDLE_MAX: Duration = Duration::from_hours(24);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(series: &mut OperationSeries, tenant: &str, life: &str, operation: usize) {
+        let mut requests = OperationRequests::default();
+        requests.count(Role::Serving, Class::ClientError, Some(ValidationResult::Blocked));
+        let label = OperationLabel { api: "orders".into(), operation: Some(operation.to_string().into()) };
+        series.add(tenant.parse().unwrap(), life.parse().unwrap(), Some(label), &requests, Moment::default());
+    }
+
+    #[test]
+    fn tenant_leaves_labels_for_others() {
+        let mut series = OperationSeries::default();
+        for tenant in ["acme", "globex"] {
+            for operation in 0..LABELS_MAX {
+                add(&mut series, tenant, "first", operation);
+            }
+        }
+        let counts: Vec<_> = series.tenants.values().map(|own| own.operations.len()).collect();
+        assert_eq!(counts, [500, 250]);
+        assert_eq!(series.rest.by_result[ValidationResult::Blocked as usize], 1_250);
+        series.expire(Moment::default() + IDLE_MAX);
+        assert_eq!((series.labels, series.tenants.len()), (0, 0));
+    }
+
+    #[test]
+    fn successor_inherits_no_operation() {
+        let mut series = OperationSeries::default();
+        add(&mut series, "acme", "first", 1);
+        add(&mut series, "acme", "2", 2);
+        let operations: Vec<_> = series.labelled().map(|([.., (_, operation)], _)| operation).collect();
+        assert_eq!(operations, ["2", TenantSeries::OTHER]);
+    }
+}
