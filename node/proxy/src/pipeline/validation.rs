@@ -161,7 +161,7 @@ async fn read(
 }
 
 fn decoded(codings: Codings, body: &[u8], api: &OpenApi) -> Result<Content, Objection> {
-    match decode(&codings, body, api.body_bytes_max as usize) {
+    match decode(codings, body, api.body_bytes_max as usize) {
         Ok(bytes) => Ok(Content::Read(bytes.into())),
         Err(DecodeError::TooLarge) => Err(Objection::Unchecked(Reason::BodyTooLarge)),
         Err(DecodeError::Corrupt) => Err(invalid(400, "/body", "is not compressed as content-encoding says")),
