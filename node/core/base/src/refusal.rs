@@ -233,6 +233,11 @@ reasons! {
         proxy_error: "connection_terminated", title: "The firewall cannot inspect the rest of this upload.",
         cause: Cause::Request, retry_after: SOON,
     }
+    /// The description of the route's API does not permit the request. The status can also be 404, 405 or 415.
+    RequestInvalid {
+        label: "request-invalid", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
+        title: "The request does not match the description of the API.", cause: Cause::Request,
+    }
     /// Rules for fields apply to the request, and cannot read its body.
     RequestUnreadable {
         label: "request-unreadable", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
@@ -351,6 +356,7 @@ impl Reason {
     pub const fn closest_in_0_1_0(self) -> Self {
         match self {
             Self::NtlmNotSupported => Self::NotSupported,
+            Self::RequestInvalid => Self::BadRequest,
             Self::TargetTooLong => Self::HeadersTooLarge,
             Self::BudgetExceeded
             | Self::BudgetUnavailable

@@ -47,11 +47,13 @@ pub use plans::{PlanDocument, Plans, ResolvedKey};
 pub use reload::{ReloadedDocuments, load_or_keep_previous, reload_sources};
 pub use sources::Sources;
 pub use spellings::LaterSpelling;
+pub use tenant::normalized_prefix;
 pub use tenant::pool::written_backends;
 pub use tenant::{AuthorityFile, ClaimedHost, ClaimedRequests, TenantBody, TenantDocument};
 pub use version_text::with_version;
 
 pub use crate::digest::Canonical;
+pub use crate::rules::DescriptionUse;
 pub use crate::rules::shared::files::FileReader;
 
 /// All documents, each valid by itself.

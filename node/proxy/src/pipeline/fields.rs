@@ -150,7 +150,6 @@ impl FieldStage<'_> {
             None => None,
         };
         let response = if let Some(rejection) = rejection {
-            let rejection = responses::from_backend(rejection);
             // An authorizer may respond with a page to sign in, but its JSON can tell about the user.
             if !stages.outcome.is_rejected.get() || !MediaType::of(rejection.headers()).is_json() {
                 return Ok(rejection);

@@ -52,6 +52,7 @@ pub(crate) enum Phase {
     Authorize,
     Ask,
     Firewall,
+    Validate,
     RequestFields,
     Cache,
     /// The head of the request is changed for the backend.

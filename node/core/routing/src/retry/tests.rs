@@ -70,6 +70,7 @@ const STEPS: &str = "
     waf-body-encoded      -      -     -        -       -       -         -       region  -
     waf-unavailable       -      -     -        region  region  region+   node    node    node
     waf-interrupted       -      -     -        -       -       -         -       region  -
+    request-invalid       -      -     -        -       -       -         -       region  -
     request-unreadable    -      -     -        -       -       -         -       region  -
     response-unreadable   -      -     -        -       -       -         -       region  -
     target-too-long       -      -     -        -       -       -         -       region  -
