@@ -10,6 +10,8 @@ use graticule_tests::workspace;
 mod dns;
 #[path = "../fuzz/targets/documents.rs"]
 mod documents;
+#[path = "../fuzz/targets/fields.rs"]
+mod fields;
 #[path = "../fuzz/targets/forwarded.rs"]
 mod forwarded;
 #[path = "../fuzz/targets/framing.rs"]
@@ -37,6 +39,11 @@ fn dns_seeds_pass_with_any_one_byte_changed() {
 #[test]
 fn documents_seeds_pass() {
     replay("documents", documents::fuzz);
+}
+
+#[test]
+fn fields_seeds_pass_with_any_one_byte_changed() {
+    replay("fields", |seed| change_each_byte(seed, fields::fuzz));
 }
 
 #[test]

@@ -242,6 +242,8 @@ impl Rewriter<'_> {
     fn policies(self, route: &mut Table) {
         // A stored response would hide that no backend is left.
         replace(route, "cache", false);
+        // Simulated backends do not respond with JSON.
+        replace(route, "fields", false);
         replace(route, "networks", toml! { allow = [ALL_CLIENTS] });
         if let Some(respond) = table(route, "respond") {
             replace(respond, "file", PAGE);
