@@ -37,7 +37,9 @@ DESCRIPTION = {
             "post": {"operationId": "addPet", "requestBody": PET_BODY},
         },
         "/pets/{id}": {"get": {"operationId": "getPet", "parameters": [parameter("id", "path")]}},
-        "/account": {"get": {"parameters": [parameter(name, "header", "string") | {"required": True} for name in ("X-Api-Key", "X-Shop")]}},
+        "/account": {
+            "get": {"parameters": [parameter(name, "header", "string") | {"required": True} for name in ("X-Api-Key", "X-Shop")]}
+        },
         "/pets/mine": {"get": {}},
         "/files/{name}": {"post": {"requestBody": {"content": {"*/*": {}}}}},
         "/files/{name}/owner": {"post": {"requestBody": PET_BODY}},
@@ -91,7 +93,7 @@ class Validation(Case):
             ("block", "block", ""),
             ("detect", "detect", ""),
             ("off", "off", ""),
-            ("keyed", "block", f'access = "consumers"\nheaders.request.x-shop = "1"\n[consumers.app]\nkeys = ["sha256:{KEY_DIGEST}"]'),
+            ("keyed", "block", f'access = "consumers"\nheaders.request.x-shop = "1"\n[consumers.app]\nkeys = ["{KEY_DIGEST}"]'),
             ("counted", "block", ""),
             ("cached", "block", "cache = { before_waf = true }"),
             ("rewritten", "block", 'rewrite = "/internal"\ncors.origins = ["https://app.test"]'),
@@ -115,7 +117,9 @@ class Validation(Case):
                 response = client((node.address, 80), f"{tenant}.test", request)
                 context = f"{client.__name__} to {node.name}: {str(request)[:200]}: {response.body}"
                 self.assertEqual(response.status, status, context)
-                self.assertEqual(self.arrivals, [(request.method, request.target, request.body or b"")] * (status == 200), context)
+                self.assertEqual(
+                    self.arrivals, [(request.method, request.target, request.body or b"")] * (status == 200), context
+                )
                 self.assertNotIn("x-graticule-region", response.headers)
                 if pointers:
                     problem = json.loads(response.body)
@@ -145,7 +149,9 @@ class Validation(Case):
         self.expect(415, post("a", f"text/{SECRET}", "/v2/pets"), "/header/content-type")
         self.expect(200, post(b"\x89PNG", "image/png", "/v2/pets"))
         self.expect(200, Request("/v2/pets", method="HEAD"))
-        self.expect(200, Request("/v2/pets", [("origin", "https://a.test"), ("access-control-request-method", "POST")], method="OPTIONS"))
+        self.expect(
+            200, Request("/v2/pets", [("origin", "https://a.test"), ("access-control-request-method", "POST")], method="OPTIONS")
+        )
         self.expect(200, Request("/elsewhere"))
 
     def test_parameters_are_validated_and_a_literal_wins_over_a_variable(self) -> None:
@@ -162,7 +168,15 @@ class Validation(Case):
 
     def test_no_spelling_of_a_path_avoids_its_operation(self) -> None:
         self.expect(200, post({}, target="/v2/files/a%2Fb"))
-        for target in "/v2/files/a%2Fowner", "/v2/files/..%2Fpets", "/V2/pets", "//v2/pets", "/v2/%70ets", "/v2/pets;a", "/v2/pets/":
+        for target in (
+            "/v2/files/a%2Fowner",
+            "/v2/files/..%2Fpets",
+            "/V2/pets",
+            "//v2/pets",
+            "/v2/%70ets",
+            "/v2/pets;a",
+            "/v2/pets/",
+        ):
             self.arrivals.clear()
             self.assertIn(self.send(post({}, target=target), node=self.edge).status, (400, 404, 405), target)
             self.assertEqual(self.arrivals, [])
@@ -183,11 +197,15 @@ class Validation(Case):
         self.assertNotEqual(self.logged(self.expect(200, too_long, tenant="detect"), self.serving)["validation"], "passed")
 
     def test_refusal_has_at_most_twenty_errors(self) -> None:
-        self.expect(400, post({"name": "a", "friends": [1] * 50}, target="/v2/pets"), *(f"/body/friends/{at}" for at in range(20)))
+        self.expect(
+            400, post({"name": "a", "friends": [1] * 50}, target="/v2/pets"), *(f"/body/friends/{at}" for at in range(20))
+        )
 
     def test_detection_serves_and_logs_without_values_or_unknown_names(self) -> None:
         line = self.logged(self.expect(200, Request(f"/v2/pets?n={SECRET}"), tenant="detect"), self.serving)
-        self.assertEqual((line["api"], line["operation"], line["validation"], line["reason"]), ("pets", "listPets", "detected", None))
+        self.assertEqual(
+            (line["api"], line["operation"], line["validation"], line["reason"]), ("pets", "listPets", "detected", None)
+        )
         self.assertEqual(line["validation_errors"], [{"pointer": "/query/n", "detail": "must be of type integer"}])
         line = self.logged(self.send(post({"name": "a", SECRET: 1}, target="/v2/pets"), "detect"), self.serving)
         self.assertEqual(line["validation_errors"], [{"pointer": "/body/*", "detail": "is not allowed"}])
