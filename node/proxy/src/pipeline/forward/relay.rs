@@ -86,9 +86,7 @@ impl RelayAttempt<'_> {
             }
             let mut request =
                 gate.for_tunnel(&self.facts.request, snapshot.policy.plan_version(tenant), caching);
-            if self.gate.has_fields() {
-                gate.field_client(snapshot, self.facts.client).attest(&mut request.headers);
-            }
+            self.attest_field_client(snapshot, &mut request.headers);
             if is_for_model {
                 self.attest_model_rules(snapshot, tenant, rationale.client, &mut request.headers);
             }
@@ -161,6 +159,16 @@ impl RelayAttempt<'_> {
             idempotency::withdraw(self.facts, self.failover)?;
         }
         Ok(())
+    }
+
+    /// Tells the peer what the exceptions of rules for fields depend on, if the request has such rules.
+    #[inline]
+    fn attest_field_client(&self, snapshot: &Snapshot, headers: &mut Headers) {
+        if self.gate.has_fields()
+            && let Some(gate) = self.gate.applied()
+        {
+            gate.field_client(snapshot, self.facts.client).attest(headers);
+        }
     }
 
     /// Tells the peer which providers and models this node's documents permit.

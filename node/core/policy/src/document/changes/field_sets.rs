@@ -27,3 +27,25 @@ pub(super) fn differences(before: &LoadedDocuments, after: &LoadedDocuments) -> 
     };
     used.into_iter().filter_map(difference).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_reader::source::Source;
+
+    use crate::document::testing::{FLEET, tenant};
+    use crate::document::{changes, load};
+
+    #[test]
+    fn further_country_widens_only_in_a_set_that_an_exception_names() {
+        let rule = "{ at = '/a', remove = true, unless.from = ['set:EU'] }";
+        let documents = |fleet: &str| {
+            let tenants = [tenant("a", &format!("allow = ['any']\n[fields]\nresponse = [{rule}]"))];
+            load(&Source::new("fleet.toml", fleet), &tenants).unwrap()
+        };
+        for (set, is_named) in [("EU = [", true), ("NEAR = [", false)] {
+            let larger = FLEET.replace(set, &format!("{set}'JP', "));
+            assert_eq!(changes::widens(&documents(FLEET), &documents(&larger)), is_named, "{set}");
+            assert!(!changes::widens(&documents(&larger), &documents(FLEET)), "{set}");
+        }
+    }
+}

@@ -161,7 +161,8 @@ fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Place> {
         Place::Country(country) => warn_if_unassigned(diagnostics, node.location, *country),
         Place::Set(_) => {}
         Place::Label(_) => {
-            diagnostics.error_with(node.location, "clients have no labels", "write `country:DE` or `set:EU`")
+            let help = "write `country:DE` or `set:EU`";
+            diagnostics.error_with(node.location, "clients have no labels", help);
         }
     }
     Some(place)
