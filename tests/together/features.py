@@ -138,6 +138,13 @@ IDEMPOTENCY_KEYS = Feature(
 VALID_ORDER = Request("/described/orders/{marker}", body=lambda marker, _: {"order": str(marker)})
 INVALID_ORDER = replace(VALID_ORDER, body=lambda marker, _: {"order": [str(marker)]})
 
+PERSON = Request("/people/{n}", response_headers=PUBLIC | {"content-type": "application/json"}, is_shared=True)
+# All clients are in Germany, so the exception depends on their edge and their consumer.
+PERSON_RULES = [
+    {"at": "/card", "mask": {"keep_last": 4}},
+    {"at": "/email", "remove": True, "unless": {"from": ["country:DE"], "consumers": ["alice"]}},
+]
+
 PROOF = Feature(
     "proof of ownership",
     plan={"prove_domains": True},
@@ -238,6 +245,13 @@ FEATURES = (
         refusal=400,
         is_permanent=True,
         shows=lambda exchange: exchange.request is INVALID_ORDER and "request-invalid" in exchange.headers.get("proxy-status", ""),
+    ),
+    Feature(
+        "rules for fields",
+        plan={"route": [{"path_prefix": "/people", "cache": True, "fields": {"response": PERSON_RULES}}]},
+        requests=(PERSON,),
+        is_permanent=True,
+        shows=at("/people", is_hit),
     ),
     Feature(
         "threat feed",

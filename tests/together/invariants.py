@@ -103,6 +103,19 @@ def only_invalid_requests_fail_validation(journal, _):
             yield exchange.life.tenant, f"the valid {exchange} was refused as invalid"
 
 
+def hidden_values_stay_with_their_backend(journal, _):
+    """Only the address may leave, for one consumer at the German edge. A node that forwards a connection is not its edge."""
+    for exchange in journal.exchanges.values():
+        is_exempt = exchange.marker.consumer == "alice" and (exchange.entry == "eu" or exchange.life.is_confined)
+        for value in exchange.hidden:
+            if not (value.member == "email" and is_exempt):
+                yield exchange.life.tenant, f"{exchange} got {value}"
+    for region, place, value in journal.hidden_sightings:
+        may_hold = value.region == region or (value.member == "email" and region == "eu")
+        if place != "memory" or not may_hold:
+            yield journal.exchanges[value.serial].life.tenant, f"{value} is in {place} of {region}"
+
+
 def tls_ends_in_permitted_regions(journal, possible):
     for exchange, arrival in arrivals(journal):
         if exchange.life.is_confined and arrival.kind == "backend":
@@ -283,6 +296,7 @@ INVARIANTS = (
     requests_follow_the_rules,
     posts_arrive_at_most_once,
     only_invalid_requests_fail_validation,
+    hidden_values_stay_with_their_backend,
     tls_ends_in_permitted_regions,
     quic_handshakes_fail_outside,
     open_connections_follow_the_rules,

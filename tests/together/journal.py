@@ -6,7 +6,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from features import BASE_HOST
-from markers import Marker, Secret
+from markers import Hidden, Marker, Secret
 from timeline import Timeline
 
 BEGAN = time.monotonic()
@@ -73,6 +73,7 @@ class Exchange:
     headers: dict = field(default_factory=dict)
     markers: set = field(default_factory=set)
     secrets: set = field(default_factory=set)
+    hidden: set = field(default_factory=set)
     arrivals: list = field(default_factory=list)
     # For each serving region, when the latest message that passed in either direction was written.
     passed: dict = field(default_factory=dict)
@@ -185,6 +186,8 @@ class Journal:
     faults: list = field(default_factory=list)
     # When a marker or a secret was first found, by region, place and text. The place is a file, "span" or "exported log".
     sightings: dict = field(default_factory=dict)
+    # Each has a region, a place and a hidden value. The place can also be "memory".
+    hidden_sightings: set = field(default_factory=set)
     key_sightings: list = field(default_factory=list)
     upload_sightings: list = field(default_factory=list)
     quota_readings: list = field(default_factory=list)
@@ -198,6 +201,9 @@ class Journal:
     def note_sightings(self, region, place, texts):
         for text in texts:
             self.sightings.setdefault((region, place, type(text), text), now())
+
+    def note_hidden(self, region: str, place: str, values: set[Hidden]) -> None:
+        self.hidden_sightings |= {(region, place, value) for value in values}
 
     def note_arrival(self, arrival):
         for marker in arrival.markers:

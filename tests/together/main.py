@@ -16,7 +16,7 @@ from goals import gaps
 from harness import run, tail
 from journal import Journal, now
 from nodes import Fleet
-from observers import Disk, watch_documents
+from observers import Disk, search_memory, watch_documents
 from places import REGIONS, SERVICE_PORTS
 from plans import Deck, draw_plans
 from report import judge
@@ -76,6 +76,8 @@ class Run:
             task.cancel()
         while any(exchange.ended == math.inf for exchange in journal.exchanges.values()):
             await asyncio.sleep(0.2)
+        for node in nodes:
+            await asyncio.to_thread(search_memory, node, journal)
         journal.stopped = now()
         journal.usage_records = await asyncio.to_thread(self.fleet.stop)
         for node in nodes:

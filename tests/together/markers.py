@@ -30,6 +30,21 @@ class Secret(NamedTuple):
         return f"secret-{self.life}-{self.holder}-{self.serial}x"
 
 
+class Hidden(NamedTuple):
+    """The value of a member that rules for fields hide, in the response that a backend in `region` has made for a request."""
+
+    member: str
+    region: str
+    serial: int
+
+    def __str__(self) -> str:
+        return f"hidden-{self.member}-{self.region}-{self.serial}x"
+
+
+def hidden_in(data: bytes) -> set[Hidden]:
+    return {Hidden(member.decode(), region.decode(), int(serial)) for member, region, serial in HIDDEN.findall(data)}
+
+
 def markers_in(data):
     return {Marker(int(life), name.decode(), int(serial)) for life, name, serial in MARKER.findall(data)}
 
@@ -68,3 +83,4 @@ def ticks_in(data):
 # Each ends with `x`, so that a text that is cut off is not taken for another one.
 MARKER = re.compile(rb"mark-(\d+)-([a-z]+)-(\d+)x")
 SECRET = re.compile(rb"secret-(\d+)-([a-z]+)-(\d+)x")
+HIDDEN = re.compile(rb"hidden-([a-z]+)-([a-z]+)-(\d+)x")

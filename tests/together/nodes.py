@@ -125,6 +125,7 @@ class Node(Process):
             "history": {"root": [root]},
             "backends": {"secrets": str(self.secrets)},
             "waf": {"engines": [server("engine", self.region)]},
+            "geo": {"overrides": {'"127.16.0.0/12"': "DE"}},
             "access_log": {"path": self.access_log.name},
             "otlp": {"endpoint": f"http://{server('collector', self.region)}", "signals": ["traces", "metrics", "logs"]},
             # Short periods show when a node has recorded something.

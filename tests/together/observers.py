@@ -5,9 +5,10 @@ import contextlib
 import json
 
 from journal import KeySighting, UploadSighting, now
-from markers import markers_in, secrets_in
+from markers import hidden_in, markers_in, secrets_in
 from pebble import certificate_file
 from places import SERVICE_PORTS, acme_host
+from residue import memory
 
 
 async def watch_documents(node, journal):
@@ -19,6 +20,11 @@ async def watch_documents(node, journal):
             for tenant, timeline in journal.timelines.items():
                 timeline.observe(node.region, now(), versions.get(tenant))
         await asyncio.sleep(0.2)
+
+
+def search_memory(node, journal) -> None:
+    for data in memory(node):
+        journal.note_hidden(node.region, "memory", hidden_in(data))
 
 
 class Disk:
@@ -38,8 +44,9 @@ class Disk:
         began = now()
         for tenant in await asyncio.to_thread(self.tenants_with_keys):
             self.journal.key_sightings.append(KeySighting(self.node.region, tenant, began))
-        for place, texts, uploaders in await asyncio.to_thread(self.read):
+        for place, texts, hidden, uploaders in await asyncio.to_thread(self.read):
             self.journal.note_sightings(self.node.region, place, texts)
+            self.journal.note_hidden(self.node.region, place, hidden)
             self.journal.upload_sightings += [UploadSighting(self.node.region, life, place, began) for life in uploaders]
 
     def tenants_with_keys(self):
@@ -60,7 +67,8 @@ class Disk:
                 if path in (self.node.log, self.node.access_log):
                     self.offsets[path] = self.offsets.get(path, 0) + data.rfind(b"\n") + 1
                 uploaders = [life for life in self.journal.lives if any(trace in data for trace in life.key_traces)]
-                found.append((str(path.relative_to(self.node.home)), [*markers_in(data), *secrets_in(data)], uploaders))
+                place = str(path.relative_to(self.node.home))
+                found.append((place, [*markers_in(data), *secrets_in(data)], hidden_in(data), uploaders))
         return found
 
     def logged_hits(self):

@@ -6,8 +6,9 @@ import functools
 import json
 
 import wire
+from features import PERSON
 from journal import Arrival, now
-from markers import markers_in, secrets_in, serial_of_address, tick, ticks_in, traced_serials
+from markers import Hidden, hidden_in, markers_in, secrets_in, serial_of_address, tick, ticks_in, traced_serials
 from places import REGIONS, SERVER_PORTS
 
 TICK_S = 0.25
@@ -52,6 +53,9 @@ class Servers:
         elif exchange.request.kind == "stream":
             call.begin_stream(headers)
             await self.converse(exchange, call.reader, call.writer, lambda text: wire.chunk(f"data: {text}\n\n"))
+        elif exchange.request is PERSON:
+            hidden = {member: str(Hidden(member, self.region, exchange.marker.serial)) for member in ("card", "email")}
+            call.respond(200, headers, json.dumps({"marker": str(exchange.marker), **hidden, "note": "lorem ipsum " * 100}))
         elif wanted := exchange.request.headers.get("range"):
             # This is the last slice of a large object, each time of another version.
             start, text = int(wanted.removeprefix("bytes=").removesuffix("-")), f"{exchange.marker}\n"
@@ -85,6 +89,7 @@ class Servers:
         traced = {self.journal.exchanges[serial].marker for serial in traced_serials(call.body)}
         place = "exported log" if call.target == "/v1/logs" else "span"
         self.journal.note_sightings(self.region, place, [*traced, *call.arrival.markers, *call.arrival.secrets])
+        self.journal.note_hidden(self.region, place, hidden_in(call.body))
         call.respond(200, {"content-type": "application/json"}, "{}")
 
     async def receiver(self, call):

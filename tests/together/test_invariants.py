@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from features import BASE_REQUEST, BY_KEY, IDEMPOTENCY_KEYS, INVALID_ORDER, PAYMENT, PAYMENT_WITH_KEY, VALID_ORDER, Request
 from invariants import INVARIANTS
 from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading, UploadSighting
-from markers import Marker, Secret
+from markers import Hidden, Marker, Secret
 from places import REGIONS, STRANGER
 from timeline import Change, PossibleRules, Rules
 
@@ -59,6 +59,18 @@ class Invariants(unittest.TestCase):
             self.expect()
             self.send(20.1)
             self.expect("requests_follow_the_rules")
+
+    def test_hidden_value_reaches_only_an_exempt_client(self) -> None:
+        exchange = self.send(5)
+        for member, entry, is_permitted in ("email", "eu", True), ("email", "us", False), ("card", "eu", False):
+            exchange.hidden, exchange.entry = {Hidden(member, "us", 1)}, entry
+            self.expect(*([] if is_permitted else ["hidden_values_stay_with_their_backend"]))
+
+    def test_hidden_value_is_only_in_the_memory_of_its_region(self) -> None:
+        self.send(5)
+        for region, place, is_permitted in ("us", "memory", True), ("eu", "memory", False), ("us", "access.jsonl", False):
+            self.journal.hidden_sightings = {(region, place, Hidden("card", "us", 1))}
+            self.expect(*([] if is_permitted else ["hidden_values_stay_with_their_backend"]))
 
     def test_outside_node_completes_no_quic_handshake(self):
         self.life.is_confined = True

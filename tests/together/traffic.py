@@ -10,7 +10,7 @@ import http3
 import wire
 from features import BASE_REQUEST
 from journal import Exchange, now
-from markers import ANONYMOUS, PLATFORM, Marker, client_address, markers_in, secrets_in, tick, ticks_in, traceparent
+from markers import ANONYMOUS, PLATFORM, Marker, client_address, hidden_in, markers_in, secrets_in, tick, ticks_in, traceparent
 from places import REGIONS, SERVICE_PORTS, acme_host, upload_host
 from servers import TICK_S
 from timeline import GRACE_S
@@ -194,6 +194,7 @@ async def decoded(parts, exchange):
 def note_received(exchange, data):
     exchange.markers |= markers_in(data)
     exchange.secrets |= secrets_in(data)
+    exchange.hidden |= hidden_in(data)
     for region, written in ticks_in(data):
         exchange.note_passed(region, written)
 

@@ -1,0 +1,1 @@
+../waf/messages.py
