@@ -45,6 +45,9 @@ pub(crate) struct DescriptionFile {
     pub(crate) api: Option<Arc<CompiledApi>>,
 }
 
+/// The [version](FileReader::version) of a file, and the digest of its contents.
+type Version = (u64, Digest);
+
 type Loaded = Result<DescriptionFile, DescriptionError>;
 
 /// The descriptions that documents name. Between loads, it keeps none alive.
@@ -52,8 +55,8 @@ type Loaded = Result<DescriptionFile, DescriptionError>;
 pub(super) struct Descriptions {
     /// The files of the load in progress.
     loaded: RefCell<BTreeMap<Box<str>, Loaded>>,
-    /// The [version](FileReader::version) and digest that each file of this load or the last one has had.
-    versions: RefCell<BTreeMap<Box<str>, Option<(u64, Digest)>>>,
+    /// The files of this load and of the last one.
+    versions: RefCell<BTreeMap<Box<str>, Option<Version>>>,
     compiled: RefCell<BTreeMap<Digest, Result<Weak<CompiledApi>, DescriptionError>>>,
 }
 
