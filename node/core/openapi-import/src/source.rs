@@ -19,8 +19,8 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn parse(path: &str, bytes: &[u8]) -> Result<Self, ImportError> {
-        let text = decode(bytes).map_err(|mistake| mistake.in_file(path))?;
-        let (root, is_json) = parse(path, &text).map_err(|mistake| mistake.in_file(path))?;
+        let mut text = decode(bytes).map_err(|mistake| mistake.in_file(path))?;
+        let (root, is_json) = parse(path, &mut text).map_err(|mistake| mistake.in_file(path))?;
         Ok(Self { path: path.to_owned(), root, text, is_json, identifiers: OnceCell::new() })
     }
 
@@ -54,7 +54,7 @@ impl Source {
 }
 
 /// Returns the value, and whether the text is JSON. The name decides only about texts that could be either.
-fn parse(path: &str, text: &str) -> Result<(Value, bool), Mistake> {
+fn parse(path: &str, text: &mut String) -> Result<(Value, bool), Mistake> {
     let members = text.trim_start().strip_prefix(['{', '[']).map(str::trim_start);
     if members.is_some_and(|members| members.starts_with('"') || has_extension(path, &["json"])) {
         match json::parse(text) {

@@ -59,6 +59,17 @@ fn unquoted_scalars_keep_their_meaning() {
 }
 
 #[test]
+fn long_blocks_may_be_commented_out() {
+    let comments = "      # größer\r\n".repeat(100);
+    let main = format!(
+        "x-a: |\n  # text\n# end\n{comments}paths: # all\n{comments}  /a: {{get: {{summary: 'a #1'}}}}\n"
+    );
+    let root = bundled(&main, &[]).unwrap();
+    assert_eq!([&root["x-a"], &root["paths"]["/a"]["get"]["summary"]], ["# text\n", "a #1"]);
+    assert!(error(&format!("{main}  b: {{}}"), &[]).starts_with("api.yaml:207:3: invalid path template"));
+}
+
+#[test]
 fn own_members_win_over_merged_ones() {
     let root = bundled(
         "paths: {}\nx-a: &a {p: 1, q: 1}\nx-b: &b {q: 2, r: 2}\nx-c: {p: 3, <<: [*a, *b], s: *a}",

@@ -7,14 +7,42 @@ use std::collections::BTreeMap;
 
 use graticule_node_openapi::{DEPTH_MAX, Fault, Place, VALUES_MAX, pointer};
 use serde_json::{Map, Value};
-use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
+use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, Scanner, StrInput, Token, TokenType};
 
 use crate::error::{Cause, Mistake};
 
 mod scalar;
 
 /// Returns the one document of a text. An empty text is `null`.
-pub(crate) fn parse(text: &str) -> Result<Value, Mistake> {
+///
+/// The parser refuses more than 32 comments in a row, which every block that is commented out has. So a text that fails
+/// loses its comments, and is read again. Lines and columns stay the same.
+pub(crate) fn parse(text: &mut String) -> Result<Value, Mistake> {
+    match document(text) {
+        Err(Mistake { cause: Cause::Yaml(_), .. }) if text.contains('#') => {
+            *text = without_comments(text);
+            document(text)
+        }
+        result => result,
+    }
+}
+
+fn without_comments(text: &str) -> String {
+    let mut kept = String::new();
+    let mut copied = 0;
+    for Token(span, token) in Scanner::new(StrInput::new(text)) {
+        if let (TokenType::Comment(_), Some(comment)) = (token, span.byte_range())
+            && let Some(before) = text.get(copied..comment.start)
+        {
+            // Its indentation could become part of a block scalar above it.
+            kept.push_str(before.trim_end_matches([' ', '\t']));
+            copied = comment.end;
+        }
+    }
+    kept + text.get(copied..).unwrap_or_default()
+}
+
+fn document(text: &str) -> Result<Value, Mistake> {
     let mut reader = Reader {
         events: Events::new(text),
         anchors: BTreeMap::new(),
