@@ -11,6 +11,7 @@ mod network_list;
 mod own_response;
 mod prefix;
 mod reader;
+mod whereabouts;
 
 pub use descriptions::CompiledApi;
 pub use feed::{Feed, FeedLists, FeedName};
@@ -22,3 +23,4 @@ pub use own_response::{OwnResponse, Page, RequestUrl};
 pub(crate) use own_response::{PLAIN_TEXT, accepts_html, read_page, read_redirect, remove_body_headers};
 pub(crate) use prefix::replace_prefix;
 pub(crate) use reader::{GateReader, TenantParts, canonical_text, is_feed, is_file};
+pub use whereabouts::Whereabouts;
