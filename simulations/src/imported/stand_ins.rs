@@ -59,7 +59,8 @@ pub(crate) fn stand_ins(
         );
     }
     if documents.values().any(|text| text.contains(DESCRIPTION)) {
-        let description = r#"{"openapi":"3.1.0","info":{"title":"Simulated","version":"1"},"paths":{"/":{"get":{}}}}"#;
+        let description =
+            r#"{"openapi":"3.1.0","info":{"title":"Simulated","version":"1"},"paths":{"/":{"get":{}}}}"#;
         documents.insert(DESCRIPTION.to_owned(), description.to_owned());
     }
     let ports = calls.iter().map(|call| call.port).filter(|port| ![HTTP_PORT, HTTPS_PORT].contains(port));
@@ -241,6 +242,8 @@ impl Rewriter<'_> {
     fn policies(self, route: &mut Table) {
         // A stored response would hide that no backend is left.
         replace(route, "cache", false);
+        // Simulated backends do not respond with JSON.
+        replace(route, "fields", false);
         replace(route, "networks", toml! { allow = [ALL_CLIENTS] });
         if let Some(respond) = table(route, "respond") {
             replace(respond, "file", PAGE);

@@ -238,6 +238,18 @@ reasons! {
         label: "request-invalid", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
         title: "The request does not match the description of the API.", cause: Cause::Request,
     }
+    /// Rules for fields apply to the request, and cannot read its body.
+    RequestUnreadable {
+        label: "request-unreadable", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
+        title: "This route accepts only unambiguous JSON in UTF-8, with a JSON media type.",
+        cause: Cause::Request,
+    }
+    /// Rules for fields apply to the backend's response, and cannot read its body. Another backend would send the same.
+    ResponseUnreadable {
+        label: "response-unreadable", status: 502, grpc_status: INTERNAL, proxy_error: "http_protocol_error",
+        title: "The backend has responded, but the rules for fields cannot read the response.",
+        cause: Cause::Request,
+    }
     /// The path and query of the request exceed their limit.
     TargetTooLong {
         label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
@@ -352,6 +364,7 @@ impl Reason {
             | Self::WafBlocked
             | Self::WafUnreadable
             | Self::WafBodyEncoded
+            | Self::RequestUnreadable
             | Self::ConsumerUnknown
             | Self::ConsumerExpired
             | Self::TenantSuspended
@@ -364,7 +377,9 @@ impl Reason {
             | Self::ProviderUnavailable
             | Self::RulesUnconfirmed
             | Self::WafUnavailable => Self::PolicySkew,
-            Self::RulesChanged | Self::Disconnected | Self::WafInterrupted => Self::TunnelLost,
+            Self::RulesChanged | Self::Disconnected | Self::WafInterrupted | Self::ResponseUnreadable => {
+                Self::TunnelLost
+            }
             known => known,
         }
     }

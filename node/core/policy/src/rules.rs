@@ -27,6 +27,7 @@ mod cors;
 mod deprecated;
 pub(crate) mod error_pages;
 pub(crate) mod explanation;
+mod fields;
 pub(crate) mod headers;
 pub(crate) mod limits;
 mod model_route;
@@ -57,6 +58,8 @@ pub use cors::{Cors, OriginPattern};
 pub use deprecated::Deprecation;
 pub use error_pages::ErrorPages;
 use explanation::{Explanation, Hypothesis, Stage};
+pub(crate) use fields::Exception;
+pub use fields::{Direction, FieldClient, FieldEdits, Fields, make_private};
 pub use headers::{HeaderRules, Privacy};
 pub use limits::RequestLimits;
 pub use model_route::{ModelRoute, Prompt};
@@ -65,7 +68,7 @@ pub use openapi::{ApiState, OpenApi, UnscopedAccess, Validation};
 pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
 pub use shared::{CompiledApi, DescriptionUse};
-pub use shared::{Feed, FeedError, FeedLists, FeedName, NetworkList, Page, parse_feed};
+pub use shared::{Feed, FeedError, FeedLists, FeedName, NetworkList, Page, Whereabouts, parse_feed};
 pub use url_rewrite::Relocation;
 pub use waf::{FieldKind, RuleRange, Waf, WafField};
 
@@ -129,6 +132,7 @@ route_policies! {
         /// Set while `access` includes the scopes of `openapi`.
         unscoped_access: Option<UnscopedAccess>,
     }
+    Fields { fields: Option<Arc<Fields>>, }
     Cache { cache: Option<Inherited<Cache>>, }
     Waf { waf: Option<Inherited<Waf>>, }
 }
@@ -161,6 +165,7 @@ pub struct Gate {
 pub struct Depths {
     pub access: usize,
     pub ask: usize,
+    pub fields: usize,
     pub openapi: usize,
     pub respond: usize,
     pub waf: usize,
@@ -330,8 +335,8 @@ impl Gate {
     /// Returns whether rules decide by path which requests reach a backend.
     pub(crate) fn has_restrictions(&self) -> bool {
         let restricts = |route: &GateRoute| {
-            let Depths { access, ask, openapi, respond, waf } = route.depths;
-            access + ask + respond + waf > 0
+            let Depths { access, ask, fields, openapi, respond, waf } = route.depths;
+            access + ask + fields + respond + waf > 0
                 || route.networks.len() > self.general.networks.len()
                 || openapi > 0 && self.apis().any(|(_, api)| api.blocks() || api.scopes().next().is_some())
         };
@@ -379,7 +384,10 @@ pub(crate) fn reserved_headers<'g>(
     }
     let is_guarded =
         |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
-    if routes.clone().any(|route| is_guarded(route) || validates(route) || route.depths.waf > 0) {
+    if routes
+        .clone()
+        .any(|route| is_guarded(route) || validates(route) || route.depths.fields + route.depths.waf > 0)
+    {
         names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
     }
     names.sort_unstable();

@@ -20,8 +20,8 @@ use crate::policy::{DocumentVersion, Gate, MatchedRoutes};
 pub struct Attestation {
     /// The keys or authorities that the caller's credential was verified with, if there is a caller.
     pub verifier: Option<Fingerprint>,
-    /// The external authorizer and the blocking firewall that the edge's document demands, if any. They share one word,
-    /// so that a release without a firewall refuses the request, as it does for an unknown authorizer.
+    /// The external authorizer, the blocking firewall and the rules for fields that the edge's document demands, if any.
+    /// They share one word, so that a release without a firewall refuses the request, as it does for an unknown authorizer.
     guards: Option<Fingerprint>,
     /// The description by which the edge's document refuses invalid requests. That it does is also among the `guards`.
     description: Option<NonZeroU64>,
@@ -91,8 +91,9 @@ pub fn must_authorize_again(
     }
 }
 
-fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 3] {
+fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 4] {
     [
+        gate.fields_digest(routes).map(Fingerprint::of),
         combined([gate.ask(routes), gate.second_ask(routes)].map(|ask| Some(Fingerprint::of(ask?.digest)))),
         gate.waf(routes).filter(|waf| waf.blocks).map(|waf| Fingerprint::of(waf.digest())),
         gate.blocking_description(routes).and(Some(VALIDATION)),
