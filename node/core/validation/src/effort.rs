@@ -16,6 +16,8 @@ pub enum Effort {
 pub(crate) struct Prices {
     /// The most schemas that apply to one value without reading it.
     pub(crate) idle_schemas: u64,
+    /// The most errors that one value can have without those of its contents.
+    pub(crate) errors_per_value: u64,
     /// An estimate of the states of the largest pattern.
     pub(crate) pattern_states: u64,
     /// The most schemas that one object has for its names.

@@ -193,6 +193,8 @@ fn mistakes_are_limited_and_logs_get_no_names_of_the_client() {
     assert_eq!(refusal.mistakes[1].pointer, "/body/a@b.example/1/n");
     assert_eq!(refusal.mistakes[1].logged_pointer, "/body/*/1/n");
     assert!(!format!("{refusal:?}").contains("secret"));
+    let long_name = body.replace("a@b.example", &"a".repeat(100_000));
+    assert_eq!(api.post(&long_name), "400 /body does not match its schema");
 }
 
 #[test]
@@ -217,6 +219,15 @@ fn pattern_that_needs_backtracking_is_reported_and_refuses_nothing() {
     assert_eq!(api.validator.unchecked()[1].pointer, "/components/schemas/P/pattern");
     assert_eq!(api.post(r#"{"one":"b","not":"b","x":1}"#), "valid");
     assert_eq!(api.post(r#"{"one":1}"#), "400 /body/one must be of type string");
+}
+
+#[test]
+fn negations_and_dependencies_apply() {
+    let schema =
+        json!({ "properties": { "a": { "not": { "const": 1 } } }, "dependentRequired": { "a": ["b"] } });
+    let api = Api::with_body("3.1.0", &schema);
+    assert_eq!(api.post(r#"{"a":2,"b":0}"#), "valid");
+    assert_eq!(api.post(r#"{"a":1}"#), "400 /body/a is not allowed; /body/b is required");
 }
 
 #[test]

@@ -81,6 +81,20 @@ impl Tree {
         builder.finish(result)
     }
 
+    /// Returns the greatest depth of a value, and the greatest length of the names that lead to one.
+    pub(crate) fn extent(&self) -> (usize, usize) {
+        let mut extent = (0, 0);
+        // Where each open value ends, and the length up to it.
+        let mut open: Vec<(u32, usize)> = Vec::new();
+        for (token, at) in self.tokens.iter().zip(0..).skip(1) {
+            while open.pop_if(|(end, _)| *end <= at).is_some() {}
+            let bytes = open.last().map_or(0, |(_, bytes)| *bytes) + self.text(token.name).len();
+            open.push((token.next, bytes));
+            extent = (extent.0.max(open.len()), extent.1.max(bytes));
+        }
+        extent
+    }
+
     #[inline]
     fn text(&self, span: Span) -> &str {
         &self.text[span.start as usize..span.end as usize]

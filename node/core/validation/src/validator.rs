@@ -309,12 +309,19 @@ impl Check<'_> {
 
     /// Adds the mistakes of an invalid value. The library collects all errors, so it is stopped after some thousands.
     fn explain(&mut self, part: &str, mut tree: Tree) {
-        let library = &self.validator.compiled.library;
+        let Compiled { library, prices, .. } = &self.validator.compiled;
+        // Each error has its whole pointer, and the values that are open still get their errors after the stop.
+        let (depth, pointer_bytes) = tree.extent();
+        if pointer_bytes > EXPLAINED_POINTER_BYTES_MAX
+            || depth as u64 * prices.errors_per_value > LATE_ERRORS_MAX
+        {
+            return self.mistakes.add(part, "", MISMATCH);
+        }
         let known = self.mistakes.list.len();
         tree.meter = self.meter.clone();
         tree.meter.limit_errors(ERRORS_MAX);
         // Half is left for the rest of the request.
-        let steps = self.meter.left() / 2;
+        let steps = (self.meter.left() / 2).min(EXPLAINING_STEPS_MAX);
         tree.meter.limit(steps);
         for error in library.iter_errors(Node::root(&tree)) {
             self.mistakes.add_error(part, &error);
@@ -333,4 +340,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const SHAPE_STEPS_MAX: usize = 500_000;
 const LISTED_TYPES_MAX: usize = 8;
 const STEPS_PER_TREE: u64 = 50;
-const ERRORS_MAX: u32 = 20_000;
+const ERRORS_MAX: u32 = 5_000;
+const LATE_ERRORS_MAX: u64 = 100_000;
+const EXPLAINED_POINTER_BYTES_MAX: usize = 2 << 10;
+const EXPLAINING_STEPS_MAX: u64 = 4_000_000;

@@ -20,19 +20,19 @@ pub(crate) struct ApiRecord {
 
 impl ApiRecord {
     #[cold]
-    pub(crate) fn new(api: &Inherited<OpenApi>, request: &UpstreamRequest) -> Box<Self> {
+    pub(crate) fn new(api: &Inherited<OpenApi>, request: &UpstreamRequest) -> Self {
         let found = api.table.api.as_ref().and_then(|compiled| {
             compiled
                 .description
                 .find(api.path_prefix.as_str(), request.method.as_str(), request.target.path())
                 .ok()
         });
-        Box::new(Self {
+        Self {
             api: Arc::clone(api),
             operation: found.map(|found| found.operation.index),
             validation: RefCell::default(),
             refusal: Cell::default(),
-        })
+        }
     }
 
     pub(crate) fn operation_name(&self) -> Option<&Arc<str>> {

@@ -134,7 +134,7 @@ impl EdgeGate {
             state.active.policy.tenant(state.tenant).ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
         let gate = tenant.gate.as_deref().ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
         if let Some(api) = gate.openapi(&state.routes) {
-            record.api = ApiRecord::new(api, &facts.request).into();
+            record.api = Box::new(ApiRecord::new(api, &facts.request)).into();
         }
         let evidence = if state.is_selected {
             Evidence::Selected

@@ -65,7 +65,7 @@ pub(super) async fn check(
     request: &UpstreamRequest,
 ) -> Result<Option<Response<ResponseBody>>, Reason> {
     let api = &rules.api;
-    let record = guarded.record.api.get_or_init(|| ApiRecord::new(api, request));
+    let record = guarded.record.api.get_or_init(|| Box::new(ApiRecord::new(api, request)));
     let blocks = api.table.blocks();
     if !blocks && record.validation.borrow().is_some() {
         return Ok(None);
@@ -150,12 +150,11 @@ async fn read(
         let whole = gateway.buffers.read(body, rules.api.table.body_bytes_max as usize, tenant).await?;
         return Ok(of(whole.bytes().clone()));
     }
-    let is_empty = match body.length() {
-        Some(bytes) => bytes == 0,
-        None => {
-            let start = gateway.buffers.read_start(body, 0, tenant).await;
-            start.is_ok_and(|start| start.is_whole && start.bytes.is_empty())
-        }
+    let is_empty = if let Some(bytes) = body.length() {
+        bytes == 0
+    } else {
+        let start = gateway.buffers.read_start(body, 0, tenant).await;
+        start.is_ok_and(|start| start.is_whole && start.bytes.is_empty())
     };
     Ok(if is_empty { Content::Empty } else { Content::Unread })
 }

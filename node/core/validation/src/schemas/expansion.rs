@@ -34,6 +34,7 @@ struct Expansion<'d> {
 struct Count {
     all: u64,
     idle: u64,
+    errors: u64,
 }
 
 impl Expansion<'_> {
@@ -43,6 +44,7 @@ impl Expansion<'_> {
             self.count = Count::default();
             self.expand(schema, 0)?;
             self.prices.idle_schemas = self.prices.idle_schemas.max(self.count.idle);
+            self.prices.errors_per_value = self.prices.errors_per_value.max(self.count.errors);
         }
         let patterns = schema.get("patternProperties").and_then(Value::as_object);
         let for_names = if keyword == "propertyNames" {
@@ -57,6 +59,7 @@ impl Expansion<'_> {
     fn expand(&mut self, schema: &Value, depth: usize) -> Result<(), String> {
         self.count.all += 1;
         self.count.idle += u64::from(schema.as_object().is_none_or(serde_json::Map::is_empty));
+        self.count.errors += possible_errors(schema);
         self.total += 1;
         if depth > DEPTH_MAX {
             return Err(format!("more than {DEPTH_MAX} nested schemas apply to one value; flatten them"));
@@ -88,6 +91,14 @@ impl Expansion<'_> {
         }
         Ok(())
     }
+}
+
+/// Counts each name that can be missing, and a long pattern, which its error contains, as several.
+fn possible_errors(schema: &Value) -> u64 {
+    let lists =
+        schema.get("dependentRequired").and_then(Value::as_object).into_iter().flat_map(|all| all.values());
+    let names: usize = lists.chain(schema.get("required")).filter_map(Value::as_array).map(Vec::len).sum();
+    (1 + names + schema.get("pattern").and_then(Value::as_str).map_or(0, str::len) / 256) as u64
 }
 
 const DEPTH_MAX: usize = 100;

@@ -33,6 +33,9 @@ impl Patterns {
 
     /// Returns whether `pattern` can be used for strings, or for the names of members.
     pub(super) fn admit(&mut self, pattern: &str, is_for_names: bool) -> bool {
+        if pattern.len() > TEXT_BYTES_MAX {
+            return false;
+        }
         let key = (pattern.to_owned(), is_for_names);
         if let Some(is_usable) = self.tried.get(&key) {
             return *is_usable;
@@ -107,6 +110,7 @@ fn is_within(number: &Number, bits: u8) -> bool {
     }
 }
 
+const TEXT_BYTES_MAX: usize = 4 << 10;
 const PATTERN_BYTES_MAX: usize = 8 << 20;
 const DFA_BYTES_MAX: usize = 256 << 10;
 /// For all patterns of a description: about 4,000 ordinary ones.

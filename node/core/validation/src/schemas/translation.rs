@@ -120,6 +120,16 @@ impl<'d> Translation<'d> {
                 let names = self.names_in(value).ok_or_else(|| expected("a list of names"))?;
                 names.difference(read_only).copied().collect()
             }
+            ("dependentRequired", _) => {
+                let lists = value.as_object().ok_or_else(|| expected("an object"))?;
+                for list in lists.values() {
+                    self.names_in(list).ok_or_else(|| expected("an object with lists of names"))?;
+                }
+                self.values += size(value);
+                value.clone()
+            }
+            // Each error has a copy of the schema.
+            ("not", Value::Object(_)) => reference(self.number(at())),
             ("pattern", Value::String(pattern)) if self.patterns.admit(pattern, false) => value.clone(),
             ("pattern", Value::String(_)) => {
                 self.leave_out(&at(), UNUSABLE_PATTERN, schema);
@@ -132,7 +142,6 @@ impl<'d> Translation<'d> {
             ("format", Value::String(name)) if FORMATS.contains(&name.as_str()) => value.clone(),
             ("const", _)
             | ("enum", Value::Array(_))
-            | ("dependentRequired", Value::Object(_))
             | ("uniqueItems", Value::Bool(_))
             | ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", Value::Number(_)) => {
                 self.values += size(value);
@@ -205,6 +214,9 @@ impl<'d> Translation<'d> {
     fn names_in(&mut self, list: &'d Value) -> Option<Names<'d>> {
         self.values += size(list);
         let names = list.as_array()?.iter().map(Value::as_str).collect::<Option<Names<'d>>>()?;
+        if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
+            return None;
+        }
         for name in &names {
             self.remember(name);
         }
@@ -328,5 +340,6 @@ const UNUSABLE_PATTERN: &str =
 const VALUES_MAX: usize = 2_000_000;
 /// Text of this length counts like another value.
 const BYTES_PER_VALUE: usize = 128;
+const NAME_BYTES_MAX: usize = 1 << 10;
 const PARTS_DEPTH_MAX: usize = 8;
 const UNCHECKED_MAX: usize = 100;

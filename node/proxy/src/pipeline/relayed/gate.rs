@@ -182,7 +182,7 @@ impl RelayedGate {
         record: &mut RequestRecord,
     ) -> Result<(), Reason> {
         if let Some(api) = self.own(snapshot).and_then(|(gate, routes)| gate.openapi(routes)) {
-            record.api = ApiRecord::new(api, request).into();
+            record.api = Box::new(ApiRecord::new(api, request)).into();
         }
         // The keys are removed below.
         let may_have_key = self.must_authorize || self.attestation.is_some_and(Attestation::may_have_key);
