@@ -128,6 +128,11 @@ class Publication(Case):
         (directory / "pets.json").write_bytes(description("/cats", "/pets", size=2 * MIB))
         self.leader.admin("apply", directory, "--key", self.root)
         self.assertIn("/cats", self.published(file)[0] or "")
+        exported = (directory / file).read_bytes()
+        (directory / file).write_bytes(description("/dogs"))
+        with self.assertRaisesRegex(AssertionError, f"left to the tenant API: {file}"):
+            self.leader.admin("apply", directory, "--key", self.root)
+        (directory / file).write_bytes(exported)
 
         (directory / "pets.json").write_bytes(description("/pets"))
         changes = json.loads(self.leader.admin("plan", directory, "--json"))["changes"]

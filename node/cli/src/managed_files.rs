@@ -15,7 +15,7 @@ use graticule_node_reader::source::Source;
 use super::Failure;
 use super::client::{Caller, call_as};
 use super::export_base::ExportBase;
-use super::managed::Adoption;
+use super::managed::{Adoption, deciding};
 use super::output::listed;
 use super::published::PublishedDocuments;
 
@@ -61,6 +61,14 @@ impl ManagedFiles {
         let mut files = BTreeMap::new();
         for (path, text) in texts {
             let evidence = Evidence { published, base: base.as_ref(), path, text };
+            if evidence.is_differing_upload() {
+                // Without a base, nothing tells an edit from an earlier upload.
+                let is_exported = base.as_ref().is_none_or(|base| base.has_text(path, Some(text)));
+                files.insert(
+                    path.clone(),
+                    ManagedFile { is_exported, tenant: Presence::Existing, last_text: None },
+                );
+            }
             if !Adoption::None.leaves(published, path, Some(text)) || evidence.is_in_force() {
                 continue;
             }
@@ -158,6 +166,13 @@ impl ManagedFiles {
 }
 
 impl Evidence<'_> {
+    /// Returns whether the file is an upload of a tenant that the API manages, and the fleet has another text or none.
+    fn is_differing_upload(&self) -> bool {
+        self.path.uploader().is_some()
+            && Adoption::None.leaves(self.published, &deciding(self.path), None)
+            && self.published.differs(self.path, Some(self.text))
+    }
+
     /// Returns whether all nodes use what the file says, whatever its version, comments and layout are.
     fn is_in_force(&self) -> bool {
         // As for `apply`, a file that somebody wrote continues any life unless it names one.
