@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::mask::Mask;
-use crate::name::{characters, resembles, unquoted, write_quoted};
+use crate::name::{characters, is_plain, length_bit, resembles, unquoted, write_quoted};
 use crate::pointer::Segment;
 use crate::rule::{Action, Rule};
 use crate::scanner::{DEPTH_MAX, Label, Next, ScanError, Scanner, Spacing};
@@ -115,14 +115,26 @@ impl<'a> Editor<'a> {
         input.enter(depth)?;
         self.write("{");
         let mut object = Object { depth, start: self.output.len(), matched: 0, namesakes: Vec::new() };
+        let lengths = self.selected_lengths(depth, rules);
         let mut is_first = true;
         let end = loop {
+            let start = input.position();
             let spacing = match input.next(b'}', std::mem::take(&mut is_first))? {
                 Next::Item(spacing) => spacing,
                 Next::End(end) => break end,
             };
             let label = input.label()?;
             let written = unquoted(label.name);
+            // Most members are not selected, and are copied in one piece.
+            if lengths & length_bit(written) == 0
+                && !label.has_escapes
+                && (!self.options.refuses_similar_names || is_plain(written))
+            {
+                input.value(depth + 1)?;
+                let skipped = if self.output.len() > object.start { 0 } else { spacing.separator.len() };
+                self.output.extend_from_slice(input.since(start + skipped).as_bytes());
+                continue;
+            }
             let name: Cow<'_, str> = if label.has_escapes {
                 characters(written).map(|(character, _)| character).collect()
             } else {
@@ -137,6 +149,14 @@ impl<'a> Editor<'a> {
         self.remove_namesakes(&object);
         self.write(end);
         Ok(())
+    }
+
+    /// Returns the [lengths](length_bit) of the names that matter to `rules` in an object at `depth`.
+    #[inline]
+    fn selected_lengths(&self, depth: usize, rules: u64) -> u64 {
+        let lengths =
+            self.each(rules).map(|(_, rule)| rule.name_lengths.get(depth).copied().unwrap_or(u64::MAX));
+        lengths.fold(0, |all, lengths| all | lengths)
     }
 
     /// Passes a member through the rules. Returns `None` if it is removed.

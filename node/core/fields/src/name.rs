@@ -38,12 +38,23 @@ pub(crate) fn unquoted(string: &str) -> &str {
 /// Returns whether some parsers take `name` for `expected`. Those of Go and .NET ignore letter case, and others drop
 /// control characters and unpaired surrogates, or end a name at U+0000.
 pub(crate) fn resembles(name: &str, expected: &str) -> bool {
-    let is_plain = |text: &str| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     if is_plain(name) && is_plain(expected) {
         name.eq_ignore_ascii_case(expected)
     } else {
         folded(name).eq(folded(expected))
     }
+}
+
+/// Returns whether a name resembles only names of its own length.
+#[inline]
+pub(crate) fn is_plain(name: &str) -> bool {
+    name.bytes().all(|byte| (b' '..=b'~').contains(&byte))
+}
+
+/// Returns the bit that stands for the length of a name in a set of lengths.
+#[inline]
+pub(crate) fn length_bit(name: &str) -> u64 {
+    1 << name.len().min(63)
 }
 
 fn folded(name: &str) -> impl Iterator<Item = char> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::name::{is_plain, length_bit};
 use crate::pointer::{Pointer, Segment};
 use crate::scanner::Scanner;
 
@@ -10,6 +11,8 @@ use crate::scanner::Scanner;
 pub struct Rule {
     pub(crate) at: Pointer,
     pub(crate) action: Action,
+    /// For each segment, the set of lengths that a name without escapes can have if it matters to the rule.
+    pub(crate) name_lengths: Box<[u64]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +53,14 @@ impl Rule {
             }
             (Action::Rename(_), Some(Segment::Any)) => Err(RuleError::RenamesAll),
             (Action::Set(text), _) if !is_json(text) => Err(RuleError::Value),
-            _ => Ok(Self { at, action }),
+            _ => {
+                let new_name = if let Action::Rename(name) = &action { length_bit(name) } else { 0 };
+                let lengths = |segment: &Segment| match segment {
+                    Segment::Named { name, .. } if is_plain(name) => length_bit(name) | new_name,
+                    Segment::Named { .. } | Segment::Any => u64::MAX,
+                };
+                Ok(Self { name_lengths: at.segments.iter().map(lengths).collect(), at, action })
+            }
         }
     }
 

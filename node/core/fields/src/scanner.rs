@@ -51,6 +51,10 @@ impl<'t> Scanner<'t> {
         self.text.as_bytes().get(self.position).copied()
     }
 
+    pub(crate) fn position(&self) -> usize {
+        self.position
+    }
+
     pub(crate) fn is_at_end(&self) -> bool {
         self.peek().is_none()
     }
@@ -91,8 +95,18 @@ impl<'t> Scanner<'t> {
     }
 
     /// Returns a whole value that is inside `depth` objects and arrays.
+    #[inline]
     pub(crate) fn value(&mut self, depth: usize) -> Result<&'t str, ScanError> {
         let start = self.position;
+        if matches!(self.peek(), Some(b'{' | b'[')) {
+            self.skip_container(depth)?
+        } else {
+            self.skip_scalar()?
+        }
+        Ok(self.since(start))
+    }
+
+    fn skip_container(&mut self, depth: usize) -> Result<(), ScanError> {
         let mut open = 0;
         // One bit for each open bracket, the innermost last.
         let mut objects = 0_u128;
@@ -114,7 +128,7 @@ impl<'t> Scanner<'t> {
             }
             loop {
                 if open == 0 {
-                    return Ok(self.since(start));
+                    return Ok(());
                 }
                 let is_object = objects & 1 == 1;
                 self.skip_whitespace();
@@ -235,7 +249,7 @@ impl<'t> Scanner<'t> {
 
     /// Pieces begin and end beside ASCII characters.
     #[inline]
-    fn since(&self, start: usize) -> &'t str {
+    pub(crate) fn since(&self, start: usize) -> &'t str {
         &self.text[start..self.position]
     }
 }
