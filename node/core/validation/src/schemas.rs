@@ -44,7 +44,7 @@ impl<'d> Schemas<'d> {
     }
 
     /// Translates the schema at `pointer` with all that it refers to, and returns the number of its definition.
-    pub(crate) fn add(&mut self, pointer: &str) -> Result<usize, SchemaError> {
+    fn add(&mut self, pointer: &str) -> Result<usize, SchemaError> {
         if let Some(known) = self.by_pointer.get(pointer) {
             return Ok(*known);
         }
@@ -52,6 +52,21 @@ impl<'d> Schemas<'d> {
         let number = *self.by_text.entry(self.definitions()[number].to_string()).or_insert(number);
         self.by_pointer.insert(pointer.to_owned(), number);
         Ok(number)
+    }
+
+    /// Like `add`, for values that match any of the schemas. There must be at least one.
+    pub(crate) fn add_any(&mut self, pointers: &[&str]) -> Result<usize, SchemaError> {
+        let numbers = pointers.iter().map(|at| self.add(at)).collect::<Result<BTreeSet<_>, _>>()?;
+        if numbers.len() == 1 {
+            return self.add(pointers[0]);
+        }
+        let any = json!({ "anyOf": numbers.into_iter().map(keywords::reference).collect::<Value>() });
+        let Translation { definitions, pointers: places, .. } = &mut self.translation;
+        Ok(*self.by_text.entry(any.to_string()).or_insert_with(|| {
+            places.push(pointers[0].to_owned());
+            definitions.push(any);
+            definitions.len() - 1
+        }))
     }
 
     pub(crate) fn definitions(&self) -> &[Value] {

@@ -102,6 +102,16 @@ fn json_is_validated_in_every_spelling_of_its_media_type() {
 }
 
 #[test]
+fn body_may_match_any_version_of_its_media_type() {
+    let of = |name: &str| json!({ "schema": { "type": name } });
+    let content = json!({ "application/json;v=1": of("array"), "application/json;v=2": of("object") });
+    let paths = json!({ "/a": { "post": { "requestBody": { "content": content } } } });
+    let api = Api::compile("3.1.0", &paths, &json!({})).unwrap();
+    assert_eq!([api.post("[]"), api.post("{}")], ["valid", "valid"]);
+    assert_eq!(api.post("1"), "400 /body must be of type array or object");
+}
+
+#[test]
 fn keywords_of_3_0_have_their_meaning() {
     let schemas = json!({
         "Id": { "type": "integer", "readOnly": true },

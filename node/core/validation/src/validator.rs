@@ -50,15 +50,18 @@ impl Validator {
         let mut schemas = Schemas::new(&document, description.dialect());
         let mut entries = BTreeMap::<_, Arc<Entry>>::new();
         let mut steps = SHAPE_STEPS_MAX;
-        let mut entry = |at: &str, has_shape: bool| {
-            let number = schemas.add(at)?;
+        let mut entry = |any: &[&str], has_shape: bool| {
+            let number = schemas.add_any(any)?;
             let definitions = schemas.definitions();
             let entry = entries.entry((number, has_shape)).or_insert_with(|| {
                 let shape = has_shape.then(|| Shape::of(&definitions[number], definitions, &mut steps));
                 Arc::new(Entry { name: number.to_string(), shape: shape.unwrap_or_default() })
             });
             if steps == 0 {
-                return Err(SchemaError::new(at, "the schemas of parameters are too large; simplify them"));
+                return Err(SchemaError::new(
+                    any[0],
+                    "the schemas of parameters are too large; simplify them",
+                ));
             }
             Ok(Arc::clone(entry))
         };
@@ -74,11 +77,22 @@ impl Validator {
                 let has_shape = parameter.media_type.is_none();
                 let is_checked = parameter.media_type.as_deref().is_none_or(is_json);
                 let at = if is_checked { parameter.schema.as_deref() } else { None };
-                own.parameters.push(at.map(|at| entry(at, has_shape)).transpose()?);
+                own.parameters.push(at.map(|at| entry(&[at], has_shape)).transpose()?);
             }
-            for content in operation.body.iter().flat_map(|body| &body.content) {
-                let at = if includes_json(&content.media_type) { content.schema.as_deref() } else { None };
-                own.content.push(at.filter(|at| !is_file(at)).map(|at| entry(at, false)).transpose()?);
+            let content = operation.body.as_ref().map_or(&[][..], |body| &body.content);
+            // Types that differ only in parameters, such as a version, are one. Requests select the first.
+            let mut by_type = BTreeMap::<_, Vec<_>>::new();
+            for one in content.iter().filter(|one| includes_json(&one.media_type)) {
+                by_type
+                    .entry(&one.media_type)
+                    .or_default()
+                    .push(one.schema.as_deref().filter(|at| !is_file(at)));
+            }
+            for one in content {
+                let any = by_type
+                    .remove(&one.media_type)
+                    .and_then(|all| all.into_iter().collect::<Option<Vec<_>>>());
+                own.content.push(any.map(|any| entry(&any, false)).transpose()?);
             }
             operations.push(own);
         }
