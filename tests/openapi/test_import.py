@@ -111,7 +111,7 @@ class Import(Case):
         self.assertIn("breaking: POST /pets requires `/age` in the body", self.imported("spec/pets.yaml").stderr)
 
     def test_references_stay_in_the_folder(self) -> None:
-        self.write("common/pet.yaml", PET)
+        self.write("common/pet.yaml", "type: object")
         (self.work / "spec/link.yaml").symlink_to("../common/pet.yaml")
         os.mkfifo(self.work / "spec/pipe.yaml")
         for reference in ("../common/pet.yaml", "link.yaml"):
