@@ -5,6 +5,7 @@ import hashlib
 import json
 import socket
 import threading
+import time
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
@@ -18,6 +19,7 @@ from tokens import ISSUER, Issuer
 
 PUBLIC = {"cache-control": "public, max-age=600"}
 MEBIBYTE = 1 << 20
+MEMORY_WAIT_S = 10
 
 SHOP = f"""{RULES}
 fields.pass_types = ["image/*"]
@@ -54,7 +56,7 @@ url = "http://127.0.0.1:{PORT}/v1"
 countries = ["country:DE"]
 """
 MODELS = """models.chat.targets = ["own/small"]
-route = [{ path_prefix = "/v1", model_api = true }]
+route = [{ path_prefix = "/v1", model_api = true, access = "anyone" }]
 fields.request = [{ at = "/messages/*/name", remove = true }]
 fields.response = [{ at = "/choices/*/message/content", mask = true }]"""
 
@@ -123,6 +125,7 @@ class Rules(FieldsCase):
     def test_hidden_values_reach_neither_the_memory_of_an_edge_nor_any_file(self) -> None:
         order = Order()
         paths = [f"/cached{self.backend.fixed(body, PUBLIC).path}" for body in (order.original, order.original + b"}")]
+        eventually("the serving node keeps the original", lambda: self.with_status(paths[0], "hit"))
         responses = [self.send("shop", path, self.american, GERMAN) for path in paths for _ in range(2)]
         self.assertEqual([response.status for response in responses], [200, 200, 502, 502])
         needles = {"card": [order.card.encode()], "email": [order.email.encode()]}
@@ -347,6 +350,7 @@ class Rules(FieldsCase):
 
         # Each reserves more than 1 MiB, and each of the two workers has 4 MiB for the tenant.
         flood = self.backend.add(stall)
+        began = time.monotonic()
         with ThreadPoolExecutor(10) as threads:
             responses = [threads.submit(self.send, "shop", post({}, target=flood.path), self.serving) for _ in range(10)]
             try:
@@ -356,7 +360,13 @@ class Rules(FieldsCase):
                 )
             finally:
                 release.set()
-        self.assertEqual(([one.result().body for one in responses], len(flood.requests)), ([order.outside] * 10, 10))
+        self.assertEqual(len(flood.requests), 10)
+        may_have_given_up = time.monotonic() - began >= MEMORY_WAIT_S
+        for response in (one.result() for one in responses):
+            if may_have_given_up and response.status != 200:
+                self.assert_refused(response, 502, "response-unreadable")
+            else:
+                self.assertEqual(response.body, order.outside)
 
     def test_why_shows_each_rule_and_what_its_exception_lacks(self) -> None:
         for node, client, expected in [

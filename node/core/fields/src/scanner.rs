@@ -99,9 +99,9 @@ impl<'t> Scanner<'t> {
     pub(crate) fn value(&mut self, depth: usize) -> Result<&'t str, ScanError> {
         let start = self.position;
         if matches!(self.peek(), Some(b'{' | b'[')) {
-            self.skip_container(depth)?
+            self.skip_container(depth)?;
         } else {
-            self.skip_scalar()?
+            self.skip_scalar()?;
         }
         Ok(self.since(start))
     }
