@@ -43,6 +43,7 @@ mod edge_gate;
 mod edge_request;
 mod failover;
 mod idempotency;
+mod json_work;
 mod last_message;
 mod regional;
 pub(crate) mod responses;

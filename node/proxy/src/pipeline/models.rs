@@ -22,6 +22,7 @@ use graticule_node_routing::providers::{PermittedTarget, ProviderRules, order_by
 use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
 
+use super::json_work::JsonWork;
 use super::regional::{GuardedRequest, RegionalHead, RegionalScope};
 use super::{AttemptResult, guards};
 use crate::body::RequestBody;
@@ -30,10 +31,10 @@ use crate::message::{Response, UpstreamRequest};
 use crate::response_body::ResponseBody;
 
 mod address;
+mod advance;
 mod bill;
 mod call;
 mod health;
-pub(super) mod json_work;
 mod long_answer;
 mod misses;
 pub(super) mod own_responses;
@@ -46,7 +47,6 @@ mod token_account;
 pub(super) mod whole;
 
 use bill::Bill;
-use json_work::JsonWork;
 use stop::Stop;
 use targets::Targets;
 use token_account::TokenAccount;

@@ -15,7 +15,7 @@ use graticule_node_validation::{Body, Effort, Mistake, Refusal, Request, Validat
 use http::StatusCode;
 use tokio::time::timeout;
 
-use super::models::json_work::{JsonWork, is_short, poll_turn};
+use super::json_work::{JsonWork, is_short, poll_turn};
 use super::regional::GuardedRequest;
 use super::responses::{self, ErrorFormat};
 use crate::body::{Codings, DecodeError, decode};

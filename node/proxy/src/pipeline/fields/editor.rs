@@ -11,7 +11,7 @@ use graticule_node_policy::policy::{FieldEdits, TenantId};
 
 use crate::body::{Codings, DecodeError, Share, UnsupportedCoding, decode};
 use crate::gateway::Gateway;
-use crate::pipeline::models::json_work::{JsonWork, is_short, poll_turn};
+use crate::pipeline::json_work::{JsonWork, is_short, poll_turn};
 
 /// Edits the bodies of one attempt.
 pub(super) struct Editor<'a> {

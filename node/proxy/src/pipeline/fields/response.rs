@@ -18,7 +18,7 @@ use super::media_type::MediaType;
 use crate::body::{Codings, Share};
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::AttemptResult;
-use crate::pipeline::models::json_work::poll_turn;
+use crate::pipeline::json_work::poll_turn;
 use crate::pipeline::models::whole::WholeAnswer;
 use crate::response_body::ResponseBody;
 

@@ -11,7 +11,7 @@ use graticule_node_models_core::{Addressee, ApiError, ProviderRequest, Sealed, p
 use graticule_node_policy::policy::{Policy, Provider};
 use graticule_node_routing::providers::PermittedTarget;
 
-use super::json_work::JsonWork;
+use crate::pipeline::json_work::JsonWork;
 
 /// Where a request goes, and who sends it.
 pub(super) struct Address {

@@ -20,13 +20,13 @@ use http_body_util::{BodyExt, Collected, Limited};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::address::{ANTHROPIC_BETA, Address};
-use super::json_work::JsonWork;
 use super::patience::{Lapse, Patience};
 use super::provider_body::ProviderBody;
 use super::stop::Stop;
 use crate::body::{RequestBody, Share};
 use crate::gateway::CallLog;
 use crate::message::{Response, UpstreamRequest};
+use crate::pipeline::json_work::JsonWork;
 use crate::pipeline::regional::RegionalScope;
 use crate::upstream::{LastAttempt, OutgoingRequest, PooledBody, TargetPool};
 

@@ -12,8 +12,8 @@ use graticule_node_base::BodyError;
 use http_body::{Body, Frame};
 use zstd::stream::raw::{DParameter, Decoder as ZstdDecoder, Operation};
 
-use super::json_work::poll_turn;
 use crate::message::Response;
+use crate::pipeline::json_work::poll_turn;
 use crate::upstream::PooledBody;
 
 /// Decompresses only as much as is read, so the limits of its reader apply to the result.

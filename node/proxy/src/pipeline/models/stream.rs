@@ -11,11 +11,12 @@ use graticule_node_models_core::Onset;
 use http_body::{Body, Frame};
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::advance::{Advanced, advance_here};
 use super::bill::{Attempt, Bill};
 use super::call::{Answer, has_reported_output};
 use super::health::HealthReport;
-use super::json_work::{Advanced, JsonWork, advance_here, is_short, poll_turn};
 use super::whole::FRAME_BYTES_MAX;
+use crate::pipeline::json_work::{JsonWork, is_short, poll_turn};
 use crate::response_body::DynBody;
 
 /// Dropping it closes the connection to the provider, which then stops generating.

@@ -1,22 +1,12 @@
-//! Decides where JSON is parsed and written: on the worker if it is short, and otherwise on the node's threads for it.
+//! Gives the frames of a provider's response to its reader: on the worker if that is little work, and otherwise on another thread.
 
 use std::future::poll_fn;
-use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_models_core::{ApiError, ResponseReader};
-use graticule_node_policy::policy::TenantId;
-use graticule_node_runtime::task::poll_slice;
-use graticule_node_state::NodeState;
 
-/// All work of one request whose duration depends on the length of a body passes here.
-#[derive(Clone)]
-pub(in crate::pipeline) struct JsonWork {
-    pub(in crate::pipeline) shared: Arc<NodeState>,
-    pub(in crate::pipeline) tenant: TenantId,
-}
+use crate::pipeline::json_work::{JsonWork, is_short, poll_turn};
 
 /// A reader that has had a frame or the end of its body on another thread.
 pub(super) struct Advanced {
@@ -26,27 +16,6 @@ pub(super) struct Advanced {
 }
 
 impl JsonWork {
-    /// Runs a job that reads or writes `bytes` of JSON.
-    pub(in crate::pipeline) async fn run<T: Send + 'static>(
-        &self,
-        bytes: usize,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Reason> {
-        if is_short(bytes) {
-            poll_fn(|cx| poll_turn(cx, bytes)).await;
-            return Ok(job());
-        }
-        self.run_elsewhere(job).await
-    }
-
-    /// Runs a job that is long, or may be.
-    pub(in crate::pipeline) async fn run_elsewhere<T: Send + 'static>(
-        &self,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Reason> {
-        self.shared.models.json_threads.run(&self.tenant, job).await.ok_or(Reason::Overloaded)
-    }
-
     /// Gives `reader` the next frame of its body, or the end for `None`.
     pub(super) async fn advance(
         &self,
@@ -95,16 +64,6 @@ impl Advanced {
     }
 }
 
-/// Returns whether a worker may handle this much JSON itself.
-pub(in crate::pipeline) fn is_short(bytes: usize) -> bool {
-    bytes <= SHORT_BYTES_MAX
-}
-
-/// Is ready if the task may handle short JSON now. One that has done enough lets the others run first.
-pub(in crate::pipeline) fn poll_turn(cx: &mut Context<'_>, bytes: usize) -> Poll<()> {
-    poll_slice(cx, bytes, SHORT_BYTES_MAX)
-}
-
 pub(super) fn advance_here(
     reader: &mut ResponseReader,
     next: Option<&[u8]>,
@@ -115,6 +74,3 @@ pub(super) fn advance_here(
         None => reader.finish(output),
     }
 }
-
-/// One poll handles less than twice as much, which leaves 150 ns for each byte in 10 ms.
-const SHORT_BYTES_MAX: usize = 32 << 10;
