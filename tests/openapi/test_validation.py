@@ -6,7 +6,7 @@ import json
 import threading
 from http.server import BaseHTTPRequestHandler
 
-from fleet import ANYWHERE, RESTRICTED, EchoServer, Fleet, Node
+from fleet import ANYWHERE, EchoServer, Fleet, Node
 from harness import Case, eventually
 from messages import Request, Response, chunked, http1, http2, post
 
@@ -89,17 +89,18 @@ class Validation(Case):
         cls.serving, cls.edge = cls.fleet.nodes
         (cls.fleet.documents / "apis").mkdir()
         (cls.fleet.documents / "apis/pets.json").write_text(json.dumps(DESCRIPTION))
+        rules = {"counted": 'residency.allow = ["set:EU"]', "keyed": f'{ANYWHERE}\naccess = "consumers"'}
         for tenant, mode, keys in [
             ("block", "block", ""),
             ("detect", "detect", ""),
             ("off", "off", ""),
-            ("keyed", "block", f'access = "consumers"\nheaders.request.x-shop = "1"\n[consumers.app]\nkeys = ["{KEY_DIGEST}"]'),
+            ("keyed", "block", f'headers.request.x-shop = "1"\n[consumers.app]\nkeys = ["{KEY_DIGEST}"]'),
             ("counted", "block", ""),
             ("cached", "block", "cache = { before_waf = true }"),
             ("rewritten", "block", 'rewrite = "/internal"\ncors.origins = ["https://app.test"]'),
         ]:
             route = f'[[route]]\npath_prefix = "/v2"\nopenapi = {{ file = "apis/pets.json", validate = "{mode}" }}\n{keys}\n'
-            cls.fleet.add_tenant(tenant, RESTRICTED.replace(', receive = "allowed"', "") if tenant == "counted" else ANYWHERE)
+            cls.fleet.add_tenant(tenant, rules.get(tenant, ANYWHERE))
             with (cls.fleet.documents / f"tenants/{tenant}.toml").open("a") as document:
                 document.write(route)
         cls.fleet.start()
