@@ -89,12 +89,12 @@ class Validation(Case):
         cls.serving, cls.edge = cls.fleet.nodes
         (cls.fleet.documents / "apis").mkdir()
         (cls.fleet.documents / "apis/pets.json").write_text(json.dumps(DESCRIPTION))
-        rules = {"counted": 'residency.allow = ["set:EU"]', "keyed": f'{ANYWHERE}\naccess = "consumers"'}
+        rules = {"counted": 'residency.allow = ["set:EU"]', "keyed": f'{ANYWHERE}\naccess = "consumers"\nconsumers.app.keys = ["{KEY_DIGEST}"]'}
         for tenant, mode, keys in [
             ("block", "block", ""),
             ("detect", "detect", ""),
             ("off", "off", ""),
-            ("keyed", "block", f'headers.request.x-shop = "1"\n[consumers.app]\nkeys = ["{KEY_DIGEST}"]'),
+            ("keyed", "block", 'headers.request.x-shop = "1"'),
             ("counted", "block", ""),
             ("cached", "block", "cache = { before_waf = true }"),
             ("rewritten", "block", 'rewrite = "/internal"\ncors.origins = ["https://app.test"]'),
