@@ -121,8 +121,10 @@ class Validation(Case):
                 self.assertEqual(
                     self.arrivals, [(request.method, request.target, request.body or b"")] * (status == 200), context
                 )
-                self.assertNotIn("x-graticule-region", response.headers)
                 if pointers:
+                    self.assertNotIn("x-graticule-region", response.headers)
+                    proxy_status = f'{node.name}; error=http_request_error; details="request-invalid"'
+                    self.assertEqual(response.headers["proxy-status"], proxy_status)
                     problem = json.loads(response.body)
                     self.assertEqual((problem["reason"], problem["status"]), ("request-invalid", status))
                     self.assertEqual(problem["request_id"], response.headers["x-request-id"])

@@ -42,7 +42,6 @@ pub(super) fn refusal(
     reason: Reason,
     request_id: Option<&[u8]>,
 ) -> Response<ResponseBody> {
-    let row = reason.row();
     let mut response = match error_format {
         ErrorFormat::Http => problem(reason, request_id),
         ErrorFormat::Grpc => trailers_only(reason),
@@ -51,10 +50,20 @@ pub(super) fn refusal(
     if let Some(id) = request_id {
         headers.insert(headers::X_REQUEST_ID, id);
     }
-    let status =
-        [settings.name.as_str(), "; error=", row.proxy_error, "; details=\"", row.label, "\""].concat();
-    headers.insert(PROXY_STATUS, status);
+    headers.insert(PROXY_STATUS, proxy_status(settings, reason));
     response
+}
+
+/// Gives a refusal by validation the headers that the edge's own refusals have.
+#[cold]
+pub(super) fn adopt_invalid(settings: &GatewaySettings, response: &mut Headers) {
+    response.remove(REGION.name());
+    response.insert(PROXY_STATUS, proxy_status(settings, Reason::RequestInvalid));
+}
+
+fn proxy_status(settings: &GatewaySettings, reason: Reason) -> String {
+    let row = reason.row();
+    [settings.name.as_str(), "; error=", row.proxy_error, "; details=\"", row.label, "\""].concat()
 }
 
 /// Returns the reason of a response that [`refusal`] has made.

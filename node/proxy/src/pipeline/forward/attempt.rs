@@ -74,6 +74,10 @@ pub(super) async fn attempt(
         edge.budgets.refund(&edge.gateway, &edge.failover, Reason::ProviderUnavailable);
     } else if status >= 400 && responses::is_marked_as_invalid(response.headers()) {
         edge.record.refused_as_invalid(status);
+        if !matches!(caching, Caching::Fetch(_)) {
+            responses::adopt_invalid(&edge.gateway.settings, response.headers_mut());
+            return Ok(response);
+        }
     }
     if let Some(input) = &mut edge.body.upgrade_input {
         input.set_idle_timeout(responses::marked_upgrade_timeout(response.headers()));
