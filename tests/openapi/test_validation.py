@@ -68,7 +68,8 @@ class Backend(BaseHTTPRequestHandler):
         if "x-crash" in self.headers:
             self.close_connection = True
             return
-        self.wfile.write(b"HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\ncontent-length: 0\r\n\r\n")
+        head = f"HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\nx-request-id: {self.headers['x-request-id']}\r\n"
+        self.wfile.write(f"{head}content-length: 0\r\n\r\n".encode())
 
     do_HEAD = do_POST = do_OPTIONS = do_GET
 
@@ -89,12 +90,16 @@ class Validation(Case):
         cls.serving, cls.edge = cls.fleet.nodes
         (cls.fleet.documents / "apis").mkdir()
         (cls.fleet.documents / "apis/pets.json").write_text(json.dumps(DESCRIPTION))
-        rules = {"counted": 'residency.allow = ["set:EU"]', "keyed": f'{ANYWHERE}\naccess = "consumers"\nconsumers.app.keys = ["{KEY_DIGEST}"]'}
+        rules = {
+            "counted": 'residency.allow = ["set:EU"]',
+            "keyed": f'{ANYWHERE}\naccess = "consumers"\nconsumers.app.keys = ["{KEY_DIGEST}"]',
+        }
         for tenant, mode, keys in [
             ("block", "block", ""),
             ("detect", "detect", ""),
             ("off", "off", ""),
             ("keyed", "block", 'headers.request.x-shop = "1"'),
+            ("crashing", "block", ""),
             ("counted", "block", ""),
             ("cached", "block", "cache = { before_waf = true }"),
             ("rewritten", "block", 'rewrite = "/internal"\ncors.origins = ["https://app.test"]'),
@@ -250,5 +255,7 @@ class Validation(Case):
     def test_buffered_post_is_not_repeated(self) -> None:
         for node in self.fleet.nodes:
             self.arrivals.clear()
-            self.assertEqual(self.send(post(VALID.body, target="/v2/pets", headers=[("x-crash", "1")]), node=node).status, 502)
+            self.assertEqual(
+                self.send(post(VALID.body, target="/v2/pets", headers=[("x-crash", "1")]), "crashing", node).status, 502
+            )
             self.assertEqual(len(self.arrivals), 1)
