@@ -376,6 +376,7 @@ class Rules(FieldsCase):
             (self.irish, UNKNOWN, "unless from set:EU: the client's country is unknown"),
         ]:
             shown = " ".join(node.admin("why", "--tenant", "shop", "--path", "/cached", "--ip", client).split())
+            self.assertNotIn("no rule asks for the client's country", shown)
             self.assertIn("response: mask /items/*/card but for the last 4", shown)
             self.assertIn(f"response: remove /items/*/email {expected}", shown)
             self.assertIn("at the serving node, which applies the rules for fields to each hit", shown)

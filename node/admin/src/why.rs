@@ -11,7 +11,7 @@ use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain};
 
-use super::why_gate::{self, Request};
+use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{
     AdminState, budget_states, current_rules, pools, problem, problems, remote, responses, why_pool, why_url,
@@ -74,14 +74,9 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     state.shared.confirmations.enforce(&snapshot, &mut decided, &*state.clock);
     let routed = decided.decision;
     let gate = document.gate.as_deref();
-    let mut gate = why_gate::explain(
-        gate,
-        &state.shared.issuers,
-        &snapshot.feeds,
-        snapshot.whereabouts(query.ip),
-        &request,
-    )
-    .map_err(problems::bad_query)?;
+    let whereabouts = snapshot.whereabouts(query.ip);
+    let mut gate = why_gate::explain(gate, &state.shared.issuers, &snapshot.feeds, whereabouts, &request)
+        .map_err(problems::bad_query)?;
     gate.check_engines(&decided, state.shared.firewall.outage());
     gate.check_skipped_rules(&state.shared.firewall);
     let question = ModelQuestion {
@@ -144,6 +139,8 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         Decision::Relay { region, .. } if has_shared_pool => Some(names.name(region)),
         _ => None,
     };
+    let mut described = describe(&names, &tunnels, &decided, &request);
+    add_gate(&mut described, &gate, &decided);
     let stages = match routed {
         Decision::Refuse(Reason::TenantSuspended) => vec![suspension()],
         Decision::Refuse(Reason::RulesUnconfirmed) => Vec::from_iter(current_rules::stage(state, document)),
@@ -159,8 +156,18 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         shared_pool,
         sources: pools::sources_of(&snapshot, tenant, state.clock.now()),
         shared_pool_region,
-        ..describe(&names, &tunnels, &decided, &request)
+        ..described
     })
+}
+
+/// Adds what only the request policies know.
+fn add_gate(why: &mut Why, gate: &GateExplanation, decided: &ExplainedDecision) {
+    if let (Some(country), ClientCountry::NotAsked) = (gate.country_for_fields, decided.rationale.client) {
+        why.client_country = country_label(country);
+    }
+    if matches!(decided.decision, Decision::Refuse(Reason::RequestInvalid)) {
+        why.status = gate.undescribed_status.or(why.status);
+    }
 }
 
 /// Returns the only stage of a suspended tenant, whose requests reach none of its policies.

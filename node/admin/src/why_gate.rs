@@ -7,9 +7,10 @@ use graticule_node_base::Reason;
 use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path::{self, NormalizedPath};
+use graticule_node_openapi::Mismatch;
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
 use graticule_node_policy::policy::{
-    ClaimName, Consumer, Content, FeedLists, Gate, TokenKeys, Waf, Whereabouts,
+    ClaimName, ClientCountry, Consumer, Content, FeedLists, Gate, TokenKeys, Waf, Whereabouts,
 };
 use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict, explained_headers};
@@ -86,6 +87,10 @@ pub(super) struct GateExplanation {
     pub(super) stages: Vec<WhyStage>,
     /// The reason for which the access rules or the description of an API refuse the request.
     pub(super) refusal: Option<Reason>,
+    /// The status of `request-invalid`, if the description lacks the path or the method.
+    pub(super) undescribed_status: Option<u16>,
+    /// The client's country, if the rules for fields have exceptions.
+    pub(super) country_for_fields: Option<ClientCountry>,
     waf: Option<Waf>,
     /// Whether only the serving node may cache, after its authorizer and firewall.
     is_cached_after_guards: bool,
@@ -179,6 +184,7 @@ pub(super) fn explain(
     let claims: Vec<_> = gate.rule_claims.iter().filter_map(found).collect();
     let method = &request.method;
     let client = request.query.ip;
+    let country = whereabouts.client.map_or(ClientCountry::Unknown, ClientCountry::Known);
     let request = Hypothesis {
         method,
         target: &target,
@@ -197,10 +203,19 @@ pub(super) fn explain(
         if needs_keys { Some(Reason::IssuerUnavailable) } else { explain_access(gate, &routes, &request) };
     let is_undescribed = |stage: &WhyStage| stage.stage == "openapi" && stage.result == "refuses";
     let refusal = refusal.or(stages.iter().any(is_undescribed).then_some(Reason::RequestInvalid));
+    let mismatch = gate.openapi(&routes).and_then(|written| {
+        let api = written.table.api.as_ref()?;
+        api.description.find(written.path_prefix.as_str(), method.as_str(), target.path()).err()
+    });
     let waf = gate.waf(&routes).map(Cow::into_owned);
     Ok(GateExplanation {
         stages: unavailable.into_iter().chain(stages).collect(),
         refusal,
+        undescribed_status: mismatch.map(|mismatch| match mismatch {
+            Mismatch::Path => 404,
+            Mismatch::Method { .. } => 405,
+        }),
+        country_for_fields: gate.has_field_exceptions(&routes).then_some(country),
         waf,
         is_cached_after_guards: gate.is_cached_after_guards(&routes),
     })
