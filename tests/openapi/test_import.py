@@ -105,6 +105,10 @@ class Import(Case):
             self.assertEqual(done.stdout, "")
             self.assertEqual([file.read_bytes() for file in (self.work / "apis").iterdir()], [good])
 
+    def test_url_is_not_taken_for_a_missing_file(self) -> None:
+        for scheme in "http", "https":
+            self.assertIn("never fetched", self.imported(f"{scheme}://127.0.0.1:3000/openapi.json", status=2).stderr)
+
     def test_second_import_names_breaking_changes(self) -> None:
         self.imported("spec/pets.yaml")
         self.write("spec/schemas/pet.yaml", PET.replace("[name]", "[name, age]"))

@@ -72,7 +72,11 @@ class Publication(Case):
         self.assertEqual(statuses("/v2/cats"), [401, 403, 200, 200])
         why = self.leader.admin("why", "--tenant", "shop", "--path", "/v2/pets", "--consumer", "app")
         self.assertIn("operation listPets", why)
-        self.assertIn("request-invalid", self.leader.admin("why", "--tenant", "shop", "--path", "/v2/dogs", "--consumer", "app"))
+        for method, path, status in ("GET", "/v2/dogs", 404), ("POST", "/v2/pets", 405):
+            why = self.leader.admin("why", "--tenant", "shop", "--method", method, "--path", path, "--consumer", "app")
+            self.assertIn(f"request-invalid (status {status})", why)
+        self.assertIn("the body is empty", call(self.leader, "PUT", "shop/apis/pets?state=draft")[1]["detail"])
+        self.assertIn("tenant deprecate", call(self.leader, "PUT", "shop/apis/pets?state=deprecated", YAML)[1]["detail"])
 
         invalid = call(self.leader, "PUT", "shop/apis/pets", YAML + b"  /dogs: {$ref: 'other.yaml'}\n")
         self.assertEqual(problem(invalid), (422, "invalid-description"))

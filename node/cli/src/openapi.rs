@@ -63,6 +63,11 @@ struct Report<'a> {
 }
 
 pub(super) fn run(OpenApiCommand::Import(options): &OpenApiCommand) -> Result<(), Failure> {
+    if options.file.starts_with("http://") || options.file.starts_with("https://") {
+        return Err(Failure::Failed(
+            "descriptions are never fetched; save it with `curl -O URL`, and import the file".to_owned(),
+        ));
+    }
     let (mut folder, main) = Folder::around(&options.file, options.root.as_deref())?;
     let bytes = read_bounded(&options.file).map_err(|error| {
         Failure::with_cause(format!("cannot read {}", display_path(&options.file)), error)

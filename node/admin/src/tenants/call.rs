@@ -262,6 +262,10 @@ fn api_setting(parameter: Parameter, value: &str) -> Result<Value, Refusal> {
         Parameter::Validate => {
             (matches!(value, "off" | "detect" | "block"), "expected `off`, `detect` or `block`")
         }
+        Parameter::State if value == "deprecated" => (
+            false,
+            "expected `draft` or `published`; `graticule tenant deprecate` deprecates the API's route",
+        ),
         Parameter::State => (matches!(value, "draft" | "published"), "expected `draft` or `published`"),
         _ => (!value.contains(char::is_whitespace), "expected one scope without spaces"),
     };

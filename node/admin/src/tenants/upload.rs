@@ -38,6 +38,10 @@ impl Upload {
 
     /// Reads JSON or YAML. This takes long.
     pub(super) fn read(path: DocumentPath, body: &[u8]) -> Result<Self, Refusal> {
+        if body.is_empty() {
+            let detail = "the body is empty; send the description also to change only a parameter";
+            return Err(invalid(finding("", detail.to_owned())));
+        }
         let Imported { description, warnings, .. } =
             import_text("body", body).map_err(|error| import_refusal(&error))?;
         let contents = Contents(Bytes::copy_from_slice(description.text().as_bytes()));
