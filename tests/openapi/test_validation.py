@@ -6,7 +6,7 @@ import json
 import threading
 from http.server import BaseHTTPRequestHandler
 
-from fleet import ANYWHERE, RESTRICTED, EchoServer, Fleet, Node
+from fleet import ANYWHERE, EchoServer, Fleet, Node
 from harness import Case, eventually
 from messages import Request, Response, chunked, http1, http2, post
 
@@ -68,7 +68,8 @@ class Backend(BaseHTTPRequestHandler):
         if "x-crash" in self.headers:
             self.close_connection = True
             return
-        self.wfile.write(b"HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\ncontent-length: 0\r\n\r\n")
+        head = f"HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\nx-request-id: {self.headers['x-request-id']}\r\n"
+        self.wfile.write(f"{head}content-length: 0\r\n\r\n".encode())
 
     do_HEAD = do_POST = do_OPTIONS = do_GET
 
@@ -89,17 +90,22 @@ class Validation(Case):
         cls.serving, cls.edge = cls.fleet.nodes
         (cls.fleet.documents / "apis").mkdir()
         (cls.fleet.documents / "apis/pets.json").write_text(json.dumps(DESCRIPTION))
+        rules = {
+            "counted": 'residency.allow = ["set:EU"]',
+            "keyed": f'{ANYWHERE}\naccess = "consumers"\nconsumers.app.keys = ["{KEY_DIGEST}"]',
+        }
         for tenant, mode, keys in [
             ("block", "block", ""),
             ("detect", "detect", ""),
             ("off", "off", ""),
-            ("keyed", "block", f'access = "consumers"\nheaders.request.x-shop = "1"\n[consumers.app]\nkeys = ["{KEY_DIGEST}"]'),
+            ("keyed", "block", 'headers.request.x-shop = "1"'),
+            ("crashing", "block", ""),
             ("counted", "block", ""),
             ("cached", "block", "cache = { before_waf = true }"),
             ("rewritten", "block", 'rewrite = "/internal"\ncors.origins = ["https://app.test"]'),
         ]:
             route = f'[[route]]\npath_prefix = "/v2"\nopenapi = {{ file = "apis/pets.json", validate = "{mode}" }}\n{keys}\n'
-            cls.fleet.add_tenant(tenant, RESTRICTED.replace(', receive = "allowed"', "") if tenant == "counted" else ANYWHERE)
+            cls.fleet.add_tenant(tenant, rules.get(tenant, ANYWHERE))
             with (cls.fleet.documents / f"tenants/{tenant}.toml").open("a") as document:
                 document.write(route)
         cls.fleet.start()
@@ -120,8 +126,10 @@ class Validation(Case):
                 self.assertEqual(
                     self.arrivals, [(request.method, request.target, request.body or b"")] * (status == 200), context
                 )
-                self.assertNotIn("x-graticule-region", response.headers)
                 if pointers:
+                    self.assertNotIn("x-graticule-region", response.headers)
+                    proxy_status = f'{node.name}; error=http_request_error; details="request-invalid"'
+                    self.assertEqual(response.headers["proxy-status"], proxy_status)
                     problem = json.loads(response.body)
                     self.assertEqual((problem["reason"], problem["status"]), ("request-invalid", status))
                     self.assertEqual(problem["request_id"], response.headers["x-request-id"])
@@ -247,5 +255,7 @@ class Validation(Case):
     def test_buffered_post_is_not_repeated(self) -> None:
         for node in self.fleet.nodes:
             self.arrivals.clear()
-            self.assertEqual(self.send(post(VALID.body, target="/v2/pets", headers=[("x-crash", "1")]), node=node).status, 502)
+            self.assertEqual(
+                self.send(post(VALID.body, target="/v2/pets", headers=[("x-crash", "1")]), "crashing", node).status, 502
+            )
             self.assertEqual(len(self.arrivals), 1)
