@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from features import BASE_PLAN, FEATURES
+from features import BASE_PLAN, FEATURES, Feature
 
 PAIRS = 5
 
@@ -45,18 +45,18 @@ class Deck:
 def draw_plans(random):
     """Returns plans of which several have each feature, and several lack it."""
     of_plans = [feature for feature in FEATURES if not feature.tenant]
-    while True:
-        plans = []
-        for number in range(PAIRS):
-            permanent = combine(random, [feature for feature in of_plans if feature.is_permanent])
-            others = [feature for feature in of_plans if not feature.is_permanent]
-            first, second = (Plan(f"plan{number}{letter}", permanent + combine(random, others, permanent)) for letter in "ab")
-            first.sibling, second.sibling = second, first
-            plans += [first, second]
-        counts = [sum(feature in plan.features for plan in plans) for feature in of_plans]
-        if all(3 <= count <= len(plans) - 3 for count in counts):
-            alone = (feature for feature in FEATURES if feature.is_alone)
-            return plans + [Plan(f"alone{number}", (feature,)) for number, feature in enumerate(alone)]
+    pairs = [[Plan(f"plan{number}{letter}", ()) for letter in "ab"] for number in range(PAIRS)]
+    for first, second in pairs:
+        first.sibling, second.sibling = second, first
+    plans = [plan for pair in pairs for plan in pair]
+    for feature in sorted(of_plans, key=lambda feature: not feature.is_permanent):
+        groups, counts = (pairs, (2, 3)) if feature.is_permanent else ([[plan] for plan in plans], (4, 5, 6, 7))
+        fitting = [group for group in groups if fits(feature, group[0].features)]
+        for group in random.sample(fitting, min(random.choice(counts), len(fitting))):
+            for plan in group:
+                plan.features += (feature,)
+    alone = (feature for feature in FEATURES if feature.is_alone)
+    return plans + [Plan(f"alone{number}", (feature,)) for number, feature in enumerate(alone)]
 
 
 def draw_own_features(random, plan):
@@ -64,14 +64,17 @@ def draw_own_features(random, plan):
     return () if plan.is_alone else combine(random, random.sample(candidates, len(candidates)), plan.features)
 
 
-def combine(random, candidates, given=()):
+def combine(random, candidates, given):
     chosen = ()
     for feature in candidates:
-        names = {one.name for one in given + chosen}
-        is_excluded = any(one.name in feature.excludes or feature.name in one.excludes for one in given + chosen)
-        if not is_excluded and (feature.needs is None or feature.needs in names) and random.random() < 0.55:
+        if fits(feature, given + chosen) and random.random() < 0.55:
             chosen += (feature,)
     return chosen
+
+
+def fits(feature: Feature, others: tuple[Feature, ...]) -> bool:
+    is_excluded = any(one.name in feature.excludes or feature.name in one.excludes for one in others)
+    return not is_excluded and (feature.needs is None or any(one.name == feature.needs for one in others))
 
 
 def merged(first, second):
