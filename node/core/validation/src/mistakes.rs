@@ -132,7 +132,7 @@ impl<'v> Mistakes<'v> {
             })
         };
         let has_other_tag = |error: &ValidationError<'_>| {
-            matches!(error.kind(), Kind::Constant { .. } | Kind::Enum { .. })
+            matches!(error.kind(), Kind::Constant { .. } | Kind::Enum { .. } | Kind::FalseSchema)
                 && within(error).rsplit_once('/').is_some_and(|(parent, _)| parent == at)
         };
         let mut meant: Vec<_> = alternatives.iter().filter(|errors| wrong_type(errors).is_none()).collect();

@@ -107,7 +107,7 @@ impl<'r> Parameters<'r> {
             }
         } else if *explode && shape.is_object() && own.is_empty() {
             let is_other = |key: &str| {
-                self.operation.parameters.iter().any(|other| other.location == *location && other.name == key)
+                self.operation.parameters.iter().any(|other| other.location == *location && owns(other, key))
             };
             let mut object = Value::Null;
             for (key, value) in pairs {
@@ -131,6 +131,12 @@ impl<'r> Parameters<'r> {
             _ => own.into_iter().map(|one| delimited(one, delimiter, parameter, shape)).collect(),
         }
     }
+}
+
+/// Returns whether `key` is the name of `parameter`, or that of a member in the style `deepObject`.
+fn owns(parameter: &Parameter, key: &str) -> bool {
+    key.strip_prefix(parameter.name.as_str())
+        .is_some_and(|rest| rest.is_empty() || parameter.style == Style::DeepObject && rest.starts_with('['))
 }
 
 fn in_path(text: &str, parameter: &Parameter, shape: &Shape) -> Result<Value, Malformed> {

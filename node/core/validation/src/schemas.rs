@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::effort::Prices;
 use crate::tree::Metered;
 
+mod discriminator;
 mod error;
 mod expansion;
 mod keywords;

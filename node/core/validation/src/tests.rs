@@ -232,6 +232,41 @@ fn pattern_that_needs_backtracking_is_reported_and_refuses_nothing() {
 }
 
 #[test]
+fn discriminator_selects_among_alternatives_that_overlap() {
+    let pet = |name: &str| json!({ "properties": { name: { "type": "integer" } } });
+    let mapping = json!({ "hound": "Dog", "kitten": "#/components/schemas/Cat" });
+    let discriminator = json!({ "propertyName": "kind", "mapping": mapping });
+    for keyword in ["oneOf", "anyOf"] {
+        let either = json!({ keyword: [to("Cat"), to("Dog")], "discriminator": discriminator });
+        let schemas = json!({ "A": either, "Cat": pet("lives"), "Dog": pet("tricks") });
+        let api = Api::with_schemas("3.0.3", &schemas).unwrap();
+        for kind in ["Cat", "kitten", "Dog", "hound"] {
+            assert_eq!(api.post(&json!({ "kind": kind, "lives": 9 }).to_string()), "valid");
+        }
+        assert_eq!(api.post(r#"{"kind":"Cat","lives":"x"}"#), "400 /body/lives must be of type integer");
+        assert_eq!(api.post(r#"{"kind":"other","lives":"x"}"#), "valid");
+    }
+}
+
+#[test]
+fn escaped_angle_brackets_in_patterns_are_characters() {
+    let api = Api::with_body("3.0.3", &json!({ "pattern": r"^\<a\\>\>$" }));
+    assert_eq!(api.post(r#""<a\\>>""#), "valid");
+    assert!(api.post(r#""a""#).starts_with("400"));
+}
+
+#[test]
+fn map_in_a_query_leaves_the_members_of_a_deep_object() {
+    let map = json!({ "type": "object", "additionalProperties": { "type": "integer" } });
+    let deep = json!({ "name": "f", "in": "query", "style": "deepObject", "schema": { "type": "object" } });
+    let parameters = json!([{ "name": "m", "in": "query", "schema": map }, deep]);
+    let paths = json!({ "/a": { "get": { "parameters": parameters } } });
+    let api = Api::compile("3.1.0", &paths, &json!({})).unwrap();
+    assert_eq!(api.send("GET /a?x=1&f[c]=a", &[], ""), "valid");
+    assert_eq!(api.send("GET /a?fx=a", &[], ""), "400 /query/m/fx must be of type integer");
+}
+
+#[test]
 fn negations_and_dependencies_apply() {
     let schema =
         json!({ "properties": { "a": { "not": { "const": 1 } } }, "dependentRequired": { "a": ["b"] } });

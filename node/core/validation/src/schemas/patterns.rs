@@ -61,6 +61,20 @@ impl Patterns {
     }
 }
 
+/// Removes the backslash from `\<` and `\>`. In ECMA 262 they are characters, but the engine reads word boundaries.
+pub(super) fn unescape_angles(pattern: &str) -> String {
+    let mut plain = String::with_capacity(pattern.len());
+    let mut is_escaped = false;
+    for character in pattern.chars() {
+        if is_escaped && matches!(character, '<' | '>') {
+            plain.pop();
+        }
+        plain.push(character);
+        is_escaped = !is_escaped && character == '\\';
+    }
+    plain
+}
+
 /// Estimates the size of a pattern once its repetitions are written out.
 fn estimate_states(pattern: &str) -> u64 {
     // The sizes of the groups around the current one.

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use graticule_node_openapi::{Dialect, Document, pointer};
 use serde_json::{Map, Value, json};
 
+use super::discriminator;
 use super::error::SchemaError;
 use super::keywords::{INEXACT, Nesting, nesting, reference};
-use super::patterns::Patterns;
+use super::patterns::{Patterns, unescape_angles};
 
 pub(super) struct Translation<'d> {
     document: &'d Document,
@@ -88,6 +89,7 @@ impl<'d> Translation<'d> {
                 self.keyword(keyword, value, at, &read_only, &mut schema)?;
             }
             apply_exclusive_flags(members, &mut schema);
+            self.values += discriminator::apply(members, &mut schema);
             if schema.contains_key(INEXACT) && members.contains_key("patternProperties") {
                 schema.remove("additionalProperties");
             }
@@ -130,10 +132,13 @@ impl<'d> Translation<'d> {
             }
             // Each error has a copy of the schema.
             ("not", Value::Object(_)) => reference(self.number(at())),
-            ("pattern", Value::String(pattern)) if self.patterns.admit(pattern, false) => value.clone(),
-            ("pattern", Value::String(_)) => {
-                self.leave_out(&at(), UNUSABLE_PATTERN, schema);
-                return Ok(());
+            ("pattern", Value::String(pattern)) => {
+                let pattern = unescape_angles(pattern);
+                if !self.patterns.admit(&pattern, false) {
+                    self.leave_out(&at(), UNUSABLE_PATTERN, schema);
+                    return Ok(());
+                }
+                Value::String(pattern)
             }
             ("$dynamicRef" | "$recursiveRef", _) => {
                 self.leave_out(&at(), "dynamic references are not checked; use `$ref`", schema);
