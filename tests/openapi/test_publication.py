@@ -153,7 +153,5 @@ class Publication(Case):
         self.limited.start()
         for node in self.fleet.nodes:
             node.until("it validates", lambda node=node: visit(node, "large", "/v2/cats") == 404)
-        self.limited.until(
-            "it has the description", lambda: "description" in call(self.limited, "GET", "large/apis/pets")[1]
-        )
+        self.limited.until("it has the description", lambda: "description" in call(self.limited, "GET", "large/apis/pets")[1])
         self.assertEqual(visit(self.limited, "large", "/v2/pets"), 200)
