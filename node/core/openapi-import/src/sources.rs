@@ -24,6 +24,8 @@ pub(crate) struct Sources<'f> {
     by_path: BTreeMap<String, Rc<Source>>,
     bytes: usize,
     values: usize,
+    /// The text that was read to resolve references. An object that replaces many references repeats its own each time.
+    reference_bytes: usize,
 }
 
 /// A position in a file.
@@ -44,7 +46,7 @@ impl<'f> Sources<'f> {
         }
         let main = Rc::new(Source::parse(path, bytes)?);
         let by_path = BTreeMap::from([(path.to_owned(), Rc::clone(&main))]);
-        Ok(Self { files, values: count(&main.root), main, by_path, bytes: bytes.len() })
+        Ok(Self { files, values: count(&main.root), main, by_path, bytes: bytes.len(), reference_bytes: 0 })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -64,6 +66,7 @@ impl<'f> Sources<'f> {
             (Rc::clone(&from.source), own)
         } else {
             let base = pointer::get(&from.source.root, own).and_then(|schema| schema["$id"].as_str());
+            self.reference_bytes += base.map_or(0, str::len);
             match identifiers.resource(uri, base.unwrap_or_default()) {
                 Some(resource) => (Rc::clone(&from.source), resource),
                 None => (self.file(from, uri)?, ""),
@@ -82,6 +85,11 @@ impl<'f> Sources<'f> {
                 .ok_or_else(|| from.dangling(reference))?
                 .to_owned(),
         };
+        self.reference_bytes += reference.len() + pointer.len();
+        if self.reference_bytes > REFERENCE_BYTES_MAX {
+            let limit = REFERENCE_BYTES_MAX >> 20;
+            return Err(from.error(Fault::TooMany { what: "MiB of references", limit }));
+        }
         Ok(Site { source, pointer })
     }
 
@@ -174,5 +182,6 @@ pub(crate) fn count(value: &Value) -> usize {
 /// The maximum size of all files. They are larger than their bundle, which has no indentation and no comments.
 pub const SOURCE_BYTES_MAX: usize = 64 << 20;
 const SOURCE_VALUES_MAX: usize = 2 * VALUES_MAX;
+const REFERENCE_BYTES_MAX: usize = 64 << 20;
 const FILES_MAX: usize = 10_000;
 const TOO_LARGE: Cause = Cause::SourcesTooLarge { mebibytes: SOURCE_BYTES_MAX >> 20 };

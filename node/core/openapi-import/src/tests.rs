@@ -188,6 +188,19 @@ fn references_stay_in_the_folder() {
 }
 
 #[test]
+fn long_references_count_each_time_they_are_resolved() {
+    let long = format!("x-{}", "a".repeat(1 << 20));
+    let paths = |to: &str| (0..100).map(|at| (format!("/{at}"), json!({ "$ref": to }))).collect::<Value>();
+    let chain = json!({ "paths": paths("#/x-a"), "x-a": { "$ref": format!("#/{long}") }, long.as_str(): {} });
+    let base = json!({ "paths": paths("api#/x-a"), "x-a": {}, "$id": long });
+    for mut root in [chain, base] {
+        root["openapi"] = "3.1.0".into();
+        let error = import_text("api", root.to_string().as_bytes()).unwrap_err();
+        assert!(error.to_string().contains("more than 64 MiB of references"), "{error}");
+    }
+}
+
+#[test]
 fn mistakes_name_the_file_that_has_them() {
     let main = "paths: {/a: {$ref: a.yaml}}";
     let in_a = |text| error(main, &[("a.yaml", text), ("b.json", "{\"p\":\n  {\"in\": \"body\"}}")]);
