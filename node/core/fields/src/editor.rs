@@ -211,7 +211,8 @@ impl<'a> Editor<'a> {
         if fate.namesake_of != 0 {
             object.namesakes.push((start..self.output.len(), fate.namesake_of));
         }
-        Ok(())
+        // An object can repeat a short name that a long one replaces.
+        if fate.new_name.is_some() { self.check_length() } else { Ok(()) }
     }
 
     /// Adds the members that `set` has not found. Each begins as an empty object, and passes that rule and the later ones.

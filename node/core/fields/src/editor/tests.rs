@@ -129,6 +129,13 @@ fn values_of_set_count_even_if_they_are_removed_again() {
 }
 
 #[test]
+fn renamed_duplicates_stop_at_the_limit_before_their_object_ends() {
+    let rename = format!("rename /a {}", "x".repeat(100));
+    let options = Options { output_bytes_max: 300, ..OPTIONS };
+    assert_eq!(edit_with(r#"{"a":0,"a":0,"a":0,"#, &[&rename], options), Err(EditError::TooLong));
+}
+
+#[test]
 fn similar_names_are_refused_on_request_unless_a_rule_handles_them() {
     let strict = Options { refuses_similar_names: true, ..OPTIONS };
     for name in ["Risk", "riſk", "ris\u{212a}", r"risk\ud800", r"risk\u0000x"] {
