@@ -150,7 +150,7 @@ fn invalid_rules_are_errors() {
         ("at = '/a', remove = true, unless = {}", "`unless` needs"),
         ("at = '/a', remove = true, unless.scopes = []", "at least one"),
         ("at = '/a', remove = true, unless.from = ['label:x']", "no labels"),
-        ("at = '/a', remove = true, unless.from = ['country:UK']", "country:GB"),
+        ("at = '/a', remove = true, unless.from = ['country:UK']", "ISO 3166-1"),
         ("at = '/a', remove = true, unless.from = ['set:NONE']", "NONE"),
     ] {
         assert_rejected(&format!("fields.response = [{{ {rule} }}]"), expected);
