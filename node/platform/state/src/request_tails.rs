@@ -69,8 +69,9 @@ impl RequestTails {
         for tail in self.tails.load().iter() {
             let is_open = now.as_micros() < tail.until.load(Ordering::Relaxed) && tail.records.capacity() > 0;
             if is_open && tail.filter.admits(entry) {
-                let record =
-                    TailRecord { own: written(entry), shared: written(&Entry { personal: None, ..*entry }) };
+                // An operation tells the method and the path.
+                let shared = written(&Entry { personal: None, api: None, ..*entry });
+                let record = TailRecord { own: written(entry), shared };
                 let _ = tail.records.try_send(record);
             }
         }
@@ -105,7 +106,7 @@ mod tests {
     use graticule_node_base::Reason;
     use graticule_node_base::outcome::{Outcome, Protocol, Role};
     use graticule_node_policy::policy::AddressMask;
-    use graticule_node_telemetry::access_log::PersonalData;
+    use graticule_node_telemetry::access_log::{ApiCall, PersonalData};
 
     use super::*;
 
@@ -134,7 +135,7 @@ mod tests {
             accepted: None,
             first_byte: None,
             waf: None,
-            api: None,
+            api: Some(&ApiCall { api: "shop", operation: Some("GET /secret"), validation: None }),
             personal: Some(personal),
         };
         tails.record(&entry, now);
