@@ -176,6 +176,7 @@ class Rules(FieldsCase):
     def test_backend_is_asked_for_the_whole_and_digests_are_removed(self) -> None:
         order = Order()
         digests = dict.fromkeys(["etag", "content-md5", "digest", "content-digest", "repr-digest", "accept-ranges"], '"1"')
+        digests |= dict.fromkeys(["signature", "signature-input", "x-jws-signature"], "a")
         resource = self.backend.fixed(order.original, digests)
         asked = [("range", "bytes=0-9"), ("if-range", '"1"'), ("if-none-match", '"1"'), ("accept-encoding", "gzip")]
         for node in self.ends:

@@ -89,6 +89,10 @@ async fn try_edit(
         return Ok(Response::from_parts(status, headers, body));
     }
     remove_digests(&mut headers);
+    // A signature of the original confirms guesses as a digest does (RFC 9421, and RFC 7515, appendix F).
+    for name in ["signature", "signature-input", "x-jws-signature"] {
+        headers.remove(name);
+    }
     if method == Method::HEAD || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
         // They describe the original.
         headers.remove("content-length");
