@@ -84,7 +84,8 @@ fn proxies_are_listed_and_hop_by_hop_headers_are_removed() {
         let proxies = answer.header("proxy-status").unwrap();
         assert!(proxies.contains("us-east-1"), "{proxies}");
 
-        let (_, received) = fleet.seen("way").pop().unwrap();
+        // Another region can have served an earlier attempt.
+        let (_, received) = fleet.seen("way").into_iter().rfind(|(region, _)| region == "eu-west").unwrap();
         let received = |name: &str| {
             let values = received.headers.get_all(name).iter().map(|value| value.to_str().unwrap());
             values.collect::<Vec<_>>().join(", ")
