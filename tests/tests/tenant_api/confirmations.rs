@@ -233,6 +233,7 @@ fn node_that_has_left_fails_whatever_requires_all_until_it_is_back_or_forgotten(
 async fn leave(saas: &mut Saas) {
     let node = saas.published.fleet.node_mut(ABSENT);
     node.signal("TERM");
+    node.until_ended(SOON).await;
     for observer in [LEADER, OTHER] {
         eventually("the node has left", SOON, async || {
             let nodes = saas.published.fleet.node(observer).call(&client::nodes()).await.unwrap();
