@@ -138,7 +138,7 @@ IDEMPOTENCY_KEYS = Feature(
 VALID_ORDER = Request("/described/orders/{marker}", body=lambda marker, _: {"order": str(marker)})
 INVALID_ORDER = replace(VALID_ORDER, body=lambda marker, _: {"order": [str(marker)]})
 
-PERSON = Request("/people/{n}", response_headers=PUBLIC | {"content-type": "application/json"}, is_shared=True)
+PERSON = Request("/people", response_headers=PUBLIC | {"content-type": "application/json"}, is_shared=True)
 # All clients are in Germany, so the exception depends on their edge and their consumer.
 PERSON_RULES = [
     {"at": "/card", "mask": {"keep_last": 4}},
@@ -214,13 +214,13 @@ FEATURES = (
     Feature(
         "cache that varies by key",
         plan={"route": [{"path_prefix": "/account", "cache": True}]},
-        requests=(Request("/account", response_headers=BY_KEY),),
+        # A hit needs the same consumer at the same node, so this and the next are drawn more often.
+        requests=(Request("/account", response_headers=BY_KEY),) * 3,
         shows=at("/account", is_hit),
     ),
     Feature(
         "cache per caller",
         plan={"route": [{"path_prefix": "/me", "cache": {"per": "caller"}}]},
-        # A hit needs the same consumer at the same node, so this is drawn more often.
         requests=(Request("/me", response_headers={"cache-control": "private, max-age=3600"}),) * 3,
         shows=at("/me", is_hit),
     ),
@@ -249,7 +249,7 @@ FEATURES = (
     Feature(
         "rules for fields",
         plan={"route": [{"path_prefix": "/people", "cache": True, "fields": {"response": PERSON_RULES}}]},
-        requests=(PERSON,),
+        requests=(PERSON,) * 3,
         is_permanent=True,
         shows=at("/people", is_hit),
     ),
