@@ -210,11 +210,15 @@ class Frames(Http3Case):
         for is_control in False, True:
             client = self.connect(self.inside)
             client.get().served()
-            before = memory_bytes(self.inside)
             stream = client.control if is_control else client.start("/", "POST")
-            client.write(stream, numbers(RESERVED, HUGE) + bytes(12 * MIB))
-            client.until_steady(lambda client=client, stream=stream: 0 if stream.is_over else client.sent_bytes(stream))
-            self.assertLess(memory_bytes(self.inside) - before, 6 * MIB)
+            memory = []
+            # The first part brings the buffers of the transport to their size, which depends on how late the node reads.
+            for part in numbers(RESERVED, HUGE) + bytes(6 * MIB), bytes(12 * MIB):
+                if not stream.is_over:
+                    client.write(stream, part)
+                client.until_steady(lambda client=client, stream=stream: 0 if stream.is_over else client.sent_bytes(stream))
+                memory.append(memory_bytes(self.inside))
+            self.assertLess(memory[1] - memory[0], 6 * MIB)
             self.assertIn(stream.reset or client.closed, (None, Code.EXCESSIVE_LOAD))
 
     def test_flood_of_empty_frames_closes_the_connection(self) -> None:
