@@ -13,10 +13,12 @@ import pydantic
 from case import ModelCase, key_of, tenant, text
 from conversation import Chat, Messages, Responses
 from harness import TIMEOUT_S, Process
+from single_use import single_use_connections
 
 MODEL = Path.home() / "model.gguf"
 CHAT_PORT = 8001
 EMBEDDINGS_PORT = 8002
+CHAT_SERVER_PORT = 8003
 QUESTION = "What is the capital of France?"
 MESSAGES = [{"role": "user", "content": QUESTION}]
 CITY = {"type": "object", "properties": {"city": {"type": "string", "enum": ["Rome", "Paris"]}}, "required": ["city"]}
@@ -33,7 +35,9 @@ class Llama(ModelCase):
     @classmethod
     def prepare(cls):
         cls.aliases = {"chat": "llama", "claude": "messages", "embed": "embeddings"}
-        cls.start_llama(CHAT_PORT, "--temp", "0", "--chat-template-file", Path(__file__).with_name("tools.jinja"))
+        cls.start_llama(CHAT_SERVER_PORT, "--temp", "0", "--chat-template-file", Path(__file__).with_name("tools.jinja"))
+        # After a stream, llama.cpp closes the connection without having said so. A call that follows at once can be lost.
+        cls.enterClassContext(single_use_connections(CHAT_PORT, CHAT_SERVER_PORT))
         cls.start_llama(EMBEDDINGS_PORT, "--embeddings", "--pooling", "mean")
         cls.add_provider("llama", f"http://127.0.0.1:{CHAT_PORT}/v1")
         cls.add_provider("messages", f"http://127.0.0.1:{CHAT_PORT}/v1", api="anthropic", key="llama")
