@@ -1,0 +1,1 @@
+//! The formats and queries of the call log and the daily totals.

@@ -1,0 +1,1 @@
+//! The call log and the daily totals of a serving node.

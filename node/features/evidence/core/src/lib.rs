@@ -1,0 +1,1 @@
+//! The signed records of where requests were handled, and their verification.

@@ -1,0 +1,1 @@
+//! The chain of signed records that a node keeps.

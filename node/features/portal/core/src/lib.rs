@@ -1,0 +1,1 @@
+//! The sessions, forms and pages of the developer portal.
