@@ -6,7 +6,7 @@ use axum::extract::Query;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, Problem, Why, WhyQuery, WhyStage};
 use graticule_node_base::{Reason, RegionIndex};
-use graticule_node_mesh::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
+use graticule_node_mesh::framing::AdminCall;
 use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain};
@@ -48,9 +48,9 @@ pub(super) fn bad_query(what: &str) -> Problem {
 async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why, Problem> {
     let unreachable = |detail: String| problem(502, "edge-unreachable", "The edge is unreachable", detail);
     let bytes = call.path.len() + call.token.as_ref().map_or(0, |token| token.len() + 1);
-    if bytes > ADMIN_PATH_BYTES_MAX {
+    if bytes > CALL_BYTES_MAX {
         return Err(bad_query(&format!(
-            "the query is too long to be passed on to `{edge}`: {bytes} bytes with the token, of {ADMIN_PATH_BYTES_MAX}; \
+            "the query is too long to be passed on to `{edge}`: {bytes} bytes with the token, of {CALL_BYTES_MAX}; \
              shorten `path`, or call the admin API of that node"
         )));
     }
@@ -288,6 +288,9 @@ fn country_label(country: ClientCountry) -> String {
 
 const REFUSED_BACKENDS_MAX: usize = 8;
 const PATH: &str = "/v1/why";
+
+/// The length of a call that nodes of every release accept.
+const CALL_BYTES_MAX: usize = 2_048;
 
 #[cfg(test)]
 mod tests;

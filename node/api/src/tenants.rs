@@ -5,6 +5,7 @@ mod calls;
 mod certificate;
 mod description;
 mod erasure;
+mod portal;
 mod routes;
 mod types;
 mod usage;
@@ -15,6 +16,7 @@ pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;
 pub use erasure::ErasureResource;
+pub use portal::{NewPortalLink, PortalLink, PortalRole};
 pub use routes::{Parameter, TenantRoute};
 pub use types::{
     ConsumerPage, ConsumerResource, DomainResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey,

@@ -282,7 +282,7 @@ const REMOTE_ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a forwarded call waits for a tunnel within the region.
 const FORWARDED_DIAL_TIMEOUT: Duration = Duration::from_millis(750);
 /// Maximum size of a request on a control tunnel.
-const CALL_BYTES_MAX: usize = 4 * 1024;
+const CALL_BYTES_MAX: usize = framing::ADMIN_PATH_BYTES_MAX + 64;
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a chunk that is read from a stream at once.
 const READ_BYTES_MAX: usize = 64 * 1024;

@@ -295,7 +295,7 @@ pub const DATA_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const INFORMATIONAL_MAX: usize = 16;
 /// The maximum length of a gossip message.
 pub const GOSSIP_BYTES_MAX: usize = 65_507;
-/// The maximum length of the path of an admin call.
-pub const ADMIN_PATH_BYTES_MAX: usize = 2_048;
+/// The maximum length of the path of an admin call. Release 0.3.0 accepts 2,048 bytes.
+pub const ADMIN_PATH_BYTES_MAX: usize = 32 * 1024;
 /// The maximum length of the body of an admin response.
 pub const ADMIN_BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
