@@ -17,6 +17,8 @@ pub(crate) struct Parameters<'r> {
     request: &'r Request<'r>,
     operation: &'r Operation,
     path_values: &'r [&'r str],
+    /// Returns the shape of the operation's parameter at an index.
+    shape_at: &'r dyn Fn(usize) -> Option<&'r Shape>,
     query: Vec<Pair<'r>>,
     cookies: Vec<Pair<'r>>,
 }
@@ -31,6 +33,7 @@ impl<'r> Parameters<'r> {
         request: &'r Request<'r>,
         operation: &'r Operation,
         path_values: &'r [&'r str],
+        shape_at: &'r dyn Fn(usize) -> Option<&'r Shape>,
     ) -> Self {
         let is_used = |location| operation.parameters.iter().any(|parameter| parameter.location == location);
         let mut query = Vec::new();
@@ -49,7 +52,7 @@ impl<'r> Parameters<'r> {
                 }
             }
         }
-        Self { request, operation, path_values, query, cookies }
+        Self { request, operation, path_values, shape_at, query, cookies }
     }
 
     /// Returns how many names the search for one parameter compares.
@@ -68,9 +71,7 @@ impl<'r> Parameters<'r> {
         let name = parameter.name.as_str();
         match parameter.location {
             Location::Path => {
-                let at = self.operation.variables.iter().position(|variable| variable == name);
-                let text = at.and_then(|at| self.path_values.get(at));
-                text.map(|text| in_path(text, parameter, shape)).into_iter().collect()
+                self.path_value(name).map(|text| in_path(text, parameter, shape)).into_iter().collect()
             }
             Location::Header => {
                 let mut lines: Vec<_> =
@@ -83,6 +84,39 @@ impl<'r> Parameters<'r> {
             Location::Query => self.in_pairs(&self.query, parameter, shape),
             Location::Cookie => self.in_pairs(&self.cookies, parameter, shape),
         }
+    }
+
+    /// Returns the other reading of a list whose commas are all encoded: one item that contains them.
+    pub(crate) fn as_one_item(&self, parameter: &Parameter) -> Option<Value> {
+        let Parameter { name, location, style, explode, .. } = parameter;
+        let text = match style {
+            Style::Form if !explode => {
+                let pairs = if *location == Location::Cookie { &self.cookies } else { &self.query };
+                let mut own = pairs.iter().filter(|(own, _)| own == name);
+                &*own.next().filter(|_| own.next().is_none())?.1
+            }
+            Style::Simple if *location == Location::Path => self.path_value(name)?,
+            Style::Label if !explode => self.path_value(name)?.strip_prefix('.')?,
+            Style::Matrix if !explode => self.path_value(name)?.split_once('=')?.1,
+            _ => return None,
+        };
+        let item = decode(text, *location);
+        (item.contains(',') && !text.contains(',')).then(|| vec![Value::from(item)].into())
+    }
+
+    fn path_value(&self, name: &str) -> Option<&'r str> {
+        let at = self.operation.variables.iter().position(|variable| variable == name)?;
+        self.path_values.get(at).copied()
+    }
+
+    /// Returns whether `key` may belong to another parameter than `map`, which takes all other names.
+    fn is_of_another(&self, map: &Parameter, key: &str) -> bool {
+        self.operation.parameters.iter().enumerate().any(|(at, other)| {
+            let is_spread = other.explode && other.style != Style::DeepObject && other.name != map.name;
+            let may_have = |shape: &Shape| shape.is_object() && (shape.has_member(key) || shape.is_map());
+            other.location == map.location
+                && (owns(other, key) || is_spread && (self.shape_at)(at).is_some_and(may_have))
+        })
     }
 
     fn in_pairs(
@@ -106,12 +140,9 @@ impl<'r> Parameters<'r> {
                 return if own.is_empty() { Ok(vec![nested]) } else { Err(REPEATED) };
             }
         } else if *explode && shape.is_object() && own.is_empty() {
-            let is_other = |key: &str| {
-                self.operation.parameters.iter().any(|other| other.location == *location && owns(other, key))
-            };
             let mut object = Value::Null;
             for (key, value) in pairs {
-                if shape.has_member(key) || shape.is_map() && !is_other(key) {
+                if shape.has_member(key) || shape.is_map() && !self.is_of_another(parameter, key) {
                     insert(&mut object, &[key], text(value))?;
                 }
             }

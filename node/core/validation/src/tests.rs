@@ -253,6 +253,51 @@ fn escaped_angle_brackets_in_patterns_are_characters() {
     let api = Api::with_body("3.0.3", &json!({ "pattern": r"^\<a\\>\>$" }));
     assert_eq!(api.post(r#""<a\\>>""#), "valid");
     assert!(api.post(r#""a""#).starts_with("400"));
+    let names = json!({ "patternProperties": { r"^\<a\>$": {} }, "additionalProperties": false });
+    let api = Api::with_body("3.1.0", &names);
+    assert_eq!(api.post(r#"{"<a>":1}"#), "valid");
+    assert!(api.post(r#"{"a":1}"#).starts_with("400"));
+}
+
+#[test]
+fn read_only_member_of_a_branch_refuses_no_valid_request() {
+    let stored = json!({ "properties": { "id": { "readOnly": true } }, "required": ["id"] });
+    let new = json!({ "required": ["name"] });
+    for schema in [
+        json!({ "oneOf": [to("Stored"), new] }),
+        json!({ "not": stored }),
+        json!({ "if": stored, "then": false }),
+    ] {
+        let api = Api::with_schemas("3.1.0", &json!({ "A": schema, "Stored": stored })).unwrap();
+        assert_eq!(api.post(r#"{"name":"a"}"#), "valid", "{schema}");
+    }
+    let closed = Api::with_body("3.1.0", &json!({ "allOf": [stored], "unevaluatedProperties": false }));
+    assert_eq!(closed.post("{}"), "valid");
+    assert!(closed.post(r#"{"name":"a"}"#).starts_with("400"));
+}
+
+#[test]
+fn item_of_a_list_may_contain_an_encoded_comma() {
+    let names = json!({ "type": "array", "items": { "enum": ["a,b", "c", "d"] } });
+    let parameter = json!({ "name": "p", "in": "query", "explode": false, "schema": names });
+    let paths = json!({ "/a": { "get": { "parameters": [parameter] } } });
+    let api = Api::compile("3.1.0", &paths, &json!({})).unwrap();
+    for valid in ["a%2Cb", "a%2Cb,c", "c%2Cd"] {
+        assert_eq!(api.send(&format!("GET /a?p={valid}"), &[], ""), "valid", "{valid}");
+    }
+    assert!(api.send("GET /a?p=a,b", &[], "").starts_with("400"));
+}
+
+#[test]
+fn map_in_a_query_leaves_the_members_of_an_exploded_object() {
+    let map = json!({ "type": "object", "additionalProperties": { "type": "integer" } });
+    let page = json!({ "type": "object", "properties": { "after": { "type": "string" } } });
+    let parameters =
+        json!([{ "name": "m", "in": "query", "schema": map }, { "name": "p", "in": "query", "schema": page }]);
+    let paths = json!({ "/a": { "get": { "parameters": parameters } } });
+    let api = Api::compile("3.1.0", &paths, &json!({})).unwrap();
+    assert_eq!(api.send("GET /a?x=1&after=a", &[], ""), "valid");
+    assert_eq!(api.send("GET /a?x=a&after=a", &[], ""), "400 /query/m/x must be of type integer");
 }
 
 #[test]

@@ -230,10 +230,10 @@ impl Check<'_> {
         let is_empty = matches!(body, Body::Empty | Body::Read([]));
         let schema = if is_empty { Ok(None) } else { validator.body_schema(operation, request) };
         let schema = schema.map_err(|detail| Refusal::new(415, "/header/content-type", detail))?;
-        let parameters = Parameters::new(request, operation, path_values);
-        for (parameter, entry) in
-            operation.parameters.iter().zip(&validator.operations[operation.index].parameters)
-        {
+        let entries = &validator.operations[operation.index].parameters;
+        let shape_at = |at: usize| entries[at].as_deref().map(|entry| &entry.shape);
+        let parameters = Parameters::new(request, operation, path_values, &shape_at);
+        for (parameter, entry) in operation.parameters.iter().zip(entries) {
             let is_object = entry.as_ref().is_some_and(|entry| entry.shape.is_object());
             let comparisons = parameters.count() * if is_object { operation.parameters.len() } else { 1 };
             if self.mistakes.is_full() || !self.meter.spend(comparisons as u64) {
@@ -269,6 +269,13 @@ impl Check<'_> {
             }
         }
         let Some(entry) = entry else { return };
+        if shape.is_array()
+            && let Some(list) = parameters.as_one_item(parameter)
+            && let Ok(mut tree) = Tree::of_value(&entry.name, &list)
+            && self.is_valid(&mut tree)
+        {
+            return;
+        }
         for value in &values {
             match value {
                 Value::String(text) if text.is_empty() && parameter.allow_empty_value => {}

@@ -12,6 +12,8 @@ pub(super) enum Nesting {
 
 /// Marks a translated schema that accepts more than the written one.
 pub(super) const INEXACT: &str = "$comment";
+/// Marks one that does so only because it does not require its `readOnly` members.
+pub(super) const REQUIRES_LESS: &str = "title";
 
 pub(super) fn nesting(keyword: &str) -> Option<Nesting> {
     match keyword {

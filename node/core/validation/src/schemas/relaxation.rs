@@ -1,18 +1,24 @@
 //! Keeps a constraint that is left out from refusing valid requests.
 //!
-//! A schema without its pattern accepts more. Below `not`, `oneOf` or `if`, that would make the whole accept less.
+//! A schema without its pattern, or without a required member, accepts more. Below `not`, `oneOf` or `if`, that would make
+//! the whole accept less.
 
 use serde_json::{Map, Value, json};
 
-use super::keywords::{INEXACT, Nesting, children, definition_of, nesting};
+use super::keywords::{INEXACT, Nesting, REQUIRES_LESS, children, definition_of, nesting};
 
 pub(super) fn relax(definitions: &mut [Value]) {
+    relax_around(REQUIRES_LESS, definitions);
+    relax_around(INEXACT, definitions);
+}
+
+fn relax_around(mark: &str, definitions: &mut [Value]) {
     let mut users = vec![Vec::new(); definitions.len()];
     let mut pending = Vec::new();
     for (number, definition) in definitions.iter().enumerate() {
         let mut open = vec![definition];
         while let Some(schema) = open.pop() {
-            pending.extend(schema.get(INEXACT).map(|_| number));
+            pending.extend(schema.get(mark).map(|_| number));
             if let Some(target) = definition_of(schema) {
                 users[target].push(number);
             }
@@ -26,19 +32,19 @@ pub(super) fn relax(definitions: &mut [Value]) {
     }
     for (number, definition) in definitions.iter_mut().enumerate() {
         if is_inexact[number] {
-            relax_schema(definition, &is_inexact);
+            relax_schema(definition, mark, &is_inexact);
         }
     }
 }
 
 /// Returns whether the schema accepts more than the written one.
-fn relax_schema(schema: &mut Value, inexact_definitions: &[bool]) -> bool {
+fn relax_schema(schema: &mut Value, mark: &str, inexact_definitions: &[bool]) -> bool {
     let has_inexact_target = definition_of(schema).is_some_and(|number| inexact_definitions[number]);
     let Value::Object(schema) = schema else { return false };
-    let is_marked = schema.remove(INEXACT).is_some();
+    let is_marked = schema.remove(mark).is_some();
     let mut affected = Vec::new();
     for (keyword, value) in schema.iter_mut() {
-        let relax = |found: bool, child: &mut Value| relax_schema(child, inexact_definitions) || found;
+        let relax = |found: bool, child: &mut Value| relax_schema(child, mark, inexact_definitions) || found;
         let is_affected = match (nesting(keyword), value) {
             (Some(Nesting::One), child) => relax(false, child),
             (Some(Nesting::List), Value::Array(list)) => list.iter_mut().fold(false, relax),
@@ -64,7 +70,12 @@ fn relax_schema(schema: &mut Value, inexact_definitions: &[bool]) -> bool {
         }
     }
     let is_inexact = is_marked || has_inexact_target || !affected.is_empty();
-    if is_marked || has_inexact_target || affected.iter().any(|keyword| keyword != "properties") {
+    if mark == REQUIRES_LESS {
+        // `required` evaluates nothing, but `then` and `else` may have.
+        if affected.iter().any(|keyword| keyword == "if") {
+            schema.insert(INEXACT.into(), "".into());
+        }
+    } else if is_marked || has_inexact_target || affected.iter().any(|keyword| keyword != "properties") {
         // What is left out may have evaluated members or items.
         remove(schema, &["unevaluatedProperties", "unevaluatedItems"]);
     }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::discriminator;
 use super::error::SchemaError;
-use super::keywords::{INEXACT, Nesting, nesting, reference};
+use super::keywords::{INEXACT, Nesting, REQUIRES_LESS, nesting, reference};
 use super::patterns::{Patterns, unescape_angles};
 
 pub(super) struct Translation<'d> {
@@ -120,6 +120,9 @@ impl<'d> Translation<'d> {
             ("type", _) => types(value).ok_or_else(|| expected("the name of a JSON type"))?,
             ("required", _) => {
                 let names = self.names_in(value).ok_or_else(|| expected("a list of names"))?;
+                if !names.is_disjoint(read_only) {
+                    schema.insert(REQUIRES_LESS.into(), "".into());
+                }
                 names.difference(read_only).copied().collect()
             }
             ("dependentRequired", _) => {
@@ -206,12 +209,14 @@ impl<'d> Translation<'d> {
         let mut translated = Schema::new();
         for (name, one) in map {
             let at = pointer::child(at, name);
-            if keyword == "patternProperties" && !self.patterns.admit(name, true) {
+            let is_pattern = keyword == "patternProperties";
+            let name = if is_pattern { unescape_angles(name) } else { name.clone() };
+            if is_pattern && !self.patterns.admit(&name, true) {
                 self.leave_out(&at, UNUSABLE_PATTERN, schema);
                 continue;
             }
-            self.remember(name);
-            translated.insert(name.clone(), self.schema(one, &at, &Names::new())?);
+            self.remember(&name);
+            translated.insert(name, self.schema(one, &at, &Names::new())?);
         }
         Ok(translated.into())
     }
