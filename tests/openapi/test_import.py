@@ -109,6 +109,10 @@ class Import(Case):
         for scheme in "http", "https":
             self.assertIn("never fetched", self.imported(f"{scheme}://127.0.0.1:3000/openapi.json", status=2).stderr)
 
+    def test_mistyped_directory_is_not_created(self) -> None:
+        self.assertIn("docments is no directory", self.imported("spec/pets.yaml", "--dir", "docments", status=2).stderr)
+        self.assertFalse((self.work / "docments").exists())
+
     def test_second_import_names_breaking_changes(self) -> None:
         self.imported("spec/pets.yaml")
         self.write("spec/schemas/pet.yaml", PET.replace("[name]", "[name, age]"))

@@ -68,6 +68,12 @@ pub(super) fn run(OpenApiCommand::Import(options): &OpenApiCommand) -> Result<()
             "descriptions are never fetched; save it with `curl -O URL`, and import the file".to_owned(),
         ));
     }
+    if !options.dir.is_dir() {
+        let directory = display_path(&options.dir);
+        return Err(Failure::Failed(format!(
+            "{directory} is no directory; name that of the documents with --dir"
+        )));
+    }
     let (mut folder, main) = Folder::around(&options.file, options.root.as_deref())?;
     let bytes = read_bounded(&options.file).map_err(|error| {
         Failure::with_cause(format!("cannot read {}", display_path(&options.file)), error)

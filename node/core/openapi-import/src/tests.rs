@@ -221,3 +221,10 @@ fn shared_ids_and_shapes_are_warned_about() {
     assert!(warnings[0].contains("operationId `x`"));
     assert!(warnings[1].starts_with("GET /{b} matches the same requests as GET /{a}"));
 }
+
+#[test]
+fn misspelt_key_of_an_operation_is_warned_about() {
+    let text = "openapi: 3.0.0\npaths:\n  /a: {post: {requestbody: {}, x-own: 1, summary: s}}";
+    let warnings = import_text("api", text.as_bytes()).unwrap().warnings;
+    assert_eq!(warnings, ["POST /a has the unknown key `requestbody`, which is ignored"]);
+}

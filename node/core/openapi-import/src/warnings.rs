@@ -29,6 +29,7 @@ pub(crate) fn of(description: &Description) -> Vec<String> {
             )
         }));
     }
+    warnings.extend(unknown_keys(description));
     if warnings.len() > WARNINGS_MAX {
         let more = warnings.len() - WARNINGS_MAX;
         warnings.truncate(WARNINGS_MAX);
@@ -37,8 +38,38 @@ pub(crate) fn of(description: &Description) -> Vec<String> {
     warnings
 }
 
+/// Finds keys such as `requestbody`, whose contents would silently go unchecked.
+fn unknown_keys(description: &Description) -> Vec<String> {
+    let document = description.document();
+    let mut warnings = Vec::new();
+    for operation in description.operations() {
+        let item = document.resolve(&document.root()["paths"][&operation.path]);
+        let written = item[operation.method.to_ascii_lowercase()].as_object();
+        let keys = written.into_iter().flat_map(serde_json::Map::keys);
+        let unknown = keys.filter(|key| !key.starts_with("x-") && !OPERATION_KEYS.contains(&key.as_str()));
+        warnings.extend(unknown.map(|key| {
+            format!("{} has the unknown key `{}`, which is ignored", shown(operation), Fault::excerpt(key))
+        }));
+    }
+    warnings
+}
+
 fn shown(operation: &Operation) -> String {
     format!("{} {}", operation.method, Fault::excerpt(&operation.path))
 }
 
+const OPERATION_KEYS: [&str; 12] = [
+    "callbacks",
+    "deprecated",
+    "description",
+    "externalDocs",
+    "operationId",
+    "parameters",
+    "requestBody",
+    "responses",
+    "security",
+    "servers",
+    "summary",
+    "tags",
+];
 const WARNINGS_MAX: usize = 10;

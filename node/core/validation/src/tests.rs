@@ -292,8 +292,7 @@ fn item_of_a_list_may_contain_an_encoded_comma() {
 fn map_in_a_query_leaves_the_members_of_an_exploded_object() {
     let map = json!({ "type": "object", "additionalProperties": { "type": "integer" } });
     let page = json!({ "type": "object", "properties": { "after": { "type": "string" } } });
-    let parameters =
-        json!([{ "name": "m", "in": "query", "schema": map }, { "name": "p", "in": "query", "schema": page }]);
+    let parameters = json!([{ "name": "m", "in": "query", "schema": map }, { "name": "p", "in": "query", "schema": page }]);
     let paths = json!({ "/a": { "get": { "parameters": parameters } } });
     let api = Api::compile("3.1.0", &paths, &json!({})).unwrap();
     assert_eq!(api.send("GET /a?x=1&after=a", &[], ""), "valid");
