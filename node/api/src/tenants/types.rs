@@ -298,6 +298,8 @@ schemas! {
         "properties": {
             "pending": { "type": "boolean" },
             "scopes": { "type": "array", "items": { "type": "string" } },
+            "team": { "type": "string", "pattern": "^[0-9a-fA-F]{32}$", "description": "Makes it an application of the portal." },
+            "requested": { "type": "array", "items": { "type": "string" } },
         },
         "additionalProperties": true,
     };

@@ -77,7 +77,12 @@ schemas! {
     ConsumerPatch(_): {
         "description": PATCH,
         "type": "object",
-        "properties": { "pending": { "type": ["boolean", "null"] }, "scopes": strings() },
+        "properties": {
+            "pending": { "type": ["boolean", "null"] },
+            "scopes": strings(),
+            "team": { "type": ["string", "null"], "pattern": "^[0-9a-fA-F]{32}$" },
+            "requested": strings(),
+        },
         "additionalProperties": true,
     };
     KeyPatch(_): {

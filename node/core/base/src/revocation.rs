@@ -27,11 +27,13 @@ pub enum Revocation {
     RulesUnconfirmed,
     /// Its route has got rules for the fields of responses, which its response would avoid.
     Fields,
+    /// Its application no longer has the scopes of its API.
+    ScopeWithdrawn,
 }
 
 impl Revocation {
     /// All causes, in the order of their counters.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Residency,
         Self::Receive,
         Self::Provider,
@@ -45,6 +47,7 @@ impl Revocation {
         Self::Operator,
         Self::RulesUnconfirmed,
         Self::Fields,
+        Self::ScopeWithdrawn,
     ];
 
     /// Returns the label in metrics.
@@ -63,6 +66,7 @@ impl Revocation {
             Self::Operator => "operator",
             Self::RulesUnconfirmed => "rules-unconfirmed",
             Self::Fields => "fields",
+            Self::ScopeWithdrawn => "scope-withdrawn",
         }
     }
 
@@ -78,6 +82,7 @@ impl Revocation {
             Self::KeyRevoked | Self::ConsumerRemoved => Reason::ConsumerUnknown,
             Self::KeyExpired => Reason::ConsumerExpired,
             Self::ConsumerPending => Reason::ConsumerPending,
+            Self::ScopeWithdrawn => Reason::ConsumerNotPermitted,
             Self::TenantSuspended => Reason::TenantSuspended,
             Self::TenantRemoved => Reason::UnknownTenant,
             Self::Operator => Reason::Disconnected,

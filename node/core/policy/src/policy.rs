@@ -75,7 +75,7 @@ pub use crate::rules::{
     MediaTypePatternError, NetworkDenial, NetworkList, Networks, OriginPattern, Page, PlaceKind,
     RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };
-pub use crate::rules::{ApiState, CompiledApi, OpenApi, UnscopedAccess, Validation};
+pub use crate::rules::{ApiState, Application, CompiledApi, OpenApi, UnscopedAccess, Validation};
 pub use crate::rules::{Direction, FieldClient, FieldEdits, Fields, Whereabouts};
 pub use crate::rules::{Feed, FeedError, FeedLists, FeedName, parse_feed};
 pub use crate::rules::{FieldKind, RuleRange, Waf, WafField};

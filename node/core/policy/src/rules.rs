@@ -51,7 +51,7 @@ pub use consumers::{
     CredentialPlace, IssuerName, KeyFault, KeyId, KeyLocation, KeySet, KeySetError, KeySource, PlaceKind,
     SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind,
 };
-pub use consumers::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};
+pub use consumers::{Application, PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};
 pub(crate) use consumers::{Repeated, granted_names};
 pub use content_rule::{GateRule, RuleIndex};
 pub use cors::{Cors, OriginPattern};

@@ -75,6 +75,15 @@ pub(crate) struct Details {
     pub(crate) confirmed_until: Option<Moment>,
 }
 
+impl HeldHead {
+    fn raw_path(&self) -> &str {
+        match self {
+            Self::Whole(request) => request.target.path(),
+            Self::Target(target) => target.path(),
+        }
+    }
+}
+
 impl Terms {
     #[inline]
     pub(super) fn new(placement: Placement, origin: Origin) -> Self {
@@ -102,10 +111,7 @@ impl Terms {
 
     /// Returns the path as the client has written it.
     pub(crate) fn raw_path(&self) -> &str {
-        match &self.origin.head {
-            HeldHead::Whole(request) => request.target.path(),
-            HeldHead::Target(target) => target.path(),
-        }
+        self.origin.head.raw_path()
     }
 
     /// Returns whether a client of this node has made the request.
@@ -155,16 +161,17 @@ impl Terms {
         let Some(Details { credential: Some(credential), tls, .. }) = self.details.as_deref_mut() else {
             return Ok(());
         };
+        let raw_path = self.origin.head.raw_path();
         if is_first {
             if let (HeldHead::Whole(request), None) = (&self.origin.head, &self.origin.edge) {
                 credential.secrets = Secrets::of(before.gate.as_deref(), &request.headers);
             }
             // This only shows the credential what has admitted it. The newest document decides.
-            let _ = credential.review(before, unix_time(now), |_, _| true);
+            let _ = credential.review(before, raw_path, unix_time(now), |_, _| true);
         }
         // Only the edge has seen the certificate.
         let certificate = tls.as_ref().and_then(|tls| tls.certificate.as_deref());
-        credential.review(tenant, unix_time(now), |consumer, authorities| {
+        credential.review(tenant, raw_path, unix_time(now), |consumer, authorities| {
             certificate.is_none_or(|certificate| {
                 certificate.subject(consumer.verifier, authorities, now) != Err(CertificateRefusal::Issuer)
             })

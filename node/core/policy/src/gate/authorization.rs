@@ -173,7 +173,9 @@ fn check_sunset(gate: &Gate, routes: &MatchedRoutes, credentials: &impl Credenti
 
 #[inline]
 fn is_permitted(gate: &Gate, routes: &MatchedRoutes, method: &Method, grant: &Grant<'_>) -> bool {
-    !grant.consumer.is_pending && gate.passes_access(routes, method, |rule| rule.permits(grant))
+    !grant.consumer.is_pending
+        && gate.passes_access(routes, method, |rule| rule.permits(grant))
+        && !gate.excludes_application(grant.consumer, routes, method)
 }
 
 fn by_certificate(

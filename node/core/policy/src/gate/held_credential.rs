@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use graticule_node_base::Revocation;
 use graticule_node_http::headers::Headers;
+use graticule_node_http::path;
 
 use super::attestation::Attestation;
 use super::presented::presented;
@@ -62,15 +63,17 @@ impl HeldCredential {
     ///
     /// `is_issued` returns whether the client's certificate is one of a consumer's, and is called only if the consumer's
     /// authorities have changed. Neither access rules nor the age of tokens and certificates count: they apply when a
-    /// request begins.
+    /// request begins. But an application must keep the scopes of the API at `raw_path`, the path as the client wrote it.
     pub fn review(
         &mut self,
         tenant: &Tenant,
+        raw_path: &str,
         now_s: u64,
         is_issued: impl FnOnce(&Consumer, &CertificateAuthorities) -> bool,
     ) -> Result<(), Revocation> {
         self.expiry = None;
-        let checked = self.check(tenant, now_s, is_issued);
+        let checked =
+            self.check(tenant, now_s, is_issued).and_then(|()| self.check_subscription(tenant, raw_path));
         match (checked, self.attested_by) {
             (Ok(()), _) => self.attested_by = None,
             (Err(Revocation::KeyExpired), Some(edge)) if tenant.version >= edge => {}
@@ -79,6 +82,15 @@ impl HeldCredential {
             (Err(_), _) => {}
         }
         checked
+    }
+
+    fn check_subscription(&self, tenant: &Tenant, raw_path: &str) -> Result<(), Revocation> {
+        let Some(gate) = tenant.gate.as_deref() else { return Ok(()) };
+        let consumer = gate.consumers.named(self.consumer.as_str());
+        let Some(application) = consumer.filter(|consumer| consumer.is_application()) else { return Ok(()) };
+        let is_subscribed = path::read(raw_path)
+            .is_ok_and(|read| application.is_subscribed_to(gate.route(gate.match_routes(&read.path).exact)));
+        if is_subscribed { Ok(()) } else { Err(Revocation::ScopeWithdrawn) }
     }
 
     fn check(

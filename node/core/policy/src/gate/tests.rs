@@ -22,6 +22,7 @@ use crate::policy::{
 };
 
 mod access;
+mod applications;
 mod changes;
 mod content_rules;
 mod documents;

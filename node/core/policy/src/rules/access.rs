@@ -98,6 +98,17 @@ impl RoutePolicy for Access {
                 );
             }
         }
+        let Explanation { gate, routes, .. } = *explanation;
+        if request
+            .consumer
+            .is_some_and(|consumer| gate.excludes_application(consumer, routes, request.method))
+        {
+            let is_open = gate.passes_access(routes, request.method, AccessRule::is_anyone);
+            let consequence = if is_open { "; the request is anonymous" } else { "" };
+            let detail = format!("an application can call only APIs whose `scope` it has{consequence}");
+            let prefix = &gate.route(routes.exact).path_prefix;
+            explanation.add(Phase::Authorize, "application", prefix, verdict(is_open), detail);
+        }
     }
 }
 
@@ -186,6 +197,10 @@ pub fn explain_access(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<
     if request.consumer.is_some_and(|consumer| consumer.is_pending) {
         return (!gate.passes_access(routes, request.method, AccessRule::is_anyone))
             .then_some(Reason::ConsumerPending);
+    }
+    if request.consumer.is_some_and(|consumer| gate.excludes_application(consumer, routes, request.method)) {
+        return (!gate.passes_access(routes, request.method, AccessRule::is_anyone))
+            .then_some(Reason::ConsumerNotPermitted);
     }
     let reason =
         if request.consumer.is_some() { Reason::ConsumerNotPermitted } else { Reason::ConsumerUnknown };
@@ -309,6 +324,7 @@ mod tests {
         Consumer {
             is_pending: false,
             expiries: Box::default(),
+            application: None,
             name: name.parse().unwrap(),
             credential: Credential::Key,
             places: Vec::new(),

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use crate::digest::Digest;
 use crate::names::ConsumerName;
 
+mod application;
 pub(crate) mod changes;
 mod claim_name;
 mod credential_place;
@@ -21,6 +22,7 @@ mod passwords;
 mod reading;
 mod subject;
 
+pub use application::Application;
 pub use claim_name::ClaimName;
 pub(crate) use credential_place::Repeated;
 pub use credential_place::{CredentialPlace, PlaceKind};
@@ -66,6 +68,8 @@ pub struct Consumer {
     pub is_pending: bool,
     /// Those of its API keys that expire, in ascending order, each with the second since 1970 at which it does.
     pub expiries: Box<[(ApiKeyDigest, u64)]>,
+    /// Set if it belongs to a team of the portal.
+    pub application: Option<Box<Application>>,
 }
 
 /// The kind of credential of a consumer.

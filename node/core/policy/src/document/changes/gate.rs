@@ -31,7 +31,7 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
                 let effect = consumers::changes::effect(old, new, name);
                 let is_for_rules = after.is_some_and(Gate::has_access_only_in_rules);
                 let effect = if is_for_rules { effect.within_rule() } else { effect };
-                (effect, consumers::changes::changed_keys(old, new, name))
+                (effect, consumers::changes::details(old, new, name))
             }
             TableName::Rule(..) => return None,
             TableName::Tenant(key) => (policy_effect(before, after, None, *key), String::new()),
@@ -62,7 +62,7 @@ fn lost_header(before: Option<&Gate>, after: Option<&Gate>) -> Option<Difference
 }
 
 /// Returns whether the request policies differ only in API keys, in consumers with such keys that are added or
-/// approved, in consumers that are removed, and in the limits of routes.
+/// approved, in the scopes of applications, in consumers that are removed, and in the limits of routes.
 pub(super) fn differ_only_in_keys_and_limits(before: &TenantDocument, after: &TenantDocument) -> bool {
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(tables);

@@ -11,7 +11,7 @@ use graticule_node_reader::toml_tree::Node;
 use super::content::RuleTable;
 use super::plan::PlanHeaders;
 use crate::digest::Canonical;
-use crate::policy::{Consumers, Digest, FeedName, Gate};
+use crate::policy::{Consumer, Consumers, Digest, FeedName, Gate};
 use crate::rules::route_policy::PolicyKey;
 use crate::rules::shared::{GateReader, canonical_text};
 use crate::rules::{POLICIES, access, consumers, redirect_host, reserved_headers, tenant_policies};
@@ -74,7 +74,7 @@ pub(super) fn read(
         return None;
     }
     let consumers = tenant.or("consumers", Consumers::default(), |_, node| consumers::read(reader, node));
-    check_access_is_set(tenant);
+    check_access_is_set(tenant, &consumers);
     let redirect_host = tenant.optional(redirect_host::KEY.name, |_, node| redirect_host::read(reader, node));
     let (general, read) = routes::read(reader, &consumers, tenant, routes, plan_headers);
     let (rules, rules_digest) = content_rules::read(reader, &consumers, rules);
@@ -98,8 +98,11 @@ pub(super) fn read(
     Some(GateDocument { gate: Arc::new(gate), text_digest, feeds, tables: written.into_digests(reader) })
 }
 
-/// Reports a tenant that has consumers, but no `access`.
-fn check_access_is_set(tenant: &Table<'_>) {
+/// Reports a tenant that has consumers, but no `access`. Applications need none, because the scopes of APIs admit them.
+fn check_access_is_set(tenant: &Table<'_>, consumers: &Consumers) {
+    if !consumers.all().is_empty() && consumers.all().iter().all(Consumer::is_application) {
+        return;
+    }
     if let (Some(entry), None) = (tenant.entry("consumers"), tenant.entry("access")) {
         let message = "there are consumers, but the tenant has no `access`";
         let help = "write `access = \"consumers\"` or `access = \"anyone\"` before the first table";

@@ -26,7 +26,7 @@ fn held(tenant: &Tenant, header: (&str, &str), edge: Option<u64>) -> HeldCredent
 }
 
 fn review(held: &mut HeldCredential, tenant: &Tenant) -> Result<(), Revocation> {
-    held.review(tenant, NOW, |_, _| true)
+    held.review(tenant, "/", NOW, |_, _| true)
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn key_is_due_from_its_expiry_on() {
         document(1, "consumers.app.keys = [{ digest = '$app-key', expires = '2027-01-15T08:00:01Z' }]", &[]);
     let mut held = held(&tenant, ("x-api-key", "app-key"), None);
     assert_eq!([held.is_due(NOW), held.is_due(NOW + 1)], [false, true]);
-    assert_eq!(held.review(&tenant, NOW + 1, |_, _| true), Err(Revocation::KeyExpired));
+    assert_eq!(held.review(&tenant, "/", NOW + 1, |_, _| true), Err(Revocation::KeyExpired));
 }
 
 #[test]
@@ -87,6 +87,6 @@ fn token_outlives_its_expiry_but_not_the_key_that_has_signed_it() {
     };
     let token = format!("Bearer {}", Signer(1).token(&json!({})));
     let mut held = held(&with_keys(&[1]), ("authorization", &token), None);
-    assert_eq!(held.review(&with_keys(&[1, 2]), NOW + 86_400, |_, _| true), Ok(()));
+    assert_eq!(held.review(&with_keys(&[1, 2]), "/", NOW + 86_400, |_, _| true), Ok(()));
     assert_eq!(review(&mut held, &with_keys(&[2])), Err(Revocation::KeyRevoked));
 }

@@ -10,7 +10,9 @@ pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &st
     let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
     match [old, new].map(|consumers| consumers?.named(name)) {
         [_, None] => Effect::Narrows,
-        [Some(before), Some(after)] if adds_model(before, after) => Effect::Widens,
+        [Some(before), Some(after)] if adds_model(before, after) || leaves_team(before, after) => {
+            Effect::Widens
+        }
         [Some(before), Some(after)] if has_keys(before) && has_keys(after) => {
             let adds_key = !keys_only_in(new, old, name).is_empty();
             let adds_scope = after.scopes.iter().any(|scope| !before.scopes.contains(scope));
@@ -35,6 +37,11 @@ pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &st
     }
 }
 
+/// Without a team, the keys also open the routes that admit any consumer.
+fn leaves_team(before: &Consumer, after: &Consumer) -> bool {
+    before.is_application() && !after.is_application()
+}
+
 fn adds_model(before: &Consumer, after: &Consumer) -> bool {
     match &after.models {
         Some(models) => !models.iter().all(|alias| before.may_use_model(alias)),
@@ -43,24 +50,42 @@ fn adds_model(before: &Consumer, after: &Consumer) -> bool {
 }
 
 /// Returns whether a consumer is removed, is added with API keys or passwords, or changes only in those, in `pending`
-/// and in `models`.
+/// and in `models`. An application may also change in its scopes and its team.
 pub(crate) fn is_about_keys(old: Option<&Consumer>, new: Option<&Consumer>) -> bool {
     new.is_none_or(|new| {
         matches!(new.credential, Credential::Key | Credential::Password(_))
             && old.is_none_or(|old| {
                 discriminant(&old.credential) == discriminant(&new.credential)
-                    && old.scopes == new.scopes
+                    && !leaves_team(old, new)
+                    && (old.is_application() || old.scopes == new.scopes)
                     && old.places == new.places
             })
     })
 }
 
-/// Names the API keys that the consumer `name` gains and loses, if there are any.
-pub(crate) fn changed_keys(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> String {
+/// Names the API keys that the consumer `name` gains and loses, and the scopes if it is an application.
+pub(crate) fn details(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> String {
     let added = listed_keys(&keys_only_in(new, old, name), "added");
     let removed = listed_keys(&keys_only_in(old, new, name), "removed");
-    let lists: Vec<_> = added.into_iter().chain(removed).collect();
+    let lists: Vec<_> = added.into_iter().chain(removed).chain(changed_scopes(old, new, name)).collect();
     if lists.is_empty() { String::new() } else { format!(" ({})", lists.join("; ")) }
+}
+
+fn changed_scopes(old: Option<&Consumers>, new: Option<&Consumers>, name: &str) -> Vec<String> {
+    let [Some(before), Some(after)] = [old, new].map(|consumers| consumers?.named(name)) else {
+        return Vec::new();
+    };
+    let (Some(old), Some(new)) = (&before.application, &after.application) else { return Vec::new() };
+    let mut changed = Vec::new();
+    for (scopes, others, change) in [
+        (&after.scopes, &before.scopes, "granted"),
+        (&before.scopes, &after.scopes, "withdrawn"),
+        (&new.requested, &old.requested, "requested"),
+    ] {
+        let further = scopes.iter().filter(|scope| !others.contains(scope));
+        changed.extend(further.map(|scope| format!("scope {scope} {change}")));
+    }
+    changed
 }
 
 /// Returns the API keys that the consumer `name` has in `consumers`, but not in `other`.

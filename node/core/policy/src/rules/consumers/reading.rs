@@ -12,7 +12,8 @@ use graticule_node_reader::value_readers::{boolean, mismatch, non_empty, one_of,
 use super::grants::{claims, scopes};
 use super::{
     ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, IssuerName, KeyLocation, KeySet,
-    KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, credential_place, encode_subject, passwords,
+    KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, application, credential_place, encode_subject,
+    passwords,
 };
 use crate::digest::{Canonical, Digest};
 use crate::names::is_id;
@@ -58,6 +59,7 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
     let consumer = Consumer {
         is_pending: table.or("pending", false, boolean),
         expiries,
+        application: application::read(&table),
         scopes: table.or("scopes", Vec::new(), scopes),
         models: table.optional("models", models).map(|at| at.value),
         name: name(diagnostics, entry)?,
@@ -304,13 +306,13 @@ const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
     keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
-    keys("users realm models"),
+    keys("users realm models team requested"),
 ];
 const MODELS_MAX: usize = 256;
 const API_KEY_KEYS: &[Key] = &[key("digest", "\"SHA-256\""), keys("name expires")];
 /// The key that selects each kind of credential, with the keys that it has and another kind lacks.
 const KINDS: [(&str, &[&str]); 4] = [
-    ("keys", &["keys", "header"]),
+    ("keys", &["keys", "header", "team", "requested"]),
     (
         "issuer",
         &[
