@@ -39,6 +39,7 @@ mod drain;
 mod eraser;
 mod event_stream;
 mod events;
+mod evidence;
 mod findings;
 mod forecast;
 mod forget;
@@ -249,6 +250,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Usage => get(usage::totals),
         Route::UsageRecords => get(usage::records),
         Route::UsageAcknowledge => post(usage::acknowledge),
+        Route::EvidenceCheckpoint | Route::EvidenceReport => get(evidence::get),
         Route::Webhooks => get(webhooks::calls::get),
         Route::WebhookTest => post(webhooks::calls::post_test),
         Route::Session => get(handlers::session),

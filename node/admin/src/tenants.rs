@@ -140,6 +140,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
             return reads::in_background(&state, history, call.clone(), respond).await;
         }
         TenantRoute::GetUsage => return Box::pin(usage::respond(&state, &call, &head.headers)).await,
+        TenantRoute::GetEvidence => return Err(super::evidence::disabled(&state).into()),
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,

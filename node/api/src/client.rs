@@ -12,6 +12,7 @@ use crate::disconnect::{DisconnectQuery, Disconnected};
 use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
+use crate::evidence::{EvidenceDocument, EvidenceQuery};
 use crate::findings::Finding;
 use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -239,6 +240,16 @@ pub fn usage_records(query: &UsagePageQuery) -> Call<UsagePage> {
 /// Removes usage records from the called node. Call it only when they are durable elsewhere.
 pub fn acknowledge_usage(query: &UsageAcknowledgeQuery) -> Call<UsageAcknowledged> {
     Call::new(format!("/v1/usage/acknowledge?{}", encode(query))).posting()
+}
+
+/// Gets the newest signed record of every node.
+pub fn evidence_checkpoint() -> Call<EvidenceDocument> {
+    Call::new("/v1/evidence/checkpoint")
+}
+
+/// Gets the evidence of all nodes for one tenant and month.
+pub fn evidence_report(query: &EvidenceQuery) -> Call<EvidenceDocument> {
+    Call::new(format!("/v1/evidence/report?{}", encode(query)))
 }
 
 /// Gets how the called node delivers events.

@@ -14,6 +14,7 @@ mod discovery;
 mod dns;
 mod domains;
 mod drain;
+mod evidence;
 mod findings;
 mod fleet;
 mod forecast;
@@ -48,6 +49,7 @@ pub use domains::{
     Domain, DomainActor, DomainCause, DomainError, DomainQuery, DomainRecord, Domains, RenewQuery,
 };
 pub use drain::{DrainQuery, Drained};
+pub use evidence::{EvidenceDocument, EvidenceQuery};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};
 pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};
 pub use forecast::{Forecast, ForecastMove, ForecastQuery, ForecastRegion};

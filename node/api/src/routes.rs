@@ -11,6 +11,7 @@ use crate::disconnect::{DisconnectQuery, Disconnected};
 use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
+use crate::evidence::{EvidenceDocument, EvidenceQuery};
 use crate::findings::{Finding, Refusals};
 use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -139,6 +140,10 @@ routes! {
         query: UsagePageQuery, response: Json<UsagePage>;
     UsageAcknowledge: "/v1/usage/acknowledge", "Removes the usage records up to a cursor, after their export",
         query: UsageAcknowledgeQuery, response: Json<UsageAcknowledged>;
+    EvidenceCheckpoint: "/v1/evidence/checkpoint", "The newest signed record of every node, for an auditor",
+        response: Json<EvidenceDocument>;
+    EvidenceReport: "/v1/evidence/report", "The signed records of all nodes for a month, with what they say about one tenant",
+        query: EvidenceQuery, response: Json<EvidenceDocument>;
     Webhooks: "/v1/webhooks", "How this node delivers events to each destination",
         response: Json<Vec<WebhookStatus>>;
     WebhookTest: "/v1/webhooks/test", "Sends a test event from this node, and resumes the delivery if it is accepted",

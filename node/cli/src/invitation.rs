@@ -114,6 +114,7 @@ pub(super) const SHARED_SETTINGS: &[&str] = &[
     "acme",
     "admin.tokens",
     "drain",
+    "evidence",
     "geo.embedded",
     "geo.overrides",
     "history",

@@ -32,6 +32,7 @@ mod reviewer;
 mod slots;
 mod snapshots;
 mod terms;
+mod witness;
 
 pub(crate) use api_record::ApiRecord;
 pub(crate) use authenticator::{Authenticator, Evidence, KeyWait, NotAuthorized};
@@ -47,6 +48,8 @@ pub(crate) use slots::{Eviction, RevocationSignal, Slot, UnlessEvicted};
 use snapshots::SnapshotCache;
 pub(crate) use snapshots::{ActivePolicy, SharedSnapshot};
 pub(crate) use terms::{HeldHead, Origin, Terms};
+pub(crate) use witness::RuleCounters;
+pub use witness::Witness;
 
 /// The part of the node's configuration that a gateway needs.
 #[derive(Debug)]
@@ -100,6 +103,8 @@ pub struct Gateway {
     pub(crate) recorder: Rc<RequestRecorder>,
     /// The counts by tenant and consumer.
     pub meter: Rc<Meter>,
+    /// The counts for evidence of residency, if the node records it.
+    pub witness: Option<Rc<Witness>>,
     pub(crate) random: WorkerRandom,
     pub(crate) hosts: RecentHosts,
     pub(crate) encoders: EncoderSlots,
@@ -135,6 +140,8 @@ impl Gateway {
             Rc::clone(&meter),
             recorders,
         ));
+        let evidence = shared.accounting.evidence.get();
+        let witness = evidence.map(|queue| Rc::new(Witness::new(Arc::clone(queue), settings.worker)));
         Self {
             authenticator: Authenticator::new(Arc::clone(&shared), Arc::clone(&world.clock)),
             shared,
@@ -148,6 +155,7 @@ impl Gateway {
             snapshots,
             recorder,
             meter,
+            witness,
             random,
             hosts: RecentHosts::default(),
             encoders: EncoderSlots::default(),

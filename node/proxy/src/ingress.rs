@@ -71,7 +71,7 @@ pub trait Handler: ConnectionHandler {
 
     /// Called for a request that was refused before [`handle`](Self::handle), because its head was
     /// invalid or exceeded a limit.
-    fn refused(&self, version: Version, reason: Reason);
+    fn refused(&self, client: &Client, version: Version, reason: Reason);
 
     /// Called for a client that was disconnected because it sent too many frames of a kind.
     fn flooded(&self, flood: Flood);

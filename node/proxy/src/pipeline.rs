@@ -41,6 +41,7 @@ mod validation;
 mod edge_body;
 mod edge_gate;
 mod edge_request;
+mod evidence;
 mod failover;
 mod idempotency;
 mod json_work;

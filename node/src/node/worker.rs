@@ -11,7 +11,7 @@ use graticule_node_dns::server::{self as dns, DnsSettings};
 use graticule_node_link::tunnel::{
     Backlog, Congestion, EndpointGuard, MeshPort, RequestAcceptor, ShutdownReason, TunnelPurpose,
 };
-use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders, Reviewer};
+use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders, Reviewer, Witness};
 use graticule_node_proxy::ingress::{self, Http3Config, IngressLimits, ListenerConfig, ListenerProtocol};
 use graticule_node_proxy::relay::Tunnels;
 use graticule_node_proxy::upstream::{Connections, PoolContext};
@@ -69,7 +69,7 @@ pub(super) async fn run(
 ) {
     let shared = Arc::clone(&setup.shared);
     let index = setup.settings.worker;
-    let Started { tasks, endpoint_guard, address, meter } = match start(setup, &phase) {
+    let Started { tasks, endpoint_guard, address, meter, witness } = match start(setup, &phase) {
         Ok(started) => started,
         Err(error) => {
             let _ = ready.send(Err(error));
@@ -86,6 +86,9 @@ pub(super) async fn run(
     endpoint_guard.close_and_wait(shutdown_reason, tasks).await;
     // Before `phase` is dropped, which tells the node that this worker has stopped.
     meter.flush();
+    if let Some(witness) = witness {
+        witness.finish();
+    }
 }
 
 /// Waits until the node stops, and returns the reason for the peers.
@@ -102,6 +105,7 @@ struct Started {
     endpoint_guard: EndpointGuard,
     address: ClientAddresses,
     meter: Rc<Meter>,
+    witness: Option<Rc<Witness>>,
 }
 
 /// The addresses of the HTTP listener and, if it is configured, of the HTTPS listener.
@@ -199,6 +203,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let serving = after_cordons(Arc::clone(&shared), serving);
     let endpoint_guard = EndpointGuard::new(endpoint.clone());
     let meter = Rc::clone(&gateway.meter);
+    let witness = gateway.witness.clone();
     let endpoint = Rc::new(WorkerEndpoint {
         world,
         shared,
@@ -220,8 +225,9 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         task::spawn("tunnel targets", endpoint.retarget(tunnels)),
     ];
     tasks.extend(flushing);
+    tasks.extend(witness.clone().map(|witness| task::spawn("evidence", witness.run())));
     tasks.extend(name_server.into_iter().flatten());
-    Ok(Started { tasks, endpoint_guard, address, meter })
+    Ok(Started { tasks, endpoint_guard, address, meter, witness })
 }
 
 fn gauge(gauges: &Arc<InFlightGauges>, worker: usize) -> Result<InFlight, StartError> {

@@ -87,6 +87,11 @@ fn every_response_matches_api_description() {
                 assert_eq!((status, &problem["title"]), (409, &"No usage records".into()), "{path}");
                 continue;
             }
+            if path.starts_with("/v1/evidence") {
+                let (status, problem) = server.get(path).await;
+                assert_eq!((status, &problem["title"]), (409, &"No evidence".into()), "{path}");
+                continue;
+            }
             if path.starts_with("/v1/webhooks") {
                 let (status, problem) = server.ask(&method.to_uppercase(), path).await;
                 assert_eq!((status, &problem["title"]), (409, &"No webhooks".into()), "{path}");

@@ -14,6 +14,7 @@ use super::usage::TenantUsage;
 use super::values::{ConsumerPatch, KeyPatch, NewTopUp, TenantPatch, TopUpResource};
 use crate::budgets::QuotaUsage;
 use crate::domains::Domains;
+use crate::evidence::EvidenceDocument;
 use crate::history::DocumentTexts;
 
 /// Declares [`TenantRoute`]: for each route its method, path and description, the parameters of its query, and the
@@ -107,6 +108,8 @@ routes! {
         &[Parameter::Consumer, Parameter::RequireAll], => Vec<QuotaUsage>;
     GetUsage: GET "/v1/tenants/{id}/usage", "What all nodes have served for a tenant in a month; the called node must be in its regions",
         &[Parameter::Month], => TenantUsage;
+    GetEvidence: GET "/v1/tenants/{id}/evidence", "The signed records of where all nodes have handled a tenant's requests in a month",
+        &[Parameter::Month], => EvidenceDocument;
     GetTopUp: GET "/v1/tenants/{id}/top-ups/{top_up}", "A top-up",
         &[], => TopUpResource;
     PutTopUp: PUT "/v1/tenants/{id}/top-ups/{top_up}", "Adds an amount to a quota until its period ends, once for each id",

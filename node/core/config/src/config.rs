@@ -21,6 +21,7 @@ mod backends;
 mod cache;
 mod discovery;
 mod drain;
+mod evidence;
 mod geo;
 mod history;
 mod http2;
@@ -40,6 +41,7 @@ pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
 pub use cache::CacheConfig;
 pub use discovery::{DiscoveryConfig, RegistryConfig};
+pub use evidence::EvidenceConfig;
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;
@@ -104,6 +106,8 @@ settings! {
         metrics: MetricsConfig = section(MetricsConfig::read);
         /// The usage records for billing, if they are enabled.
         usage: Option<UsageConfig> = optional(UsageConfig::read);
+        /// The evidence of residency, if it is enabled.
+        evidence: Option<EvidenceConfig> = optional(EvidenceConfig::read);
         /// Where events about tenants are sent.
         webhooks: WebhooksConfig = section(WebhooksConfig::read);
         /// The export to a collector, if it is enabled. [`NodeConfig::parse`] reads it, together with its variables.

@@ -8,6 +8,8 @@ use graticule_node_runtime::world::Clock;
 use graticule_node_telemetry::metrics::{ConsumerSeries, OperationSeries};
 use graticule_node_telemetry::usage::{Amounts, Period, UnsavedUsage, UsageKey};
 
+use crate::EvidenceQueue;
+
 /// The counts of all workers. Requests never take its locks: workers do, a few times a second.
 #[derive(Debug, Default)]
 pub struct Accounting {
@@ -15,6 +17,8 @@ pub struct Accounting {
     operations: Mutex<OperationSeries>,
     /// Set before the workers start, if usage is recorded.
     pub usage: OnceLock<Arc<UsageQueue>>,
+    /// Set before the workers start, if evidence is recorded.
+    pub evidence: OnceLock<Arc<EvidenceQueue>>,
 }
 
 impl Accounting {

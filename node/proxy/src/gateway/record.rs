@@ -37,6 +37,7 @@ use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
 
 mod call_log;
+mod evidence;
 mod export;
 mod fetches;
 mod summary;
@@ -77,6 +78,7 @@ pub(crate) struct RequestRecord {
     /// Whether the request gets a span; `None` until this is decided.
     has_span: Option<bool>,
     scope: Scope,
+    evidence: evidence::Witnessed,
 }
 
 /// What a record is used for.
@@ -158,6 +160,7 @@ impl RequestRecord {
             head: None,
             has_span: None,
             scope: Scope::Everything,
+            evidence: evidence::Witnessed::default(),
         })
     }
 
@@ -261,6 +264,7 @@ impl RequestRecord {
     /// Records what the cache has done. `region` has produced the response.
     pub(crate) fn cached(&mut self, outcome: CacheOutcome, region: Option<RegionIndex>) {
         self.outcome.cache = Some(outcome);
+        self.witness_cache(outcome.result);
         if outcome.result.is_hit()
             && let Some((_, summary)) = &mut self.decision
         {
@@ -514,6 +518,7 @@ impl RequestRecord {
         entry.api = api.as_ref();
         entry.personal = self.personal_data(mask, model_calls.as_deref());
         self.recorder.write(&entry, now);
+        self.witness_log_line();
         if let Some(logs) = self.recorder.logs() {
             self.export_line(logs, &entry, tenant, mask);
         }
@@ -565,6 +570,7 @@ impl Drop for RequestRecord {
         let now = self.recorder.clock.now();
         let outcome = self.final_outcome(now);
         self.count(&outcome);
+        self.witness_outcome();
         self.log(&outcome, now);
         self.trace(outcome);
     }

@@ -55,7 +55,7 @@ impl Handler for Sizes {
         }
     }
 
-    fn refused(&self, version: Version, reason: Reason) {
+    fn refused(&self, _: &Client, version: Version, reason: Reason) {
         self.refused.borrow_mut().push((version, reason));
     }
 
@@ -86,7 +86,7 @@ where
         (self.0)(request)
     }
 
-    fn refused(&self, _: Version, reason: Reason) {
+    fn refused(&self, _: &Client, _: Version, reason: Reason) {
         panic!("{reason:?}");
     }
 
@@ -362,7 +362,7 @@ impl Handler for EndlessHandler {
         std::future::ready(Response::new(ResponseBody::test(body)))
     }
 
-    fn refused(&self, _: Version, reason: Reason) {
+    fn refused(&self, _: &Client, _: Version, reason: Reason) {
         panic!("{reason:?}");
     }
 

@@ -17,7 +17,7 @@ use super::failover::Failover;
 use super::forward::forward;
 use super::responses::{self, ErrorFormat};
 use super::route::route;
-use super::{cache, last_message, parse};
+use super::{cache, evidence, last_message, parse};
 use crate::gateway::{Gateway, RequestRecord};
 use crate::ingress::{Client, Upload};
 use crate::message::{ClientRequest, Response};
@@ -50,6 +50,7 @@ fn serve(
     let (facts, upload) = match parsed {
         Ok(parsed) => parsed,
         Err(reason) => {
+            evidence::unrouted(&gateway, client, None);
             let mut response = responses::refuse_unread(&gateway.settings, error_format, reason);
             record.refused(reason);
             record.attach_to(&mut response);

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::budgets::EdgeBudgets;
 use super::edge_body::EdgeBody;
 use super::edge_gate::EdgeGate;
+use super::evidence;
 use super::failover::Failover;
 use super::parse::RequestFacts;
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
@@ -62,6 +63,7 @@ impl EdgeRequest {
     #[inline]
     pub(super) fn record_attempt(&mut self, routed: &Routed) {
         self.record_summary(routed, routed.summary());
+        self.record.witness(|| evidence::of_attempt(routed.explained.decision));
     }
 
     /// Records a decision although the request is not sent anywhere now.

@@ -97,6 +97,10 @@ impl RequestFacts {
         Origin { head: HeldHead::Whole(Rc::clone(&self.request)), address: self.client, edge: None }
     }
 
+    pub(super) fn is_decrypted_here(&self) -> bool {
+        self.tls.is_some()
+    }
+
     pub(super) fn tls(&self) -> Option<Rc<TlsInfo>> {
         self.tls.clone()
     }

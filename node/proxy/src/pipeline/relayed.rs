@@ -19,7 +19,7 @@ use super::cache::region::CachedInRegion;
 use super::fields::{FieldStage, Next};
 use super::models::{ModelStage, own_responses};
 use super::regional::{CacheDuty, RegionalHead, RegionalRequest};
-use super::{in_region, last_message, parse, pool};
+use super::{evidence, in_region, last_message, parse, pool};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, HeldHead, LoggedHead, Origin, RequestRecord, SharedSnapshot};
 use crate::informational::InformationalSender;
@@ -31,6 +31,7 @@ mod admit;
 mod gate;
 
 use admit::AdmittedRelay;
+pub(super) use admit::is_for_another_life;
 use gate::RelayedGate;
 
 /// An admitted request of another node that has no response yet.
@@ -159,6 +160,9 @@ impl RelayHandler for Gateway {
         admit::relayed(self, head, edge).inspect_err(|reason| {
             let tenant = |snapshot: &Snapshot| snapshot.policy.tenant_by_id(&head.tenant);
             self.recorder.record_early_refusal(Protocol::Tunnel, tenant, *reason);
+            if let Some(witness) = &self.witness {
+                evidence::not_admitted(witness, &self.snapshot(), head);
+            }
         })
     }
 

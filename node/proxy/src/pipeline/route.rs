@@ -4,6 +4,7 @@ use graticule_node_base::Reason;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Rationale};
 
 use super::edge_request::{EdgeRequest, Routed};
+use super::evidence;
 use crate::gateway::NotAuthorized;
 
 /// Decides where the request goes, with the newest snapshot and around what it has already tried.
@@ -16,6 +17,15 @@ pub(super) async fn route(edge: &mut EdgeRequest) -> Routed {
     }
     let gateway = &edge.gateway;
     gateway.shared.confirmations.enforce(&routed.snapshot, &mut routed.explained, &*gateway.world.clock);
+    if let Some(witness) = &gateway.witness {
+        evidence::routed(
+            witness,
+            &mut edge.record,
+            &routed.snapshot,
+            &routed.explained.rationale,
+            &edge.facts,
+        );
+    }
     routed
 }
 

@@ -76,6 +76,15 @@ fn usage_is_off_by_default_and_its_period_divides_a_day() {
 }
 
 #[test]
+fn evidence_is_off_by_default_and_is_kept_long_enough_for_the_previous_month() {
+    assert_eq!(read(MINIMAL).evidence, None);
+    let evidence = read(&format!("{MINIMAL}\n[evidence]\n")).evidence.unwrap();
+    assert_eq!(evidence.retention.as_secs(), 400 * 86_400);
+    let found = errors(MINIMAL, &[("evidence.retention", "61d")]);
+    assert!(found.contains("expected a duration from"), "{found}");
+}
+
+#[test]
 fn missing_settings_have_defaults() {
     let config = read(MINIMAL);
     assert_eq!((config.name.as_str(), config.workers), ("n1", None));

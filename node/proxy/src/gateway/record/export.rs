@@ -6,7 +6,7 @@ use graticule_node_base::outcome::Outcome;
 use graticule_node_http::headers::{TraceContext, forwarded_proto_is_tls};
 use graticule_node_policy::policy::{AddressMask, Tenant};
 use graticule_node_routing::collector::{CollectorLocation, RecordedRequest};
-use graticule_node_state::{LogSender, parent_span};
+use graticule_node_state::{Handling, LogSender, parent_span};
 use graticule_node_telemetry::access_log::Entry;
 use graticule_node_telemetry::otlp::Span;
 
@@ -71,6 +71,7 @@ impl RequestRecord {
         if self.has_span != Some(true) {
             return;
         }
+        self.witness_record(Handling::SpanExported);
         traces.push(Span {
             trace: context.trace,
             parent: parent_span(context, head.span),
@@ -100,6 +101,7 @@ impl RequestRecord {
             Some(head) if self.may_export_to(&logs.collector) => {
                 let span = if self.has_span == Some(true) { head.span.max(1) } else { 0 };
                 let trace = head.trace.map(|context| (context.trace, span));
+                self.witness_record(Handling::LogExported);
                 logs.push(entry, Some(self.recorded_request(head, tenant, addresses)), trace);
             }
             _ => logs.count_withheld(),

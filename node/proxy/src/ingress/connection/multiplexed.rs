@@ -121,7 +121,7 @@ impl<H: Handler> Server<H> {
         // h2 does not limit the number of headers.
         let fits = headers::has_at_most_headers(&fields, self.limits.client.headers_max as usize);
         if !fits {
-            self.handler.refused(version, Reason::HeadersTooLarge);
+            self.handler.refused(client, version, Reason::HeadersTooLarge);
         }
         let client = Client { informational: Some(informational), ..client.clone() };
         let target = parts.uri.into_parts();

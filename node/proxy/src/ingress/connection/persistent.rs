@@ -120,7 +120,7 @@ impl<H: Handler> Session<H> {
                 return Box::pin(takeover.carry(io, opening, limits.client.upgrade_timeout)).await;
             }
             End::Timeout(Phase::Head) => {
-                handler.refused(Version::HTTP_11, Reason::RequestTimeout);
+                handler.refused(&self.client, Version::HTTP_11, Reason::RequestTimeout);
                 return send_and_close(io, REQUEST_TIMEOUT).await;
             }
             End::Timeout(_) => return send_and_close(io, b"").await,
@@ -131,7 +131,7 @@ impl<H: Handler> Session<H> {
                     MessageError::TargetTooLong => (Reason::TargetTooLong, TARGET_TOO_LONG),
                     _ => (Reason::BadRequest, BAD_REQUEST),
                 };
-                handler.refused(Version::HTTP_11, reason);
+                handler.refused(&self.client, Version::HTTP_11, reason);
                 return send_and_linger(io, response, UPLOAD_LINGER_TIMEOUT).await;
             }
             End::Failure(error) => {

@@ -307,7 +307,7 @@ impl<'a, H: Handler> Session<'a, H> {
             HeadError::Input(InputError::Reset) => self.floods.count_cancellation(self.monitor.second())?,
             HeadError::Input(InputError::Failed) => {}
             HeadError::Timeout => {
-                self.shared.server.handler.refused(VERSION, Reason::RequestTimeout);
+                self.shared.server.handler.refused(&self.client, VERSION, Reason::RequestTimeout);
                 input.stream().abandon(Code::REQUEST_INCOMPLETE);
             }
         }
@@ -317,7 +317,7 @@ impl<'a, H: Handler> Session<'a, H> {
     #[cold]
     fn refuse_too_large(&self, mut input: RequestInput) {
         input.let_finish();
-        self.shared.server.handler.refused(VERSION, Reason::HeadersTooLarge);
+        self.shared.server.handler.refused(&self.client, VERSION, Reason::HeadersTooLarge);
         let info = RequestInfo { version: VERSION, is_head: false, remainder: None };
         let no_response = None::<std::future::Pending<Response<ResponseBody>>>;
         let response = PendingResponse::new(no_response, self.monitor.begin(false), info);

@@ -25,7 +25,7 @@ impl Handler for StalledHandler {
         }
     }
 
-    fn refused(&self, _: Version, reason: Reason) {
+    fn refused(&self, _: &Client, _: Version, reason: Reason) {
         panic!("{reason:?}");
     }
 

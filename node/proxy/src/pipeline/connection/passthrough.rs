@@ -22,6 +22,7 @@ use tokio::io::AsyncWriteExt;
 use super::head;
 use crate::gateway::Gateway;
 use crate::ingress::{Intake, OpaqueConnection};
+use crate::pipeline::evidence;
 use crate::relay::{ConnectionAttempt, ConnectionOffer, ConnectionStream, open_connection};
 use crate::splice::{Pipe, Side, Socket, splice};
 
@@ -67,6 +68,8 @@ pub(super) async fn forward(gateway: &Gateway, mut connection: OpaqueConnection)
         return;
     };
     counters.connections_forwarded.fetch_add(1, Ordering::Relaxed);
+    let _open =
+        connection.server_name.as_deref().and_then(|name| evidence::connection_forwarded(gateway, name));
     let stream = WriteTimeoutStream::new(connection.stream, gateway.settings.body_timeout);
     let client = Socket::new(Box::new(stream), Some(connection.close_mode));
     if client.write(answer).await.is_ok() {

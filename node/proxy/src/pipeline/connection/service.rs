@@ -13,6 +13,7 @@ use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::decide::{Decision, Snapshot, connection_pool, peers, serves_connection};
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use graticule_node_routing::slots::Admission;
+use graticule_node_state::Handling;
 use http::StatusCode;
 
 use super::head;
@@ -22,7 +23,7 @@ use crate::ingress::OpaqueConnection;
 use crate::pipeline::budgets::{BudgetStop, Charging, EdgeBudgets};
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::{self, RequestFacts};
-use crate::pipeline::pool;
+use crate::pipeline::{evidence, pool};
 use crate::relay::{ConnectionAttempt, ConnectionOffer, ConnectionStream, open_connection};
 use crate::splice::{Socket, splice};
 use crate::upstream::BackendConnection;
@@ -80,6 +81,8 @@ async fn admit_forwarded(
         gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
         record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
         record.bind(Origin { edge: Some(edge), ..facts.origin() });
+        evidence::connection_routed(gateway, &mut record, &snapshot, Some(tenant), head.client);
+        record.witness(|| Some(Handling::ConnectionServed));
         record.slot().assign(&snapshot, tenant)?;
         connect(gateway, &snapshot, tenant, head, &record, || true).await.map_err(|failure| failure.reason)
     };
@@ -135,6 +138,14 @@ impl EdgeConnection<'_> {
             gateway.shared.confirmations.enforce(&snapshot, &mut routed, &*gateway.world.clock);
             let summary = DecisionSummary::of(&routed, here);
             self.record.begin_attempt(&snapshot, summary.refused());
+            let rationale = &routed.rationale;
+            evidence::connection_routed(
+                gateway,
+                &mut self.record,
+                &snapshot,
+                rationale.tenant,
+                rationale.client,
+            );
             let (index, region) = match routed.decision {
                 Decision::Local { tenant, .. } => (tenant, here),
                 Decision::Relay { tenant, region } => (tenant, region),
@@ -157,6 +168,9 @@ impl EdgeConnection<'_> {
                 continue;
             }
             self.record.begin_attempt(&snapshot, summary);
+            self.record.witness(|| {
+                Some(if region == here { Handling::ConnectionServed } else { Handling::ConnectionForwarded })
+            });
             self.record.bind(self.facts.origin());
             self.record.slot().add_terms(|terms| terms.port = Some(self.connection.port));
             let tenant = snapshot.policy.tenant(index).ok_or(Reason::UnknownTenant)?;

@@ -2,6 +2,7 @@
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
+use graticule_node_state::Handling;
 use http::{Method, StatusCode};
 
 use super::admit::needs_access;
@@ -42,7 +43,10 @@ pub(super) async fn fulfil(
         Some(EdgeDuty::Respond) if edge.facts.request.method == Method::TRACE => {
             return Err(Reason::NotSupported);
         }
-        Some(EdgeDuty::Respond) => return Ok(Some(responses::empty(edge.facts.request_id()))),
+        Some(EdgeDuty::Respond) => {
+            edge.record.witness(|| Some(Handling::Answered));
+            return Ok(Some(responses::empty(edge.facts.request_id())));
+        }
     }
     Ok(None)
 }

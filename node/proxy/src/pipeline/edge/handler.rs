@@ -15,7 +15,7 @@ use super::serve;
 use crate::gateway::Gateway;
 use crate::ingress::{Client, Handler, Upload};
 use crate::message::{ClientRequest, Response};
-use crate::pipeline::parse;
+use crate::pipeline::{evidence, parse};
 use crate::response_body::ResponseBody;
 
 impl Handler for Gateway {
@@ -36,7 +36,8 @@ impl Handler for Gateway {
         }
     }
 
-    fn refused(&self, version: Version, reason: Reason) {
+    fn refused(&self, client: &Client, version: Version, reason: Reason) {
+        evidence::unrouted(self, client, None);
         self.recorder.record_early_refusal(Protocol::of(version), |_| None, reason);
     }
 

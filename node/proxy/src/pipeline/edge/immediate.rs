@@ -11,8 +11,8 @@ use super::alt_svc;
 use crate::gateway::Gateway;
 use crate::ingress::{Client, Upload};
 use crate::message::{ClientRequest, Response};
-use crate::pipeline::parse;
 use crate::pipeline::responses::{self, ErrorFormat};
+use crate::pipeline::{evidence, parse};
 use crate::response_body::ResponseBody;
 
 /// A response that is being prepared. Boxed, because it has more than a thousand bytes and would be
@@ -46,6 +46,7 @@ pub(super) fn refuse_overloaded(
     client: &Client,
 ) -> FutureResponse {
     gateway.recorder.record_early_refusal(Protocol::of(request.version), |_| None, Reason::Overloaded);
+    evidence::unrouted(gateway, client, Some(request));
     let error_format = ErrorFormat::of(&request.headers);
     respond_now(
         gateway,

@@ -198,6 +198,7 @@ impl Targets<'_> {
             return Ok(Outcome::Missed);
         }
 
+        self.record.witness_model_call(target);
         self.record.slot().add_terms(|terms| terms.providers = vec![target.into()]);
         let body = RequestBody::whole(body.into(), false);
         let prices = provider.prices.get(&*target.model).copied();

@@ -15,7 +15,7 @@ use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve};
 use super::gate::RelayedGate;
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
 use crate::pipeline::regional::CacheDuty;
-use crate::pipeline::{cache, firewall, idempotency};
+use crate::pipeline::{cache, evidence, firewall, idempotency};
 use crate::relay::EdgeNode;
 
 /// A relayed request that this node has accepted.
@@ -111,6 +111,9 @@ pub(super) fn relayed(
     slot.assign(&snapshot, tenant)?;
     let mut record = RequestRecord::begin(&gateway.recorder, Protocol::Tunnel, slot);
     record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
+    if let Some(witness) = &gateway.witness {
+        evidence::admitted(witness, &mut record, &snapshot, tenant, head, &path.path);
+    }
     Ok(AdmittedRelay {
         snapshot,
         tenant,
@@ -127,7 +130,7 @@ pub(super) fn relayed(
 
 /// Returns whether the edge has the successor of this node's tenant, or its predecessor.
 #[inline]
-fn is_for_another_life(tenant: &Tenant, head: &RequestHead) -> bool {
+pub(in crate::pipeline) fn is_for_another_life(tenant: &Tenant, head: &RequestHead) -> bool {
     match headers::tenant_header::life(&head.headers) {
         Some(life) => tenant.life.name().map(str::as_bytes) != Some(life),
         None => tenant.follows_version(head.tenant_version),

@@ -1,0 +1,125 @@
+//! Finds the tenant and the residency rule under which a request or a connection is counted as evidence.
+//!
+//! These functions are not inlined, so that a node without evidence pays only for the check of their callers.
+
+use std::rc::Rc;
+
+use graticule_node_http::headers;
+use graticule_node_mesh::framing::RequestHead;
+use graticule_node_policy::policy::{ClientCountry, TenantIndex};
+use graticule_node_routing::decide::{Decision, Rationale, Snapshot};
+use graticule_node_state::{AppliedRule, Handling};
+
+use super::parse::RequestFacts;
+use crate::gateway::{Gateway, RequestRecord, RuleCounters, Witness};
+use crate::ingress::{Client, Upload};
+use crate::message::ClientRequest;
+
+/// Follows every decision about a client's request.
+#[inline(never)]
+pub(super) fn routed(
+    witness: &Witness,
+    record: &mut RequestRecord,
+    snapshot: &Snapshot,
+    rationale: &Rationale,
+    facts: &RequestFacts,
+) {
+    let policy = &snapshot.policy;
+    let arrival = arrival(facts.is_decrypted_here());
+    // A request that no claim matches has still been read, and its host may be that of a tenant.
+    let Some(index) = rationale.tenant.or_else(|| owner(snapshot, facts)) else { return };
+    let rule = match policy.tenant(index) {
+        Some(tenant) if rationale.tenant.is_some() => AppliedRule::of(tenant, facts.path(), rationale.client),
+        _ => AppliedRule::Unmatched,
+    };
+    record.witness_rule(witness, policy, index, rule, Some(arrival));
+}
+
+/// Follows the admission of a request that another node has relayed.
+#[inline(never)]
+pub(super) fn admitted(
+    witness: &Witness,
+    record: &mut RequestRecord,
+    snapshot: &Snapshot,
+    index: TenantIndex,
+    head: &RequestHead,
+    path: &str,
+) {
+    let Some(tenant) = snapshot.policy.tenant(index) else { return };
+    let rule = AppliedRule::of(tenant, path, head.client);
+    record.witness_rule(witness, &snapshot.policy, index, rule, Some(Handling::Received));
+    record.witness(|| Some(Handling::Served));
+}
+
+/// Follows every decision about the connection of a TCP or TLS service.
+pub(super) fn connection_routed(
+    gateway: &Gateway,
+    record: &mut RequestRecord,
+    snapshot: &Snapshot,
+    index: Option<TenantIndex>,
+    client: ClientCountry,
+) {
+    if let Some((witness, index)) = gateway.witness.as_ref().zip(index)
+        && let Some(tenant) = snapshot.policy.tenant(index)
+    {
+        record.witness_rule(witness, &snapshot.policy, index, AppliedRule::of(tenant, "/", client), None);
+    }
+}
+
+/// Counts an HTTPS connection that is forwarded. It is open until the result is dropped.
+pub(super) fn connection_forwarded(gateway: &Gateway, server_name: &str) -> Option<Rc<RuleCounters>> {
+    let witness = gateway.witness.as_ref()?;
+    let policy = &gateway.snapshot().policy;
+    let tenant = policy.tenant(policy.claims.owner_of_host(server_name)?)?;
+    let counters = witness.counters(policy, tenant, AppliedRule::Unmatched);
+    counters.count(Handling::ConnectionForwarded);
+    Some(counters)
+}
+
+/// Counts a relayed request that is not admitted.
+#[cold]
+pub(super) fn not_admitted(witness: &Witness, snapshot: &Snapshot, head: &RequestHead) {
+    let policy = &snapshot.policy;
+    let tenant = policy.tenant_by_id(&head.tenant).and_then(|index| policy.tenant(index));
+    if let Some(tenant) = tenant.filter(|tenant| !super::relayed::is_for_another_life(tenant, head)) {
+        witness.count_refusal(policy, tenant, Handling::Received);
+    }
+}
+
+/// Counts a client's request that is refused before it is routed. It belongs to the tenant of its host, if that can be
+/// read, or else to that of the connection's server name.
+#[cold]
+pub(super) fn unrouted(gateway: &Gateway, client: &Client, request: Option<&ClientRequest<Upload>>) {
+    let Some(witness) = &gateway.witness else { return };
+    let host = request.and_then(|ClientRequest { method, target, version, headers, .. }| {
+        Some(headers::request_host(method, target, *version, headers, &gateway.hosts).ok()?.into_parts())
+    });
+    let host = host.as_ref().map(|(authority, host)| host.of(authority));
+    let server_name = client.secured.as_ref().and_then(|tls| tls.server_name.as_deref());
+    witness.count_unrouted(
+        &gateway.snapshot().policy,
+        [host, server_name],
+        arrival(client.secured.is_some()),
+    );
+}
+
+/// Returns what an attempt at the edge does with a request. Refusals are counted when the request ends.
+#[inline]
+pub(super) fn of_attempt(decision: Decision) -> Option<Handling> {
+    match decision {
+        Decision::Local { .. } => Some(Handling::Served),
+        Decision::Relay { .. } => Some(Handling::Relayed),
+        Decision::Redirect { .. } | Decision::Respond { .. } => Some(Handling::Answered),
+        Decision::Refuse(_) => None,
+    }
+}
+
+#[cold]
+fn owner(snapshot: &Snapshot, facts: &RequestFacts) -> Option<TenantIndex> {
+    let claims = &snapshot.policy.claims;
+    claims.owner_of_host(facts.host()).or_else(|| claims.owner_of_host(facts.tls()?.server_name.as_deref()?))
+}
+
+fn arrival(is_decrypted_here: bool) -> Handling {
+    if is_decrypted_here { Handling::Decrypted } else { Handling::Cleartext }
+}
