@@ -91,6 +91,16 @@ pub(crate) async fn post(
     Server::plain(address).send(&Message { method: Method::POST, path, headers, body: &body }).await
 }
 
+/// Like [`get`], for a PUT request.
+pub(crate) async fn put(
+    address: &str,
+    path: &str,
+    headers: &[(HeaderName, &str)],
+    body: Bytes,
+) -> Result<Response<Bytes>, HttpError> {
+    Server::plain(address).send(&Message { method: Method::PUT, path, headers, body: &body }).await
+}
+
 /// A call that is forwarded to all nodes of a region can take long.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A call with `?wait` can wait for two rollouts.

@@ -1,17 +1,19 @@
 //! `graticule demo`: a fleet of three regions on this machine, with real nodes, tunnels and network
 //! delays.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_local_fleet::EU_CENTRAL;
 use graticule_node_runtime::task;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Failure;
 use crate::client::block_on;
-use crate::output::print;
+use crate::output::{print, print_error};
 use crate::run::input_closed;
 
 mod backend;
@@ -20,6 +22,7 @@ mod fleet;
 mod incidents;
 mod models;
 mod plan;
+mod portal;
 mod repairs;
 mod samples;
 mod shop;
@@ -28,6 +31,7 @@ mod traffic;
 mod websocket;
 
 use incidents::Incident;
+use portal::SignInServer;
 
 /// Run a fleet of three regions on this machine, with backends and tenants, until Ctrl-C.
 #[derive(Debug, clap::Args)]
@@ -107,19 +111,32 @@ async fn demo(options: &DemoOptions) -> Result<(), Failure> {
 async fn run_fleet(options: &DemoOptions) -> Result<(), Failure> {
     let fleet = fleet::Fleet::start(options).await;
     let mut fleet = fleet.map_err(|error| Failure::with_cause("cannot start the fleet", error))?;
-    if options.json {
+    let _sign_in = if options.json {
         print(show::ready_line(&fleet)?);
+        None
     } else {
         print(show::introduction(&fleet));
-        samples::show(&fleet).await?;
-        print(show::suggestions(&fleet));
-    }
+        let (shown, sign_in) = tokio::join!(samples::show(&fleet), open_portal(&fleet, options.port));
+        shown?;
+        // Everything else can still be tried.
+        let sign_in =
+            sign_in.inspect_err(|error| print_error(format_args!("cannot open the portal: {error}"))).ok();
+        print(show::suggestions(&fleet, sign_in.as_ref().map(|server| server.address)));
+        sign_in
+    };
     let _clients = (options.traffic || !options.incident.is_empty())
         .then(|| traffic::start(&fleet.nodes, &fleet.incidents));
     tokio::select! {
         Err(error) = repairs::stage_and_repair(&mut fleet) => Err(Failure::with_cause("cannot stage the incident", error)),
         () = tokio::time::sleep(options.for_time.unwrap_or(Duration::MAX)) => Ok(()),
     }
+}
+
+/// Fills the portal, and starts the server that signs people in to it.
+async fn open_portal(fleet: &fleet::Fleet, base: Option<u16>) -> io::Result<SignInServer> {
+    let home = fleet.edge(EU_CENTRAL.name).ok_or_else(|| io::Error::other("no node is in the EU"))?;
+    portal::fill(home, &fleet.nodes).await?;
+    SignInServer::start(plan::sign_in_port(&fleet.nodes, base), home.admin).await
 }
 
 /// Parses a duration such as `30s`, `5m` or `30`, which is in seconds.

@@ -113,8 +113,8 @@ async fn answer(
         return Ok(models::answer(region, &parts.method, path, body).await);
     }
     let body_bytes = length(body).await;
-    if parts.uri.path() == shop::ORDERS_PATH {
-        return Ok(shop::answer());
+    if let Some(response) = shop::answer(parts.uri.path()) {
+        return Ok(response);
     }
     let echo = Echo {
         region,

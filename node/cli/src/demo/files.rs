@@ -1,7 +1,7 @@
 //! The documents of the demo's fleet with their history, and its certificates for clients.
 
 use std::path::Path;
-use std::{fs, io};
+use std::{fs, io, iter};
 
 use graticule_gossip_core::MeshName;
 use graticule_local_fleet::{Node, fleet_document};
@@ -15,7 +15,7 @@ use super::backend::Backend;
 use super::incidents::Incidents;
 use super::models::provider_table;
 use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant, ZONE};
-use super::shop::DESCRIPTION;
+use super::shop::DESCRIPTIONS;
 
 /// Writes the fleet document, the plans, the tenant documents and their files to `documents`.
 pub(super) fn write_documents(
@@ -38,7 +38,9 @@ pub(super) fn write_documents(
             + &format!("\n[dns]\nzone = \"{ZONE}\"\nname_servers = [\"ns.test\"]\n"),
     )?;
     fs::create_dir_all(directory.join("documents/apis"))?;
-    fs::write(directory.join("documents").join(DESCRIPTION.0), DESCRIPTION.1)?;
+    DESCRIPTIONS
+        .iter()
+        .try_for_each(|(path, text)| fs::write(directory.join("documents").join(path), text))?;
     let plans = directory.join("documents/plans");
     fs::create_dir_all(&plans)?;
     PLANS.iter().try_for_each(|(name, text)| fs::write(plans.join(format!("{name}.toml")), text))?;
@@ -63,8 +65,9 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
     };
     let tenants = TENANTS.iter().map(|tenant| format!("tenants/{}.toml", tenant.id));
     let plans = PLANS.iter().map(|(name, _)| format!("plans/{name}.toml"));
+    let descriptions = DESCRIPTIONS.iter().map(|(path, _)| (*path).to_owned());
     let documents =
-        ["fleet.toml", DESCRIPTION.0].map(str::to_owned).into_iter().chain(plans).chain(tenants).map(signed);
+        iter::once("fleet.toml".to_owned()).chain(descriptions).chain(plans).chain(tenants).map(signed);
     let prepared = |node: &Node| {
         let name = node.name.parse().map_err(io::Error::other)?;
         Ok(PreparedNode { name, data: node.home.join("data"), is_voter: node.is_seed })

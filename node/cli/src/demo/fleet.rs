@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use graticule_local_fleet::wan::Relays;
@@ -15,6 +15,7 @@ use super::backend::{Backend, this_program};
 use super::files::{MESH, SIGNER_KEY, write_certificates, write_documents, write_history};
 use super::incidents::Incidents;
 use super::plan::{self, REGIONS, TENANTS};
+use super::portal;
 
 /// A running fleet. Dropping it ends every process and removes every file.
 #[derive(Debug)]
@@ -42,7 +43,8 @@ impl Fleet {
         let mut nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
         let name_server = plan::add_name_server(&mut nodes, options.port)?;
         let history = write_history(directory.path(), &nodes)?;
-        let tables = &format!("signing_key = \"../{SIGNER_KEY}\"\n{history}");
+        portal::write_secret(&directory.path().join("secrets"))?;
+        let tables = &format!("signing_key = \"../{SIGNER_KEY}\"\n{history}{FEATURE_TABLES}");
         let settings =
             Settings { mesh: MESH, documents: "../documents", certificates: Some("../clients"), tables };
         let link = |from: usize, to: usize| {
@@ -69,6 +71,11 @@ impl Fleet {
         self.nodes.iter().find(|node| node.region == region)
     }
 
+    /// Returns the directory of all its files.
+    pub(super) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
     /// Returns the path of the authority that issues the certificates of the nodes.
     pub(super) fn authority(&self) -> PathBuf {
         self.directory.path().join("ca/ca.pem")
@@ -90,5 +97,6 @@ impl Fleet {
     }
 }
 
+const FEATURE_TABLES: &str = "\n[backends]\nsecrets = \"../secrets\"\n\n[calls]\n\n[evidence]\n";
 const BACKENDS_PER_REGION: usize = 2;
 const READY_DEADLINE: Duration = Duration::from_secs(30);

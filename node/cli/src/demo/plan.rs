@@ -7,7 +7,7 @@ use std::path::Path;
 use graticule_local_fleet::ports::reserve_ports;
 use graticule_local_fleet::{AP_SOUTHEAST, EU_CENTRAL, MESH_PORTS, Node, Region, US_EAST};
 
-use super::{models, shop};
+use super::{models, portal, shop};
 
 /// A tenant of the demo.
 #[derive(Debug, Clone, Copy)]
@@ -85,7 +85,7 @@ pub(super) static TENANTS: [Tenant; 7] = [
 ];
 
 /// The names and texts of the plans. Their tenants share the pool [`SHARED_POOL`].
-pub(super) static PLANS: [(&str, &str); 2] = [
+pub(super) static PLANS: [(&str, &str); 3] = [
     (
         "free",
         r#"version = 1
@@ -120,6 +120,7 @@ allow = ["any"]
 rate = "100/s"
 "#,
     ),
+    portal::PLAN,
 ];
 
 /// The name of the fleet's pool, which has the backends of all regions.
@@ -145,11 +146,7 @@ pub(super) const ZONE: &str = "edge.test";
 
 /// Gives the nodes made-up public addresses, and makes the last one the name server. Returns its address.
 pub(super) fn add_name_server(nodes: &mut [Node], base: Option<u16>) -> io::Result<SocketAddr> {
-    // This one follows the last port for HTTPS.
-    let port = base.map_or_else(
-        || reserve_ports(1),
-        |base| Ok(base + NODES_MAX * (2 + MESH_PORTS) + nodes.len() as u16),
-    )?;
+    let port = base.map_or_else(|| reserve_ports(1), |base| Ok(port_after(nodes, base)))?;
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let last = nodes.len();
     for (number, node) in (1..).zip(nodes) {
@@ -157,6 +154,16 @@ pub(super) fn add_name_server(nodes: &mut [Node], base: Option<u16>) -> io::Resu
         node.ingress = format!("{}public = [\"192.0.2.{number}\"]\n{dns}", node.ingress);
     }
     Ok(address)
+}
+
+/// Returns the port for signing in to the portal, which follows that of the name server. 0 stands for any.
+pub(super) fn sign_in_port(nodes: &[Node], base: Option<u16>) -> u16 {
+    base.map_or(0, |base| port_after(nodes, base) + 1)
+}
+
+/// Returns the port that follows the last one for HTTPS.
+fn port_after(nodes: &[Node], base: u16) -> u16 {
+    base + NODES_MAX * (2 + MESH_PORTS) + nodes.len() as u16
 }
 
 /// Sets the ports of the node with index `count`. HTTP ports come first, so that the first node uses

@@ -1,20 +1,29 @@
-//! The demo's described API: a shop whose requests are validated, and whose customers' addresses stay in the EU.
+//! The demo's described APIs: a shop whose requests are validated, and whose customers' addresses stay in the EU.
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, header};
+use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 
-/// Answers every request for the shop with the same orders.
-pub(super) fn answer() -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::from(ORDERS));
+/// Answers a request for the shop, always with the same orders and articles. Returns `None` for other paths.
+pub(super) fn answer(path: &str) -> Option<Response<Full<Bytes>>> {
+    let (status, body) = match path {
+        ORDERS_PATH => (StatusCode::OK, ORDERS),
+        "/stock/articles" => (StatusCode::OK, ARTICLES),
+        "/stock/articles/lamp" => (StatusCode::OK, LAMP),
+        _ if path.starts_with("/stock/articles/") => (StatusCode::NOT_FOUND, NO_ARTICLE),
+        _ => return None,
+    };
+    let mut response = Response::new(Full::from(body));
+    *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+    Some(response)
 }
 
 pub(super) const HOST: &str = "berlin.example";
 pub(super) const ORDERS_PATH: &str = "/shop/orders";
-/// The path of the description among the documents, and its text.
-pub(super) const DESCRIPTION: (&str, &str) = ("apis/shop.json", include_str!("shop.json"));
+/// The path of each description among the documents, and its text.
+pub(super) const DESCRIPTIONS: [(&str, &str); 2] =
+    [("apis/shop.json", include_str!("shop.json")), ("apis/stock.json", include_str!("stock.json"))];
 
 /// The tenant's residency, and the tables that follow it.
 pub(super) const RULES: &str = r#"allow = ["set:EU"]
@@ -29,4 +38,10 @@ fields.response = [
 "#;
 
 const ORDERS: &str = r#"{"items": [{"id": 1, "article": "lamp", "card": "4242424242424242", "email": "customer@example.com"}]}
+"#;
+const ARTICLES: &str = r#"{"items": [{"name": "lamp", "in_stock": 12}]}
+"#;
+const LAMP: &str = r#"{"name": "lamp", "in_stock": 12}
+"#;
+const NO_ARTICLE: &str = r#"{"error": "no such article"}
 "#;

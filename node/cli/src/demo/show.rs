@@ -1,5 +1,7 @@
 //! The output of the demo: its processes and addresses, and commands to try.
 
+use std::net::SocketAddr;
+
 use graticule_local_fleet::Node;
 use serde_json::{Value, json};
 
@@ -7,7 +9,7 @@ use super::backend::Backend;
 use super::fleet::Fleet;
 use super::models::{CHAT_BODY, CHAT_PATH, HOST};
 use super::plan::{REGIONS, TENANTS, Tenant, ZONE};
-use super::shop;
+use super::{portal, shop};
 use crate::Failure;
 use crate::output::table;
 
@@ -76,22 +78,24 @@ fn backend_table(backends: &[Backend]) -> String {
     table(&["BACKENDS OF", "ADDRESSES"], &rows)
 }
 
-/// Returns commands to try.
-pub(super) fn suggestions(fleet: &Fleet) -> String {
+/// Returns commands to try, and the links to the portal if `sign_in` serves them.
+pub(super) fn suggestions(fleet: &Fleet, sign_in: Option<SocketAddr>) -> String {
     let (Some(eu), Some(us)) = (fleet.edge("eu-central"), fleet.edge("us-east")) else {
         return String::new();
     };
-    let paragraphs = [
+    let mut paragraphs = vec![
         try_requests(fleet, us),
         try_dns(fleet),
         try_budget(us),
         try_models(us),
         try_shop(eu, us),
         try_sign_up(eu, us),
+        try_evidence(fleet, eu),
         try_change(fleet, eu),
         try_outage(fleet, eu),
         try_incidents(fleet),
     ];
+    paragraphs.extend(sign_in.map(try_portal));
     format!("\n{}\n\nCtrl-C ends everything and leaves nothing behind.", paragraphs.join("\n\n"))
 }
 
@@ -159,6 +163,30 @@ fn try_sign_up(Node { admin, .. }: &Node, Node { http, .. }: &Node) -> String {
   curl -X PUT http://{admin}/v1/tenants/newco -d '{{"plan": "pro", "residency": {{"allow": ["set:EU"]}}}}'
   curl -i -H 'Host: newco.app.example' http://{http}/hello
   {graticule} tenant show newco --resolved --admin {admin}"#
+    )
+}
+
+fn try_portal(sign_in: SocketAddr) -> String {
+    let [developer, admin] =
+        [portal::DEVELOPER, portal::ADMIN].map(|person| format!("http://{sign_in}/{}", person.role));
+    format!(
+        "Open the developer portal of the tenant {tenant} in a browser:
+  {developer}   # read and try its APIs; see your keys, usage and calls
+  {admin}       # approve an open request for access; see where requests were served",
+        tenant = portal::TENANT,
+    )
+}
+
+fn try_evidence(fleet: &Fleet, Node { admin, .. }: &Node) -> String {
+    let graticule = program("graticule");
+    let [checkpoint, report, page] = ["checkpoint.json", "berlin.json", "berlin.html"]
+        .map(|name| fleet.directory().join(name).display().to_string());
+    format!(
+        "Verify, as an auditor would, that only the EU has served berlin:
+  {graticule} evidence checkpoint --admin {admin} > {checkpoint}
+  {graticule} evidence report berlin --admin {admin} > {report}
+  {graticule} evidence verify {report} --ca {authority} --checkpoints {checkpoint} --html {page}",
+        authority = fleet.authority().display(),
     )
 }
 
