@@ -141,6 +141,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         }
         TenantRoute::GetUsage => return Box::pin(usage::respond(&state, &call, &head.headers)).await,
         TenantRoute::GetEvidence => return Err(super::evidence::disabled(&state).into()),
+        TenantRoute::ListCalls | TenantRoute::GetLocations => {
+            return Err(Refusal::not_found(call.tenant()?, &Target::Tenant));
+        }
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,

@@ -1,6 +1,7 @@
 //! The tenant API: creates, changes and removes tenants, their domains, consumers and keys.
 
 mod apis;
+mod call_log;
 mod calls;
 mod certificate;
 mod description;
@@ -12,6 +13,10 @@ mod usage;
 mod values;
 
 pub use apis::{ApiList, ApiResource};
+pub use call_log::{
+    CallPage, CallPlace, Coverage, DailyUsage, Figures, LocationRow, Locations, LoggedCall, UsageRow,
+    UsageRows,
+};
 pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;

@@ -69,6 +69,12 @@ pub(super) struct Options {
     pub(super) metadata: Option<(String, String)>,
     pub(super) consumer: Option<String>,
     pub(super) month: Option<String>,
+    pub(super) api_name: Option<String>,
+    pub(super) operation: Option<String>,
+    /// The first digit of a status.
+    pub(super) status_class: Option<u8>,
+    pub(super) request_id: Option<String>,
+    pub(super) cursor: Option<String>,
     pub(super) check: Option<bool>,
     /// The keys that it sets for an API. `null` removes one.
     pub(super) api: Object,
@@ -184,6 +190,11 @@ impl Options {
                 Parameter::Consumer => options.consumer = Some(name(key, value)?),
                 Parameter::Limit => options.limit = Some(limit(key, value)?),
                 Parameter::Month => options.month = Some(month(key, value)?),
+                Parameter::Api => options.api_name = Some(name(key, value)?),
+                Parameter::Operation => options.operation = Some(value.clone()),
+                Parameter::Status => options.status_class = Some(status_class(key, value)?),
+                Parameter::RequestId => options.request_id = Some(value.clone()),
+                Parameter::Cursor => options.cursor = Some(value.clone()),
                 Parameter::Check => options.check = Some(flag(key, value)?),
                 Parameter::Prefix | Parameter::Validate | Parameter::State | Parameter::Scope => {
                     let name = if *parameter == Parameter::Prefix { PATH_PREFIX } else { parameter.name() };
@@ -253,6 +264,13 @@ pub(super) fn is_name(text: &str) -> bool {
 
 fn name(parameter: &str, value: &str) -> Result<String, Refusal> {
     is_name(value).then(|| value.to_owned()).ok_or_else(|| Refusal::parameter(parameter, EXPECTED_NAME))
+}
+
+fn status_class(parameter: &str, value: &str) -> Result<u8, Refusal> {
+    match value.as_bytes() {
+        [digit @ b'1'..=b'5', b'x', b'x'] => Ok(digit - b'0'),
+        _ => Err(Refusal::parameter(parameter, "expected a class of statuses, from `1xx` to `5xx`")),
+    }
 }
 
 fn api_setting(parameter: Parameter, value: &str) -> Result<Value, Refusal> {

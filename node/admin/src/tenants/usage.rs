@@ -147,7 +147,7 @@ fn sum(
         }
     }
     let UsageTotals { totals, models, .. } = add_up(parts);
-    TenantUsage { month, totals, models, complete: missing_nodes.is_empty(), missing_nodes }
+    TenantUsage { month, totals, models, complete: missing_nodes.is_empty(), missing_nodes, daily: None }
 }
 
 fn read(answer: &AdminAnswer) -> Result<Option<UsageTotals>, String> {

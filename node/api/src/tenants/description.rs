@@ -90,10 +90,24 @@ fn in_query(parameter: Parameter) -> Value {
             "Only tenants with this metadata, as `KEY=VALUE`",
             json!({ "type": "string", "pattern": "=", "examples": ["stripe=cus_1"] }),
         ),
-        Parameter::Consumer => ("Only the counts of this consumer", name),
+        Parameter::Consumer => ("Only the counts or calls of this consumer", name),
         Parameter::Month => (
             "A month in UTC, such as `2026-12`; by default the current one",
             json!({ "type": "string", "pattern": "^[0-9]{4}-(0[1-9]|1[0-2])$" }),
+        ),
+        Parameter::Api => ("Only calls of this API", name),
+        Parameter::Operation => {
+            ("Only calls of this operation", json!({ "type": "string", "maxLength": 1_024 }))
+        }
+        Parameter::Status => {
+            ("Only calls with a status of this class", json!({ "type": "string", "pattern": "^[1-5]xx$" }))
+        }
+        Parameter::RequestId => {
+            ("Only calls with this request id", json!({ "type": "string", "pattern": "^[!-~]{1,128}$" }))
+        }
+        Parameter::Cursor => (
+            "The `next` of the previous page",
+            json!({ "type": "string", "pattern": "^[0-9]{1,18}(-[a-z0-9.-]{1,63})?$" }),
         ),
         Parameter::Check => {
             ("With `false`, no record is looked up; with `true`, also the delegation of the zone", flag)

@@ -4,6 +4,7 @@ use http::Method;
 use schemars::{Schema, SchemaGenerator};
 
 use super::apis::{ApiDescription, ApiList, ApiResource};
+use super::call_log::{CallPage, Locations};
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
 use super::erasure::ErasureResource;
 use super::types::{
@@ -110,6 +111,10 @@ routes! {
         &[Parameter::Month], => TenantUsage;
     GetEvidence: GET "/v1/tenants/{id}/evidence", "The signed records of where all nodes have handled a tenant's requests in a month",
         &[Parameter::Month], => EvidenceDocument;
+    ListCalls: GET "/v1/tenants/{id}/calls", "The call log of a tenant with a portal, newest first, in pages; the called node must be in its regions",
+        CALL_SEARCH, => CallPage;
+    GetLocations: GET "/v1/tenants/{id}/locations", "In which countries the calls of a tenant with a portal were received and served, by day",
+        &[Parameter::Month], => Locations;
     GetTopUp: GET "/v1/tenants/{id}/top-ups/{top_up}", "A top-up",
         &[], => TopUpResource;
     PutTopUp: PUT "/v1/tenants/{id}/top-ups/{top_up}", "Adds an amount to a quota until its period ends, once for each id",
@@ -171,10 +176,20 @@ pub enum Parameter {
     Owner,
     /// Only tenants with this metadata, as `KEY=VALUE`.
     Metadata,
-    /// Only the counts of this consumer.
+    /// Only the counts or calls of this consumer.
     Consumer,
     /// A month in UTC, such as `2026-12`.
     Month,
+    /// Only calls of this API.
+    Api,
+    /// Only calls of this operation.
+    Operation,
+    /// Only calls with a status of this class, such as `4xx`.
+    Status,
+    /// Only calls with this request id.
+    RequestId,
+    /// The `next` of the previous page of calls.
+    Cursor,
     /// Whether to look up DNS records.
     Check,
     /// The `path_prefix` of the route of an API.
@@ -211,6 +226,11 @@ impl Parameter {
             Self::Metadata => "metadata",
             Self::Consumer => "consumer",
             Self::Month => "month",
+            Self::Api => "api",
+            Self::Operation => "operation",
+            Self::Status => "status",
+            Self::RequestId => "request_id",
+            Self::Cursor => "cursor",
             Self::Check => "check",
             Self::Prefix => "prefix",
             Self::Validate => "validate",
@@ -226,6 +246,15 @@ impl Parameter {
 }
 
 const PAGE: &[Parameter] = &[Parameter::After, Parameter::Limit];
+const CALL_SEARCH: &[Parameter] = &[
+    Parameter::Consumer,
+    Parameter::Api,
+    Parameter::Operation,
+    Parameter::Status,
+    Parameter::RequestId,
+    Parameter::Cursor,
+    Parameter::Limit,
+];
 const API_CHANGE: &[Parameter] = &[
     Parameter::Prefix,
     Parameter::Validate,

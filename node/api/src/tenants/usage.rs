@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::call_log::DailyUsage;
 use crate::confirmation::UnconfirmedNode;
 use crate::usage::{ModelTotal, Usage};
 
@@ -19,4 +20,7 @@ pub struct TenantUsage {
     pub complete: bool,
     /// The nodes whose usage is not included.
     pub missing_nodes: Vec<UnconfirmedNode>,
+    /// The totals of the call log, including refused requests; missing unless the called node may serve the tenant's portal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub daily: Option<DailyUsage>,
 }

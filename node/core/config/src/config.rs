@@ -19,6 +19,7 @@ mod acme;
 mod admin;
 mod backends;
 mod cache;
+mod calls;
 mod discovery;
 mod drain;
 mod evidence;
@@ -40,6 +41,7 @@ pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
 pub use cache::CacheConfig;
+pub use calls::CallsConfig;
 pub use discovery::{DiscoveryConfig, RegistryConfig};
 pub use evidence::EvidenceConfig;
 pub use geo::GeoConfig;
@@ -104,6 +106,8 @@ settings! {
         access_log: Option<PathBuf> = optional(access_log);
         /// The listener for metrics, and the limits on the number of series.
         metrics: MetricsConfig = section(MetricsConfig::read);
+        /// The call log of tenants with a portal, if it is enabled.
+        calls: Option<CallsConfig> = optional(CallsConfig::read);
         /// The usage records for billing, if they are enabled.
         usage: Option<UsageConfig> = optional(UsageConfig::read);
         /// The evidence of residency, if it is enabled.

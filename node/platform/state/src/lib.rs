@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 mod access_log_buffer;
 mod accounting;
+mod call_buffer;
 mod capacity;
 mod documents_in_use;
 mod drain_control;
@@ -45,6 +46,7 @@ pub mod testing;
 
 pub use access_log_buffer::{AccessLogBuffer, LogMessage};
 pub use accounting::{Accounting, UsageQueue};
+pub use call_buffer::{BatchedCall, CallBatch, CallBuffer, FinishedCall};
 pub use capacity::Capacity;
 pub use documents_in_use::DocumentsInUse;
 pub use drain_control::DrainControl;

@@ -66,7 +66,7 @@ fn every_setting_is_documented() {
 
 #[test]
 fn documented_defaults_are_those_of_missing_settings() {
-    let text = "name = \"n\"\ndata = \"d\"\ndocuments = \".\"\n[usage]\n[evidence]\n[otlp]\nendpoint = \"http://127.0.0.1:4318\"\n[mesh]\n\
+    let text = "name = \"n\"\ndata = \"d\"\ndocuments = \".\"\n[calls]\n[usage]\n[evidence]\n[otlp]\nendpoint = \"http://127.0.0.1:4318\"\n[mesh]\n\
          advertise = \"10.0.0.7:7400\"\ncertificate = \"c\"\nkey = \"k\"\nauthorities = \"a\"\n";
     let registries =
         "[discovery]\nkubernetes = {}\nconsul.url = 'http://c'\neureka.url = 'http://e/eureka'\n";

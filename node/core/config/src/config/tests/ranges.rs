@@ -43,6 +43,7 @@ fn short_spellings_mean_the_same_as_the_long_ones() {
         ("metrics.listen", ":9902", "0.0.0.0:9902"),
         ("dns.servers", "192.0.2.1,::1,[::2],192.0.2.2:54", "192.0.2.1:53,[::1]:53,[::2]:53,192.0.2.2:54"),
         ("cache.bytes_max", "1GiB", "1073741824"),
+        ("calls.bytes_max", "1MiB", "1048576"),
         ("ingress.limits.header_bytes_max", "64KiB", "65536"),
         ("ingress.limits.buffered_bytes_max", "256MiB", "268435456"),
         ("ingress.http2.stream_window_bytes", "1MB", "1000000"),
