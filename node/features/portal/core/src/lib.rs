@@ -1,1 +1,5 @@
 //! The sessions, forms and pages of the developer portal.
+
+pub mod oidc;
+pub mod seal;
+pub mod session;

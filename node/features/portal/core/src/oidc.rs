@@ -1,0 +1,259 @@
+//! The messages of `OpenID` Connect's code flow with PKCE, from the side of a client.
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use form_urlencoded::{Serializer, byte_serialize};
+use serde::{Deserialize, Serialize};
+
+use crate::seal::Sealed;
+use crate::session::LocalPath;
+
+mod claims;
+
+pub use claims::{Claims, Signed, TokenError};
+
+/// What the portal needs of a provider's discovery document.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Metadata {
+    pub issuer: String,
+    pub authorization_endpoint: String,
+    pub token_endpoint: String,
+    pub jwks_uri: String,
+    pub userinfo_endpoint: Option<String>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+/// A sign-in that has begun. The browser keeps it in a cookie, so any node can complete it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    pub issuer: String,
+    pub client_id: String,
+    pub next: LocalPath,
+    redirect_uri: String,
+    state: String,
+    nonce: String,
+    verifier: String,
+}
+
+/// Why the browser's return from a provider has no code.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CallbackError {
+    /// It does not belong to this attempt. Anyone may have written its texts, so they are not shown.
+    OtherAttempt,
+    Refused(ProviderError),
+}
+
+/// An error that a provider reports, as a short line of text.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ProviderError(String);
+
+/// The request that exchanges a code for tokens.
+pub struct TokenRequest {
+    /// The value of the header `Authorization`.
+    pub authorization: Option<String>,
+    /// A form.
+    pub body: String,
+}
+
+/// The response to a [`TokenRequest`].
+#[derive(Deserialize)]
+pub struct Tokens {
+    pub id_token: String,
+    pub access_token: Option<String>,
+}
+
+impl Attempt {
+    pub fn new(
+        issuer: &str,
+        client_id: &str,
+        redirect_uri: String,
+        next: LocalPath,
+        random: [u8; 96],
+    ) -> Self {
+        let part = |number: usize| URL_SAFE_NO_PAD.encode(&random[number * 32..][..32]);
+        Self {
+            issuer: issuer.to_owned(),
+            client_id: client_id.to_owned(),
+            next,
+            redirect_uri,
+            state: part(0),
+            nonce: part(1),
+            verifier: part(2),
+        }
+    }
+
+    /// Returns where to send the browser. It asks for `scopes` in addition to the usual ones.
+    pub fn authorization_url(&self, metadata: &Metadata, scopes: &[Box<str>]) -> String {
+        let further = scopes.iter().map(|scope| &**scope).filter(|scope| !SCOPES.contains(scope));
+        let scopes: Vec<&str> = SCOPES.into_iter().chain(further).collect();
+        let query = Serializer::new(String::new())
+            .append_pair("response_type", "code")
+            .append_pair("client_id", &self.client_id)
+            .append_pair("redirect_uri", &self.redirect_uri)
+            .append_pair("scope", &scopes.join(" "))
+            .append_pair("state", &self.state)
+            .append_pair("nonce", &self.nonce)
+            .append_pair("code_challenge", &URL_SAFE_NO_PAD.encode(digest(&SHA256, self.verifier.as_bytes())))
+            .append_pair("code_challenge_method", "S256")
+            .finish();
+        let endpoint = &metadata.authorization_endpoint;
+        format!("{endpoint}{}{query}", if endpoint.contains('?') { '&' } else { '?' })
+    }
+
+    /// Returns the code in the query with which the browser has returned.
+    pub fn code(&self, query: &str) -> Result<String, CallbackError> {
+        let value = |name: &str| {
+            form_urlencoded::parse(query.as_bytes())
+                .find(|(key, _)| key == name)
+                .map(|(_, value)| value.into_owned())
+        };
+        let state = value("state").unwrap_or_default();
+        // RFC 9207: a code of one provider must not be sent to another.
+        let is_other_issuer = value("iss").is_some_and(|issuer| issuer != self.issuer);
+        if verify_slices_are_equal(state.as_bytes(), self.state.as_bytes()).is_err() || is_other_issuer {
+            return Err(CallbackError::OtherAttempt);
+        }
+        if let Some(error) = value("error") {
+            return Err(CallbackError::Refused(ProviderError::new(
+                &error,
+                value("error_description").as_deref(),
+            )));
+        }
+        value("code").ok_or_else(|| CallbackError::Refused(ProviderError::new("no code was sent", None)))
+    }
+
+    /// Returns the request for tokens. A public client has no `secret`.
+    pub fn token_request(&self, metadata: &Metadata, code: &str, secret: Option<&str>) -> TokenRequest {
+        let mut form = Serializer::new(String::new());
+        form.append_pair("grant_type", "authorization_code")
+            .append_pair("code", code)
+            .append_pair("redirect_uri", &self.redirect_uri)
+            .append_pair("code_verifier", &self.verifier);
+        if let Some(secret) = secret
+            && !metadata.wants_secret_in_body()
+        {
+            // RFC 6749, section 2.3.1, encodes both parts once more.
+            let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
+            let credentials = STANDARD.encode(format!("{}:{}", encoded(&self.client_id), encoded(secret)));
+            return TokenRequest { authorization: Some(format!("Basic {credentials}")), body: form.finish() };
+        }
+        form.append_pair("client_id", &self.client_id);
+        if let Some(secret) = secret {
+            form.append_pair("client_secret", secret);
+        }
+        TokenRequest { authorization: None, body: form.finish() }
+    }
+}
+
+impl Sealed for Attempt {
+    const PURPOSE: &'static str = "sign-in";
+    const LIFETIME_S: u64 = 600;
+}
+
+impl Metadata {
+    fn wants_secret_in_body(&self) -> bool {
+        let supports = |method: &str| {
+            self.token_endpoint_auth_methods_supported.iter().flatten().any(|known| known == method)
+        };
+        supports("client_secret_post") && !supports("client_secret_basic")
+    }
+}
+
+impl ProviderError {
+    /// Returns the error in the body of a response, if it has one.
+    pub fn of_body(body: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Written {
+            error: String,
+            error_description: Option<String>,
+        }
+        let written: Written = serde_json::from_slice(body).ok()?;
+        Some(Self::new(&written.error, written.error_description.as_deref()))
+    }
+
+    fn new(code: &str, description: Option<&str>) -> Self {
+        let text =
+            description.map_or_else(|| code.to_owned(), |description| format!("{code}: {description}"));
+        Self(one_line(&text, ERROR_CHARS_MAX))
+    }
+}
+
+fn one_line(text: &str, chars_max: usize) -> String {
+    text.trim().chars().map(|letter| if letter.is_control() { ' ' } else { letter }).take(chars_max).collect()
+}
+
+const SCOPES: [&str; 3] = ["openid", "profile", "email"];
+const ERROR_CHARS_MAX: usize = 300;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    pub(super) fn attempt() -> Attempt {
+        let redirect_uri = "https://portal.example/sign-in/callback".to_owned();
+        let random = std::array::from_fn(|at| at as u8);
+        Attempt::new("https://id.example", "portal:1", redirect_uri, LocalPath::default(), random)
+    }
+
+    fn metadata(methods: &Value) -> Metadata {
+        serde_json::from_value(json!({
+            "issuer": "https://id.example",
+            "authorization_endpoint": "https://id.example/auth?policy=a",
+            "token_endpoint": "https://id.example/token",
+            "jwks_uri": "https://id.example/keys",
+            "token_endpoint_auth_methods_supported": methods,
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn authorization_url_has_the_challenge_of_rfc_7636_and_not_its_verifier() {
+        let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
+        let attempt = Attempt { verifier: verifier.to_owned(), ..attempt() };
+        let url = attempt.authorization_url(&metadata(&Value::Null), &["email".into(), "groups".into()]);
+        assert!(url.starts_with("https://id.example/auth?policy=a&response_type=code&"), "{url}");
+        assert!(url.contains("&code_challenge=E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM&"), "{url}");
+        assert!(url.contains("&scope=openid+profile+email+groups&") && !url.contains(verifier), "{url}");
+    }
+
+    #[test]
+    fn callback_counts_only_with_the_state_and_issuer_of_the_attempt() {
+        let attempt = attempt();
+        let own = |rest: &str| attempt.code(&format!("state={}&{rest}", attempt.state));
+        assert_eq!(own("code=a%2Fb&iss=https://id.example"), Ok("a/b".to_owned()));
+        assert_eq!(own("code=a&iss=https://other.example"), Err(CallbackError::OtherAttempt));
+        for query in ["code=a", "code=a&state=", "error=call+this+number&state=x"] {
+            assert_eq!(attempt.code(query), Err(CallbackError::OtherAttempt));
+        }
+        let refused = CallbackError::Refused(ProviderError("access_denied: not you".to_owned()));
+        assert_eq!(own("code=a&error=access_denied&error_description=not%0Ayou"), Err(refused));
+    }
+
+    #[test]
+    fn secret_is_sent_in_the_one_way_that_the_provider_supports() {
+        let request = |methods: Value, secret| attempt().token_request(&metadata(&methods), "c", secret);
+        for methods in [Value::Null, json!(["client_secret_post", "client_secret_basic"])] {
+            let basic = request(methods, Some("a+b"));
+            assert_eq!(basic.authorization, Some(format!("Basic {}", STANDARD.encode("portal%3A1:a%2Bb"))));
+            assert!(!basic.body.contains("client_"));
+        }
+        let post = request(json!(["client_secret_post"]), Some("a+b"));
+        assert!(
+            post.authorization.is_none() && post.body.ends_with("&client_id=portal%3A1&client_secret=a%2Bb")
+        );
+        let public = request(Value::Null, None);
+        assert!(public.authorization.is_none() && public.body.ends_with("&client_id=portal%3A1"));
+    }
+
+    #[test]
+    fn error_of_a_provider_is_bounded() {
+        let body = json!({ "error": "é".repeat(10_000) }).to_string();
+        assert_eq!(ProviderError::of_body(body.as_bytes()).unwrap().0.chars().count(), ERROR_CHARS_MAX);
+        assert_eq!(ProviderError::of_body(b"<html>"), None);
+    }
+}
