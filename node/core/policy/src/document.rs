@@ -34,6 +34,7 @@ pub mod starter;
 mod tenant;
 mod version_text;
 mod weakening;
+mod written_residency;
 
 pub use admission::Admission;
 pub use file_names::misnamed;
@@ -51,6 +52,7 @@ pub use tenant::normalized_prefix;
 pub use tenant::pool::written_backends;
 pub use tenant::{AuthorityFile, ClaimedHost, ClaimedRequests, TenantBody, TenantDocument};
 pub use version_text::with_version;
+pub use written_residency::{WrittenPermission, WrittenResidency, WrittenTable};
 
 pub use crate::digest::Canonical;
 pub use crate::rules::DescriptionUse;

@@ -11,6 +11,7 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, listed};
 
+use super::WrittenResidency;
 use super::fleet::FleetDocument;
 use super::tenant::models::ModelsDocument;
 use super::tenant::{
@@ -106,6 +107,7 @@ impl Resolver<'_> {
             acme: document.acme,
             routes: self.routes(document).into(),
             residency: self.residency(&document.residency),
+            written_residency: WrittenResidency(Some(Arc::clone(&document.body))),
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),
             pools,
             shared_pool: document.shared_pool().cloned(),

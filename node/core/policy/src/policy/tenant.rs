@@ -13,6 +13,7 @@ use super::{
     Models, Permission, PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId,
     TenantMatch, TrafficSplit,
 };
+use crate::document::WrittenResidency;
 
 /// The validated document of one tenant.
 #[derive(Debug, Clone)]
@@ -52,6 +53,8 @@ pub struct TenantSettings {
     pub residency: Residency,
     /// Rules for some of its paths, longest path prefix first.
     pub routes: Arc<[Route]>,
+    /// `residency` and `routes` as they are written.
+    pub written_residency: WrittenResidency,
     /// Its unnamed pools, at most one for each region, ordered by region: for requests that no content
     /// rule matches. With a `shared_pool`, they are those of the fleet.
     pub pools: Arc<[(RegionIndex, Pool)]>,
@@ -135,6 +138,7 @@ impl Tenant {
             acme: true,
             residency: Residency::for_all_clients(permission),
             routes: Arc::default(),
+            written_residency: WrittenResidency::default(),
             pools: Arc::default(),
             shared_pool: None,
             weight: 1,
