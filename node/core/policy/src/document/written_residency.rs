@@ -52,7 +52,11 @@ fn table(rules: &Rules) -> WrittenTable {
     let home = rules.home.as_ref().filter(|_| rules.unknown == UnknownClientRule::Home);
     WrittenTable {
         permission: permission(&rules.other_clients),
-        by_client: rules.by_client.iter().map(|rule| (places(&rule.when), permission(&rule.permission))).collect(),
+        by_client: rules
+            .by_client
+            .iter()
+            .map(|rule| (places(&rule.when), permission(&rule.permission)))
+            .collect(),
         home: home.map(|home| home.value.clone()),
     }
 }
