@@ -1,5 +1,6 @@
 //! The sessions, forms and pages of the developer portal.
 
+pub mod applications;
 pub mod oidc;
 pub mod seal;
 pub mod session;
