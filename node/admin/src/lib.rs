@@ -20,6 +20,7 @@ use graticule_node_mesh::mesh::TunnelStatus;
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::{Clock, Listener};
 use graticule_node_state::{DrainControl, NodeState};
+use graticule_node_tls::identity::PeerIdentity;
 use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -202,6 +203,14 @@ pub async fn serve_metrics(listener: Box<dyn Listener>, state: Arc<AdminState>) 
     let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard_metrics);
     let router = Router::new().route(Route::Metrics.path(), handler(Route::Metrics)).layer(guard);
     Server::new(router.with_state(state), None, LIMITS).serve(listener).await;
+}
+
+/// Responds to a call that has arrived on the tunnel to `peer`. Some of a tenant's data is only for certain regions.
+pub async fn answer_peer(state: Arc<AdminState>, peer: PeerIdentity, call: AdminCall) -> AdminAnswer {
+    match peer_calls::refusal_by_region(&state, &peer, &call) {
+        Some(refusal) => refusal,
+        None => answer_remote(state, call).await,
+    }
 }
 
 /// Responds to a call from another node. A call for a third node is forwarded to it once.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use graticule_gossip_core::NodeName;
 use graticule_node_config::config::AdminRole;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_policy::policy::TenantId;
+use graticule_node_tls::identity::PeerIdentity;
 use serde::Serialize;
 
 use super::problems::for_peer;
@@ -48,6 +50,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         && !tenants::is_about_usage(&call.path)
         && !webhooks::is_peer_call(&call.path)
         && !purge::is_peer_call(&call.path)
+        && split_regional(&call.path).is_none()
         && !lists::is_for_metrics(&call.path)
         && !missing_endpoints::is_remote_call(&call.path)
         && let Err(problem) = checked
@@ -115,6 +118,49 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
 }
 
+/// Returns a path that only nodes of the regions which permit all of a tenant's requests may call. `rest` follows the id.
+pub(super) fn regional_path(tenant: &TenantId, rest: &str) -> String {
+    format!("{REGIONAL_PATH}{tenant}/{rest}")
+}
+
+/// Returns the tenant and the rest of a [`regional_path`].
+pub(super) fn split_regional(path: &str) -> Option<(TenantId, &str)> {
+    let (tenant, rest) = path.strip_prefix(REGIONAL_PATH)?.split_once('/')?;
+    Some((tenant.parse().ok()?, rest))
+}
+
+/// Refuses a call for a [`regional_path`] by the certificate of the peer, also one that this node is to forward. A node
+/// of its own region may be the one that forwards, and has then checked the caller.
+pub(super) fn refusal_by_region(
+    state: &AdminState,
+    peer: &PeerIdentity,
+    call: &AdminCall,
+) -> Option<AdminAnswer> {
+    let forwarded = call.forward_target().map(|(_, call)| call);
+    let call = forwarded.as_ref().unwrap_or(call);
+    if call.forward_target().is_some() {
+        return Some(for_peer(&problem(
+            400,
+            "bad-call",
+            "Bad call",
+            "a call is forwarded only once".to_owned(),
+        )));
+    }
+    let (id, _) = split_regional(&call.path)?;
+    let policy = &state.shared.snapshot().policy;
+    let tenant = policy.tenant_by_id(&id).and_then(|index| policy.tenant(index));
+    let is_permitted =
+        tenant.zip(policy.fleet.region_by_name(&peer.region)).is_some_and(|(tenant, region)| {
+            tenant.permissions().all(|permission| permission.all.contains(region))
+        });
+    if is_permitted || forwarded.is_none() && peer.region == state.region {
+        return None;
+    }
+    let detail =
+        format!("by the documents of `{}`, {} may not have the data of `{id}`", state.node, peer.region);
+    Some(for_peer(&problem(409, "outside-regions", "Outside the tenant's regions", detail)))
+}
+
 fn is_about_history(path: &str) -> bool {
     tenants::is_remote_call(path)
         || tenants::is_about_upload(path)
@@ -134,3 +180,5 @@ async fn forward(state: &AdminState, node: &NodeName, call: AdminCall) -> AdminA
 fn success(body: &impl Serialize) -> AdminAnswer {
     AdminAnswer { status: 200, body: serde_json::to_vec(body).unwrap_or_default().into() }
 }
+
+const REGIONAL_PATH: &str = "/v1/regional/";

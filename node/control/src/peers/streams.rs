@@ -23,14 +23,16 @@ use super::{Link, Mesh, Role};
 
 /// Handles admin calls of other nodes.
 #[derive(Clone)]
-pub struct AdminHandler(Rc<dyn Fn(AdminCall) -> Answering>);
+pub struct AdminHandler(Rc<dyn Fn(PeerIdentity, AdminCall) -> Answering>);
 
 type Answering = Pin<Box<dyn Future<Output = AdminAnswer>>>;
 
 impl AdminHandler {
-    /// Creates a handler that calls `answer`.
-    pub fn new<F: Future<Output = AdminAnswer> + 'static>(answer: impl Fn(AdminCall) -> F + 'static) -> Self {
-        Self(Rc::new(move |call| Box::pin(answer(call))))
+    /// Creates a handler that calls `answer` with the node at the other end of the tunnel, which may have forwarded the call.
+    pub fn new<F: Future<Output = AdminAnswer> + 'static>(
+        answer: impl Fn(PeerIdentity, AdminCall) -> F + 'static,
+    ) -> Self {
+        Self(Rc::new(move |peer, call| Box::pin(answer(peer, call))))
     }
 }
 
@@ -167,7 +169,7 @@ impl Mesh {
                     report.encode(&mut answer)?;
                 } else {
                     self.on_demand.record_call(&link.peer.node);
-                    (self.admin.0)(call).await.encode(&mut answer)?;
+                    (self.admin.0)(link.peer.clone(), call).await.encode(&mut answer)?;
                 }
             }
             kind => return Err(format!("unexpected kind {kind:?} of a stream on a control tunnel").into()),

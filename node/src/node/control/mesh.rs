@@ -95,7 +95,7 @@ pub(super) fn parts(
         gossip_in,
         gossip_contacts,
         members: Arc::clone(&resources.members),
-        admin: AdminHandler::new(move |call| admin::answer_remote(Arc::clone(&admin), call)),
+        admin: AdminHandler::new(move |peer, call| admin::answer_peer(Arc::clone(&admin), peer, call)),
         cordons: Arc::clone(&resources.cordons),
         history: fleet.history.clone(),
     }

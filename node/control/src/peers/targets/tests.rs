@@ -60,7 +60,7 @@ fn mesh() -> Rc<Mesh> {
         view: watch::channel(Arc::default()).1,
         gossip_in: tokio::sync::mpsc::channel(1).0,
         gossip_contacts: tokio::sync::mpsc::channel(1).0,
-        admin: AdminHandler::new(|_| async { AdminAnswer { status: 200, body: "".into() } }),
+        admin: AdminHandler::new(|_, _| async { AdminAnswer { status: 200, body: "".into() } }),
         history: None,
     };
     let dial = [("nat-1".parse().unwrap(), LOOPBACK)].into();
