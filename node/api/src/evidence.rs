@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 pub struct EvidenceQuery {
     /// The id of the tenant.
     pub tenant: String,
-    /// A month in UTC, such as `2026-12`; by default the current one.
+    /// A month in UTC, such as `2026-12`; by default the current one, from the first record on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month: Option<String>,
-    /// The life of the tenant; by default that of the tenant which has the id now, or has had it last.
+    /// The life of the tenant; by default that of the tenant which has the id now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub life: Option<String>,
 }

@@ -2,6 +2,7 @@
 //!
 //! The recorder asks, and every worker answers. So the recorder knows up to which moment it has all counts.
 
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_node_policy::policy::{ClientCountry, ModelTarget, Policy, Tenant};
@@ -15,6 +16,12 @@ pub struct EvidenceQueue {
     /// For each worker, the last round that it has answered.
     answered: watch::Sender<Vec<u64>>,
     batch: Mutex<TallyBatch>,
+    /// Whether the last attempt to save counts or to sign a record has failed.
+    pub is_failing: AtomicBool,
+    /// The records that this process has signed.
+    pub records: AtomicU64,
+    /// Those of them that report lost time or lost counts.
+    pub gaps: AtomicU64,
 }
 
 /// What workers have handed over.
@@ -100,6 +107,9 @@ impl EvidenceQueue {
             asked: watch::Sender::new(0),
             answered: watch::Sender::new(vec![0; workers]),
             batch: Mutex::default(),
+            is_failing: AtomicBool::new(false),
+            records: AtomicU64::new(0),
+            gaps: AtomicU64::new(0),
         }
     }
 

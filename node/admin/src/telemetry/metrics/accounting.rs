@@ -1,10 +1,10 @@
-//! Metrics of consumers, operations and usage records.
+//! Metrics of consumers, operations, usage records and evidence.
 
 use std::sync::atomic::Ordering;
 
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_shared::Moment;
-use graticule_node_state::{Accounting, UsageQueue};
+use graticule_node_state::{Accounting, EvidenceQueue, UsageQueue};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 /// Adds the metric families of consumers if there are any, and those of usage records if they are enabled.
@@ -32,6 +32,21 @@ pub(super) fn write(
     if let Some(queue) = accounting.usage.get() {
         write_usage(queue, page);
     }
+    if let Some(queue) = accounting.evidence.get() {
+        write_evidence(queue, page);
+    }
+}
+
+fn write_evidence(queue: &EvidenceQueue, page: &mut Exposition) {
+    let help = "Whether the last attempt to save or sign evidence has succeeded: 1 or 0.";
+    let is_writable = !queue.is_failing.load(Ordering::Relaxed);
+    page.single("graticule_evidence_writable", Kind::Gauge, help, is_writable.into());
+    let help = "Records of evidence that were signed.";
+    let records = queue.records.load(Ordering::Relaxed);
+    page.single("graticule_evidence_records_total", Kind::Counter, help, records as f64);
+    let help = "Records of evidence that report lost time or lost counts.";
+    let gaps = queue.gaps.load(Ordering::Relaxed);
+    page.single("graticule_evidence_gaps_total", Kind::Counter, help, gaps as f64);
 }
 
 fn write_usage(queue: &UsageQueue, page: &mut Exposition) {
