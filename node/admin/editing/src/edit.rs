@@ -4,6 +4,7 @@ use graticule_node_policy::policy::HostPattern;
 use serde_json::Value;
 
 use crate::apis;
+use crate::applications;
 use crate::domains::{self, DOMAINS, HOST, PROOFS};
 use crate::json::{InvalidValue, Object, merge, without_nulls};
 use crate::pointer::child;
@@ -40,7 +41,7 @@ pub enum Target {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
     /// Creates or replaces it. A tenant keeps `consumers`, `domains`, `suspended`, `owner`, `metadata` and `values`, and a
-    /// consumer `keys`, `models` and `pending`, unless the object has them.
+    /// consumer `keys`, `models` and `pending`, unless the object has them. Applications stay, with their teams and scopes.
     Put(Object),
     /// Creates it, and fails if it exists with other contents.
     Create(Object),
@@ -148,6 +149,9 @@ impl Target {
             && *self == Self::Tenant
         {
             apis::keep_uploaded(&mut new, old);
+            applications::keep_applications(&mut new, old);
+        } else if let Some(old) = old {
+            applications::keep_team(&mut new, old);
         }
         for (key, kept) in old.map(|old| values::for_plan_of(&new, old)).unwrap_or_default() {
             if values::KEPT.contains(&key.as_str()) {

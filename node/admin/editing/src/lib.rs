@@ -3,6 +3,7 @@
 //! Apart from consumers, their keys, domains, APIs and values, the crate knows no key of a document. The policy crate validates the result.
 
 mod apis;
+mod applications;
 mod domains;
 mod edit;
 mod json;
@@ -14,6 +15,7 @@ mod transplant;
 mod values;
 
 pub use apis::{DEFAULT_PREFIX, PATH_PREFIX, apis};
+pub use applications::{ApplicationEdit, ApplicationError, Operation, key_id};
 pub use domains::{PROOFS, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};

@@ -92,7 +92,7 @@ fn key_lists(document: &mut Object) -> impl Iterator<Item = (&String, &mut Vec<V
     consumers.filter_map(|(name, consumer)| Some((name, consumer.get_mut(KEYS)?.as_array_mut()?)))
 }
 
-fn seconds(time: &Value) -> Option<u64> {
+pub(crate) fn seconds(time: &Value) -> Option<u64> {
     let node =
         Node { location: Location::Document, value: toml_tree::Value::Text(time.as_str()?.to_owned()) };
     unix_time(&Diagnostics::new(""), &node)
