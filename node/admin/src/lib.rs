@@ -80,6 +80,7 @@ mod why;
 mod why_gate;
 mod why_model;
 mod why_pool;
+mod why_portal;
 mod why_url;
 
 pub use access::Access;

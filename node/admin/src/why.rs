@@ -8,13 +8,14 @@ use graticule_node_api::{Candidate, Problem, Why, WhyQuery, WhyStage};
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_mesh::framing::AdminCall;
 use graticule_node_mesh::mesh::{Condition, TunnelStatus};
-use graticule_node_policy::policy::{ClientCountry, TenantIndex};
-use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain};
+use graticule_node_policy::policy::{ClientCountry, Tenant, TenantIndex};
+use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain, explain_portal};
 
 use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{
-    AdminState, budget_states, current_rules, pools, problem, problems, remote, responses, why_pool, why_url,
+    AdminState, budget_states, current_rules, pools, problem, problems, remote, responses, why_pool,
+    why_portal, why_url,
 };
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
@@ -64,9 +65,13 @@ async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why
 
 fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let snapshot = state.shared.snapshot();
-    let query = &why_url::resolve(&snapshot.policy, query)?;
+    let resolved = why_url::resolve(&snapshot.policy, query)?;
+    let query = &resolved.query;
     let tenant = responses::find_tenant(&snapshot, &query.tenant)?;
     let document = snapshot.policy.tenant(tenant).ok_or_else(problems::panicked)?;
+    if resolved.is_portal {
+        return of_portal(state, &snapshot, document, query);
+    }
     let query = &why_model::complete(query, document).map_err(problems::bad_query)?;
     let request = Request::read(query).map_err(bad_query)?;
     let mut decided =
@@ -157,6 +162,28 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         sources: pools::sources_of(&snapshot, tenant, state.clock.now()),
         shared_pool_region,
         ..described
+    })
+}
+
+fn of_portal(
+    state: &AdminState,
+    snapshot: &Snapshot,
+    tenant: &Tenant,
+    query: &WhyQuery,
+) -> Result<Why, Problem> {
+    let request = Request::read(query).map_err(bad_query)?;
+    let mut decided = explain_portal(snapshot, tenant.portal_host.as_deref().unwrap_or_default(), query.ip);
+    state.shared.confirmations.enforce(snapshot, &mut decided, &*state.clock);
+    let stage = match decided.decision {
+        Decision::Refuse(Reason::TenantSuspended) => suspension(),
+        _ => why_portal::stage(&snapshot.policy.fleet, tenant),
+    };
+    let tunnels = Arc::clone(&state.tunnels.borrow());
+    let names = RegionNames { snapshot, own: &state.region };
+    Ok(Why {
+        plan: tenant.plan.as_ref().map(ToString::to_string),
+        stages: current_rules::stage(state, tenant).into_iter().chain([stage]).collect(),
+        ..describe(&names, &tunnels, &decided, &request)
     })
 }
 

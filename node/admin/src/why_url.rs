@@ -9,14 +9,21 @@ use http::{Method, Uri, Version};
 
 use super::{problem, problems};
 
+/// A question whose tenant is known by its id.
+pub(super) struct Resolved {
+    pub(super) query: WhyQuery,
+    /// Whether it has named the host of the tenant's portal.
+    pub(super) is_portal: bool,
+}
+
 /// Replaces a URL or host in `query` by the id of its tenant and its path. A word such as `localhost` is a host only
 /// if a tenant claims it by name, and none has it as its id.
-pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<WhyQuery, Problem> {
+pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<Resolved, Problem> {
     let written = query.tenant.as_str();
     let is_id = written.parse::<TenantId>().is_ok_and(|id| policy.tenant_by_id(&id).is_some());
     let is_host = written.contains(['.', ':', '/']) || policy.claims.owner_of_host(written).is_some();
     if is_id || !is_host {
-        return Ok(query.clone());
+        return Ok(Resolved { query: query.clone(), is_portal: false });
     }
     let invalid = || {
         let found = shortened(written);
@@ -43,7 +50,8 @@ pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<WhyQuery, Pro
         );
         return Err(problem(404, "unknown-tenant", "Unknown tenant", detail));
     };
-    Ok(WhyQuery { tenant: tenant.id.to_string(), path: target.clone(), ..query.clone() })
+    let query = WhyQuery { tenant: tenant.id.to_string(), path: target.clone(), ..query.clone() };
+    Ok(Resolved { query, is_portal: tenant.is_portal_host(host.name()) })
 }
 
 /// Parses a URL whose scheme may be missing. The scheme does not select the tenant.

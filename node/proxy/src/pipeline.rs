@@ -8,7 +8,8 @@
 //! ```
 //!
 //! These four modules have the order of the phases, and the others their details. On routes to models, [`models`] takes
-//! the place of `in_region`, and [`fields`] wraps both. What outlives a request belongs to the [`Gateway`](crate::gateway::Gateway).
+//! the place of `in_region`, and [`fields`] wraps both. For the host of a portal, [`portal`] takes that place.
+//! What outlives a request belongs to the [`Gateway`](crate::gateway::Gateway).
 
 use graticule_node_routing::retry::Failure;
 
@@ -34,6 +35,7 @@ mod models;
 mod other_pools;
 mod parse;
 mod pool;
+mod portal;
 mod route;
 mod validation;
 

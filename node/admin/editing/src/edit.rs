@@ -81,7 +81,7 @@ impl Edit {
         let new = match new {
             Some(new) if self.target == Target::Tenant => {
                 let new = values::with_records_of(current, new).map_err(EditError::Invalid)?;
-                Some(with_proofs_of(current, new).map_err(EditError::Invalid)?)
+                Some(with_proofs_of(current, with_epoch_of(current, new)).map_err(EditError::Invalid)?)
             }
             other => other,
         };
@@ -98,7 +98,8 @@ impl Edit {
     pub fn changes_only_access(old: &Object, new: &Object) -> bool {
         let mut keys = old.keys().chain(new.keys());
         keys.all(|key| {
-            [CONSUMERS, SUSPENDED, DOMAINS, PROOFS].contains(&key.as_str()) || old.get(key) == new.get(key)
+            [CONSUMERS, SUSPENDED, DOMAINS, PROOFS, PORTAL_EPOCH].contains(&key.as_str())
+                || old.get(key) == new.get(key)
         })
     }
 }
@@ -266,6 +267,18 @@ fn with_proofs_of(old: Option<&Object>, mut new: Object) -> Result<Object, Inval
     Ok(new)
 }
 
+/// Keeps the higher `portal_epoch`, so that no document that was read earlier brings back sessions that were ended since.
+fn with_epoch_of(old: Option<&Object>, mut new: Object) -> Object {
+    let kept = old.and_then(|old| old.get(PORTAL_EPOCH)?.as_u64());
+    // A value that is no number stays, so that it is reported.
+    let is_behind =
+        |kept: &u64| new.get(PORTAL_EPOCH).is_none_or(|sent| sent.as_u64().is_some_and(|sent| sent < *kept));
+    if let Some(kept) = kept.filter(is_behind) {
+        new.insert(PORTAL_EPOCH.to_owned(), kept.into());
+    }
+    new
+}
+
 fn named_domain(host: &HostPattern) -> Object {
     Object::from_iter([(HOST.to_owned(), host.to_string().into())])
 }
@@ -327,6 +340,7 @@ fn with_key(mut consumer: Object, name: &str, new: Option<Object>) -> Object {
 
 const CONSUMERS: &str = "consumers";
 const SUSPENDED: &str = "suspended";
+const PORTAL_EPOCH: &str = "portal_epoch";
 const PENDING: &str = "pending";
 const KEYS: &str = "keys";
 const MODELS: &str = "models";

@@ -66,7 +66,8 @@ fn url_or_host_selects_the_tenant_and_the_path() {
     ]);
     let resolve = |written: &str| {
         let query =
-            why_url::resolve(&policy, &WhyQuery { tenant: written.to_owned(), ..WhyQuery::default() });
+            why_url::resolve(&policy, &WhyQuery { tenant: written.to_owned(), ..WhyQuery::default() })
+                .map(|resolved| resolved.query);
         query
             .map(|query| format!("{} {}", query.tenant, query.path.unwrap_or_default()))
             .map_err(|problem| problem.status)

@@ -19,6 +19,7 @@ mod dns_zone;
 mod fleet;
 mod mode;
 mod pool;
+mod portal;
 mod proof;
 mod provider;
 mod receiving;
@@ -50,6 +51,8 @@ pub use pool::{
     Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
     SecretId, Service,
 };
+pub(crate) use portal::ClientSecret;
+pub use portal::{Approval, ListedApi, Logo, Portal, SignIn};
 pub use proof::{HostProof, ProofState};
 pub use provider::{ListedModel, ModelAlias, ModelTarget, Models, Provider, ProviderName, Venue};
 pub use receiving::Receiving;

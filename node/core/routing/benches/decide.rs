@@ -119,7 +119,7 @@ fn id(number: u32) -> String {
 
 fn claim(number: u32) -> Claim {
     let host = Some(HostPattern::Exact(format!("{}.example", id(number))));
-    Claim { host, path_prefix: None, header: None, credential: None, port: None }
+    Claim { host, path_prefix: None, header: None, credential: None, port: None, is_portal: false }
 }
 
 fn pool() -> Pool {

@@ -74,10 +74,14 @@ struct Stages<'a> {
 impl Stages<'_> {
     fn run(&self, rationale: &mut Rationale) -> Result<Decision, Reason> {
         let Self { snapshot, request, tenant, document, .. } = *self;
-        if !document.rules_agree(&request.content(), request.alternatives) {
+        let rules = if let Some(portal) = document.portal_at(request.host) {
+            rationale.is_portal = true;
+            &portal.residency
+        } else if document.rules_agree(&request.content(), request.alternatives) {
+            document.residency_for(request.path)
+        } else {
             return Err(Reason::BadRequest);
-        }
-        let rules = document.residency_for(request.path);
+        };
         let permission = self.permission(rules, rationale);
         // Check the server name and redirects before rules refuse the request, but after `record_here`
         // is known.
@@ -85,7 +89,12 @@ impl Stages<'_> {
         if document.mode != request.arrival.mode() && !tenant::is_cleartext_for_service(document, request) {
             return Err(Reason::Misdirected);
         }
-        if tenant::redirects_to_https(document, request) {
+        let is_redirected = if rationale.is_portal {
+            tenant::portal_needs_https(request)
+        } else {
+            tenant::redirects_to_https(document, request)
+        };
+        if is_redirected {
             return self.redirect();
         }
         let permission = permission?;
@@ -96,7 +105,7 @@ impl Stages<'_> {
         if document.suspended {
             return Err(Reason::TenantSuspended);
         }
-        match self.screen()? {
+        match self.screen(rationale.is_portal)? {
             Some(answer) => Ok(Decision::Respond { tenant, answer }),
             None => self.route(&permission, rationale),
         }
@@ -126,9 +135,15 @@ impl Stages<'_> {
 
     /// Applies the request policies that need no credentials.
     #[inline]
-    fn screen(&self) -> Result<Option<Answer>, Reason> {
+    fn screen(&self, is_portal: bool) -> Result<Option<Answer>, Reason> {
         let Some(gate) = &self.document.gate else { return Ok(None) };
-        gate::screen(gate, &self.request.screened(), &self.snapshot.feeds)
+        if is_portal {
+            return gate::screen_portal(gate, self.request.client, &self.snapshot.feeds).map(|()| None);
+        }
+        let answer = gate::screen(gate, &self.request.screened(), &self.snapshot.feeds)?;
+        let is_from_portal = self.document.portal_host.is_some()
+            && gate::is_portal_preflight(self.document, &self.request.content());
+        Ok(if is_from_portal { Some(Answer::PortalPreflight) } else { answer })
     }
 
     /// Selects the nearest region that is able to serve the request, and a pool if it is this node's region.
@@ -137,6 +152,7 @@ impl Stages<'_> {
         let Self { snapshot, request, tenant, document, .. } = *self;
         let tenant_lookup = TenantLookup::new(&document.id);
         let split = match &document.forward_http {
+            _ if rationale.is_portal => TrafficSplit::portal(),
             Some(split) if request.arrival == ClientTransport::Cleartext => split,
             _ => document.split_for(&request.content()),
         };
@@ -160,9 +176,10 @@ impl Stages<'_> {
         }
         let Some(region) = region else {
             // A tenant that has only models or rules has nothing for other requests.
-            let is_unknown =
-                document.models.is_some() && !split.is_models() && document.all_pools().next().is_none()
-                    || document.has_only_rules() && split == TrafficSplit::UNNAMED;
+            let is_unknown = document.models.is_some()
+                && split.without_backends().is_none()
+                && document.all_pools().next().is_none()
+                || document.has_only_rules() && split == TrafficSplit::UNNAMED;
             return Err(if is_unknown { Reason::UnknownTenant } else { Reason::NoCompliantRegion });
         };
         if region != snapshot.here.region {
@@ -196,6 +213,17 @@ pub fn explain(
         Stages { snapshot, request: &request, tenant, document, is_explained: true }.run(&mut rationale)
     });
     ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
+}
+
+/// Like [`explain`], for the start page of the portal at `host`.
+pub fn explain_portal(snapshot: &Snapshot, host: &str, client: Option<IpAddr>) -> ExplainedDecision {
+    let path = NormalizedPath { path: "/".into(), alternatives: Vec::new() };
+    let headers = explained_headers();
+    identify_and_route(
+        snapshot,
+        &Request { host, client, ..Request::typical(&Method::GET, &path, &headers) },
+        true,
+    )
 }
 
 /// Returns the headers of a hypothetical request, which has arrived over TLS.
@@ -252,6 +280,27 @@ pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(Tenan
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
 }
 
+/// Like [`serve`], for a request that the edge has taken for one to the tenant's portal at `host`. Whatever this node's
+/// documents forbid fails with [`Reason::PolicySkew`]. `address` is `None` if the edge has not passed it on.
+pub fn serve_portal(
+    snapshot: &Snapshot,
+    tenant: &TenantId,
+    host: &str,
+    client: ClientCountry,
+    address: Option<IpAddr>,
+) -> Result<TenantIndex, Reason> {
+    let index = snapshot.policy.tenant_by_id(tenant).ok_or(Reason::PolicySkew)?;
+    let document = snapshot.policy.tenant(index).ok_or(Reason::PolicySkew)?;
+    let portal = document.portal_at(host).ok_or(Reason::PolicySkew)?;
+    let is_kept_out = address.is_some()
+        && document
+            .gate
+            .as_ref()
+            .is_some_and(|gate| gate::screen_portal(gate, address, &snapshot.feeds).is_err());
+    let is_permitted = residency::permits_relayed(&portal.residency, client, snapshot.here.region);
+    if is_permitted && !is_kept_out && !document.suspended { Ok(index) } else { Err(Reason::PolicySkew) }
+}
+
 /// Selects a pool of this region: that of the request's session if it takes requests, or else one by the shares.
 #[inline]
 fn select_pool(
@@ -272,8 +321,12 @@ fn select_pool(
 
 /// Returns the regions in which a request for `path` may be served.
 pub fn permitted_regions(tenant: &Tenant, path: &str, client: ClientCountry) -> RegionSet {
-    residency::permission(tenant.residency_for(path), client)
-        .map_or(RegionSet::EMPTY, |permission| permission.all)
+    regions_by(tenant.residency_for(path), client)
+}
+
+/// Returns the regions that `rules` permit for a client.
+pub(crate) fn regions_by(rules: &Residency, client: ClientCountry) -> RegionSet {
+    residency::permission(rules, client).map_or(RegionSet::EMPTY, |permission| permission.all)
 }
 
 /// Returns the tenant of a connection that is passed to a backend of this region, if this node's documents permit that.

@@ -9,10 +9,10 @@ use graticule_gossip_core::RegionName;
 use graticule_node_base::{RegionIndex, Revocation};
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_policy::policy::{
-    ClientCountry, Life, Mode, Policy, Receive, Tenant, TenantId, TenantIndex, Venue,
+    ClientCountry, Life, Mode, Policy, Receive, Residency, Tenant, TenantId, TenantIndex, Venue,
 };
 
-use crate::decide::{Snapshot, admits_connection, permitted_regions};
+use crate::decide::{Snapshot, admits_connection, regions_by};
 use crate::providers::ProviderRules;
 use crate::termination::receiving_regions;
 
@@ -25,6 +25,8 @@ pub struct OpenRequest<'a> {
     pub tenant: &'a Tenant,
     /// Whether it is a whole connection. A TLS service may also have requests in cleartext.
     pub is_connection: bool,
+    /// Whether it is for the tenant's portal.
+    pub is_portal: bool,
     pub path: &'a NormalizedPath<'a>,
     /// The client's country, as far as `policy` has asked for it.
     pub country: ClientCountry,
@@ -62,9 +64,12 @@ impl OpenRequest<'_> {
     /// Returns its tenant in `snapshot`, or why it must end.
     pub fn review<'s>(&self, snapshot: &'s Snapshot) -> Result<&'s Tenant, Revocation> {
         let (index, tenant) = same_tenant(snapshot, &self.tenant.id, &self.tenant.life)?;
+        if self.is_portal {
+            return self.review_visit(snapshot, tenant).map(|()| tenant);
+        }
         let alternatives = self.path.alternatives.iter().map(String::as_str);
         for path in std::iter::once(&*self.path.path).chain(alternatives) {
-            self.check_residency(snapshot, tenant, path)?;
+            self.check_residency(snapshot, tenant.residency_for(path))?;
         }
         if tenant.suspended {
             return Err(Revocation::TenantSuspended);
@@ -73,7 +78,7 @@ impl OpenRequest<'_> {
             &snapshot.policy.fleet,
             tenant,
             &self.path.path,
-            self.country(snapshot, tenant, &self.path.path),
+            self.country(snapshot, tenant.residency_for(&self.path.path)),
         );
         if !self.providers.iter().all(|provider| self.keeps_provider(rules, provider)) {
             return Err(Revocation::Provider);
@@ -93,8 +98,14 @@ impl OpenRequest<'_> {
         Ok(tenant)
     }
 
-    fn check_residency(&self, snapshot: &Snapshot, tenant: &Tenant, path: &str) -> Result<(), Revocation> {
-        let permitted = permitted_regions(tenant, path, self.country(snapshot, tenant, path));
+    fn review_visit(&self, snapshot: &Snapshot, tenant: &Tenant) -> Result<(), Revocation> {
+        let portal = tenant.portal.as_ref().ok_or(Revocation::Service)?;
+        self.check_residency(snapshot, &portal.residency)?;
+        if tenant.suspended { Err(Revocation::TenantSuspended) } else { Ok(()) }
+    }
+
+    fn check_residency(&self, snapshot: &Snapshot, rules: &Residency) -> Result<(), Revocation> {
+        let permitted = regions_by(rules, self.country(snapshot, rules));
         // Regions have other indexes in another fleet document.
         let is_permitted = |name: &RegionName| {
             snapshot.policy.fleet.region_by_name(name).is_some_and(|region| permitted.contains(region))
@@ -105,7 +116,7 @@ impl OpenRequest<'_> {
         }
         // A node that passes TLS through reads nothing.
         let is_encrypted = self.is_connection && self.tenant.mode == Mode::Tls;
-        let is_restricted = tenant.residency_for(path).receive == Receive::Allowed && !is_encrypted;
+        let is_restricted = rules.receive == Receive::Allowed && !is_encrypted;
         let is_inside = match self.edge {
             Edge::Here { .. } => permitted.contains(snapshot.here.region),
             Edge::Peer(region) => is_permitted(region),
@@ -114,8 +125,8 @@ impl OpenRequest<'_> {
     }
 
     /// Locates the client if only the new rules depend on its country.
-    fn country(&self, snapshot: &Snapshot, tenant: &Tenant, path: &str) -> ClientCountry {
-        if tenant.residency_for(path).by_client.is_empty() {
+    fn country(&self, snapshot: &Snapshot, rules: &Residency) -> ClientCountry {
+        if rules.by_client.is_empty() {
             return ClientCountry::NotAsked;
         }
         if self.country != ClientCountry::NotAsked {

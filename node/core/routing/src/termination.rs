@@ -7,7 +7,7 @@ use graticule_geo::Location;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{Condition, PeerState, TenantLookup};
-use graticule_node_policy::policy::{ClientCountry, Mode, Receiving, Tenant};
+use graticule_node_policy::policy::{ClientCountry, Mode, Receive, Receiving, Tenant};
 use graticule_node_shared::{Moment, PeerId};
 
 use crate::decide::Snapshot;
@@ -32,7 +32,11 @@ pub fn decide<'s>(snapshot: &'s Snapshot, server_name: &str, client: Option<IpAd
     if tenant.mode == Mode::Tls {
         return Termination::Backend;
     }
-    match receiving_regions(snapshot, tenant, client) {
+    let regions = match tenant.portal_at(server_name) {
+        Some(portal) if portal.residency.receive == Receive::Allowed => Some(tenant.portal_regions()),
+        _ => receiving_regions(snapshot, tenant, client),
+    };
+    match regions {
         Some(regions) if !regions.contains(snapshot.here.region) => Termination::Elsewhere(tenant, regions),
         _ => Termination::Here,
     }

@@ -35,6 +35,7 @@ mod liveness;
 mod log_sender;
 mod password_checks;
 mod peer_reports;
+mod portal_queue;
 mod quota_control;
 mod reloads;
 mod request_tails;
@@ -62,6 +63,7 @@ pub use liveness::WorkerLiveness;
 pub use log_sender::LogSender;
 pub use password_checks::{PasswordChecks, PasswordResults};
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
+pub use portal_queue::{PortalQueue, PortalRequest, PortalResponder, PortalResponse};
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
 pub use request_tails::{RequestTails, TailReader, TailRecord};
@@ -108,6 +110,7 @@ pub struct NodeState {
     pub feeds: ArcSwap<FeedStatuses>,
     pub key_uses: KeyUses,
     pub passwords: PasswordChecks,
+    pub portal: PortalQueue,
     pub cache: ResponseCache,
     pub models: ModelState,
     pub firewall: Arc<Firewall>,
@@ -203,6 +206,7 @@ impl NodeState {
             feeds: ArcSwap::default(),
             key_uses: KeyUses::default(),
             passwords: PasswordChecks::default(),
+            portal: PortalQueue::default(),
             cache: ResponseCache::default(),
             models: ModelState::default(),
             firewall: Arc::default(),

@@ -196,6 +196,7 @@ impl Terms {
             tenant: before,
             // A client's own `CONNECT` is refused, or has become an upgrade.
             is_connection: matches!(&self.origin.head, HeldHead::Whole(head) if head.method == Method::CONNECT),
+            is_portal: matches!(&self.origin.head, HeldHead::Whole(head) if before.is_portal_host(head.authority.host())),
             // The path has been read before. If it could not be, no rule would permit it.
             path: &path::read(self.raw_path()).map_err(|_| Revocation::Residency)?,
             country: self.placement.country,

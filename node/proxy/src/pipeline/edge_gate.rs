@@ -85,7 +85,7 @@ impl EdgeGate {
     ) -> bool {
         let tenant =
             rationale.tenant.and_then(|index| Some((index, snapshot.policy.tenant(index)?.gate.as_deref()?)));
-        let Some((tenant, gate)) = tenant else {
+        let Some((tenant, gate)) = tenant.filter(|_| !rationale.is_portal) else {
             self.0 = None;
             return false;
         };
@@ -274,6 +274,12 @@ impl EdgeGate {
             url.is_secure,
             response.headers_mut(),
         );
+        if applied.route().openapi.is_some()
+            && let Some(tenant) = self.0.as_ref().and_then(|state| state.active.policy.tenant(state.tenant))
+            && tenant.portal_host.is_some()
+        {
+            gate::permit_portal(tenant, &request.headers, response.headers_mut());
+        }
         // Header rules must not share what depends on the client.
         if self.has_fields() && applied.gate.has_field_exceptions(applied.routes) {
             gate::make_private(response.headers_mut());

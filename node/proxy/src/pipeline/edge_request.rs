@@ -109,6 +109,12 @@ impl Routed {
         matches!(self.explained.decision, Decision::Local { .. } | Decision::Relay { .. })
     }
 
+    /// Returns whether the request is for its tenant's portal.
+    #[inline]
+    pub(super) fn is_portal(&self) -> bool {
+        self.explained.rationale.is_portal
+    }
+
     /// Returns whether the request would be forwarded if one of its regions were usable.
     #[inline]
     pub(super) fn lacks_region(&self) -> bool {

@@ -25,7 +25,7 @@ pub(super) async fn forward(edge: &mut EdgeRequest, routed: &mut Routed, caching
             Box::pin(await_region(edge, routed)).await?;
         }
         if edge.facts.request.is_deduplicated {
-            let tenant = routed.tenant().map(AsRef::as_ref);
+            let tenant = routed.tenant().filter(|_| !routed.is_portal()).map(AsRef::as_ref);
             idempotency::review(tenant, &mut edge.facts, &edge.failover)
                 .map_err(|reason| edge.refusal(reason))?;
         }

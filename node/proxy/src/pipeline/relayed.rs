@@ -18,8 +18,8 @@ use http::Version;
 use super::cache::region::CachedInRegion;
 use super::fields::{FieldStage, Next};
 use super::models::{ModelStage, own_responses};
-use super::regional::{CacheDuty, RegionalHead, RegionalRequest};
-use super::{evidence, in_region, last_message, parse, pool};
+use super::regional::{CacheDuty, RegionalHead, RegionalRequest, RegionalScope};
+use super::{evidence, in_region, last_message, parse, pool, portal};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, HeldHead, LoggedHead, Origin, RequestRecord, SharedSnapshot};
 use crate::informational::InformationalSender;
@@ -57,6 +57,11 @@ impl RelayedRequest {
         let Self { ref gateway, tenant, pool, ref gate, ref body, ref mut record, ref mut request, .. } =
             *self;
         let snapshot: &Snapshot = &self.snapshot;
+        if pool == PoolIndex::PORTAL {
+            let scope = RegionalScope { gateway, snapshot, tenant, slot: record.slot() };
+            let result = record.slot().eviction().unless_evicted(portal::serve(scope, request, body)).await;
+            return result.ok_or(Reason::RequestTimeout)?.map_err(|failure| failure.reason);
+        }
         let content_rule = self.content_rule;
         let target = pool::target(gateway, snapshot, tenant, pool, &request.headers);
 

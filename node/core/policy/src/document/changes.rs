@@ -21,6 +21,7 @@ mod gate;
 mod part;
 mod plan;
 mod pool;
+mod portal;
 mod requests;
 mod residency;
 mod rule_policies;
@@ -85,7 +86,7 @@ pub fn widens_or_opens(before: &LoadedDocuments, after: &LoadedDocuments) -> boo
 }
 
 /// Returns whether the documents differ only in what a service does to its customers every day: it adds, suspends,
-/// resumes and removes tenants, changes their API keys and limits, and records proofs of their hosts. Unless a tenant
+/// resumes and removes tenants, changes their API keys and limits, ends the sessions of their portals, and records proofs of their hosts. Unless a tenant
 /// [takes over](takeovers) requests, none of this changes where a request is served.
 pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
     let [old_plans, new_plans] =
@@ -94,6 +95,7 @@ pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
         Versions::Added(_) | Versions::Removed(_) => true,
         Versions::Both(TenantVersion { document: old, .. }, TenantVersion { document: new, .. }) => {
             old.has_routing_of(new)
+                && old.portal_epoch <= new.portal_epoch
                 && old.claims_differ_only_by_proofs(new)
                 && gate::differ_only_in_keys_and_limits(old, new)
         }

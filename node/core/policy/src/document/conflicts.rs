@@ -80,7 +80,9 @@ fn same_claim(tenants: &[Claimant<'_>], found: &MatchConflict) -> Conflict {
     let there = first_claimant.place(there);
     let claim = &claimant.claims[found.second_claim].value;
     let same = first_claimant.claims[found.first_claim].value == *claim;
+    let has_portal = claim.is_portal || first_claimant.claims[found.first_claim].value.is_portal;
     let (by, remedy) = match claim.credential.as_deref() {
+        _ if has_portal => ("", "a portal shares its host with nothing, so give one of them another host"),
         Some(CredentialMatch::ApiKeys(_)) => {
             ("", "no two tenants of one host and path can have the same key")
         }
@@ -236,7 +238,9 @@ fn claim_values(claims: &[Located<TenantMatch>]) -> Vec<TenantMatch> {
 /// Returns the policy of `documents`, whose resolved forms are `tenants`; `None` if they conflict.
 pub(super) fn build_policy(documents: &Documents, tenants: Vec<Arc<Tenant>>) -> Option<Policy> {
     let claims = tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), &tenant.claims));
-    let gates = tenants.iter().filter_map(|tenant| Some((tenant.gate.as_deref()?, tenant.claims.iter())));
+    let gates = tenants.iter().filter_map(|tenant| {
+        Some((tenant.gate.as_deref()?, tenant.claims.iter().filter(|claim| !claim.is_portal)))
+    });
     Some(Policy {
         client_authorities: ClientAuthorities::build(gates),
         preserves_header_case: tenants.iter().any(|tenant| tenant.preserves_header_case()),

@@ -354,6 +354,14 @@ const KEYS: &[FormatRow] = &[
     (6, "proofs", "*:proof"),
     (6, "proof", "state token"),
     (6, "tenant", "unconfirmed_max"),
+    (6, "tenant", "portal:portal portal_epoch"),
+    (6, "portal", "host approval calls title logo colour sign_in:portal_sign_in"),
+    (
+        6,
+        "portal_sign_in",
+        "issuer client_id secret issuer_ca scopes claims:free admins:portal_admins teams_claim",
+    ),
+    (6, "portal_admins", "claims:free"),
 ];
 
 #[cfg(test)]

@@ -106,6 +106,7 @@ const TENANT_KEYS: &[&str] = &[
     "billing_change",
     "metadata",
     "owner",
+    "portal_epoch",
 ];
 /// The further keys of a signer with `may_route`.
 const ROUTING_KEYS: &str = "within_plan content route pools named_pools mode forward_http redirect_http informational \

@@ -166,7 +166,10 @@ pub(super) fn read(
     let plan = read_text(source, &diagnostics).and_then(|text| {
         let text = Arc::new(text);
         let tree = merge(&text.entries, &specimen_keys(), |_| true).tree;
-        warn_about_placeholders(&tree, &diagnostics);
+        // A portal replaces `{id}` when it is used, and reports it elsewhere.
+        for entry in tree.as_table().unwrap_or_default().iter().filter(|entry| entry.key != "portal") {
+            warn_about_placeholders(&entry.node, &diagnostics);
+        }
         let origin = Origin { plan: Some(&text), is_part: true, ..Origin::default() };
         let specimen = reading::read(&tree, &origin, &diagnostics, files).document?;
         if !diagnostics.has_errors() {
@@ -197,6 +200,7 @@ fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
         let help = match entry.key.as_str() {
             "id" => "each tenant has its own; write `{id}` where a host, path or header needs it",
             "domains" | "proofs" => "they belong to one tenant; give the plan its hosts in `[[match]]`",
+            "portal_epoch" => "it belongs to one tenant, whose sessions it ends",
             key if TENANT_KEYS.contains(&key) => {
                 "it belongs to one tenant; `[adjustable]` says which values it may have"
             }
@@ -282,7 +286,8 @@ fn warn_about_placeholders(node: &Node, diagnostics: &Diagnostics) {
 
 /// An id that is valid wherever `{id}` is replaced, and that operators do not write.
 pub(super) const SPECIMEN_ID: &str = "0id0";
-const TENANT_KEYS: [&str; 6] = ["owner", "metadata", "within_plan", "values", "top_ups", "billing_change"];
+const TENANT_KEYS: [&str; 7] =
+    ["portal_epoch", "owner", "metadata", "within_plan", "values", "top_ups", "billing_change"];
 const TEMPLATES_MAX: usize = 1_024;
 
 #[cfg(test)]

@@ -20,7 +20,8 @@ use super::tenant::{
 };
 use crate::policy::{
     Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PermittedCountries, PoolIndex, PoolName,
-    PoolShare, Receive, Receiving, Residency, Route, Tenant, TenantSettings, TrafficSplit, UnknownLocation,
+    PoolShare, Portal, Receive, Receiving, Residency, Route, Tenant, TenantSettings, TrafficSplit,
+    UnknownLocation,
 };
 
 mod model_budgets;
@@ -44,6 +45,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
     if !diagnostics.has_errors() {
         resolver.warn_about_missing_pools(document, &tenant);
         resolver.warn_without_receiving_region(document, &tenant);
+        resolver.warn_without_portal_region(document, &tenant);
         resolver.warn_about_unused_pools(document, tenant.permitted_regions());
         if let Some(models) = &document.models {
             providers::warn_about_unusable_models(models, &tenant, fleet.fleet(), diagnostics);
@@ -59,6 +61,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
 
 /// Returns the tenant of a document whose body is known to resolve to `settings`.
 pub(super) fn with_settings(document: &TenantDocument, settings: Arc<TenantSettings>) -> Tenant {
+    let portal = document.claims.iter().map(|claim| &claim.value).find(|claim| claim.is_portal);
     Tenant {
         id: document.id().clone(),
         life: document.life.clone().unwrap_or_default(),
@@ -68,6 +71,8 @@ pub(super) fn with_settings(document: &TenantDocument, settings: Arc<TenantSetti
         version: document.version(),
         claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
         proofs: Arc::clone(&document.proofs),
+        portal_host: portal.and_then(|claim| Some(claim.host.as_ref()?.name().into())),
+        portal_epoch: document.portal_epoch,
         settings,
     }
 }
@@ -98,6 +103,10 @@ impl Resolver<'_> {
             .iter()
             .chain(named.iter().flat_map(|named| named.pools.iter()))
             .any(|(_, pool)| pool.session_header.is_some());
+        let routes = self.routes(document);
+        let residency = self.residency(&document.residency);
+        let portal =
+            document.portal.as_ref().map(|written| portal(&written.portal, &residency, &routes, networks));
         TenantSettings {
             has_sessions,
             plan: document.plan().cloned(),
@@ -105,8 +114,9 @@ impl Resolver<'_> {
             unconfirmed_max: document.unconfirmed_max,
             mode: document.mode.value,
             acme: document.acme,
-            routes: self.routes(document).into(),
-            residency: self.residency(&document.residency),
+            routes: routes.into(),
+            residency,
+            portal,
             written_residency: WrittenResidency(Some(Arc::clone(&document.body))),
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),
             pools,
@@ -201,6 +211,19 @@ impl Resolver<'_> {
                 document.residency.location,
                 "the rules with `receive = \"allowed\"` have no region in common, so every node with the key decrypts requests",
                 "give the paths of each region a host and a tenant of their own",
+            );
+        }
+    }
+
+    /// Warns if no region may have the calls of all paths and clients, which a portal shows.
+    fn warn_without_portal_region(&self, document: &TenantDocument, tenant: &Tenant) {
+        if let Some(portal) = &document.portal
+            && tenant.portal_regions().is_empty()
+        {
+            self.diagnostics.warn(
+                if portal.location.is_inherited() { document.residency.location } else { portal.location },
+                "the residency rules have no region in common, so the portal is served nowhere",
+                "permit one region for all paths and clients, or set `portal = false`",
             );
         }
     }
@@ -343,6 +366,20 @@ fn confined(gate: &Arc<Gate>, networks: Option<&NetworkSet>) -> Arc<Gate> {
         Arc::make_mut(&mut gate).consumers.confine_key_sources(networks);
     }
     gate
+}
+
+/// Returns the portal confined to the regions that all rules permit, and its issuer to `networks`.
+fn portal(
+    written: &Portal,
+    general: &Residency,
+    routes: &[Route],
+    networks: Option<&NetworkSet>,
+) -> Arc<Portal> {
+    let mut portal = written.clone().confined(general, routes.iter().map(|route| &route.residency));
+    if let Some(sign_in) = &mut portal.sign_in {
+        Arc::make_mut(&mut sign_in.key_source).networks = networks.cloned();
+    }
+    Arc::new(portal)
 }
 
 fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {

@@ -28,6 +28,7 @@ pub(super) mod models;
 pub(super) mod place;
 pub(super) mod plan;
 pub(super) mod pool;
+mod portal;
 mod proofs;
 pub(super) mod reading;
 pub(super) mod residency_rules;
@@ -37,12 +38,14 @@ pub(super) mod values;
 pub(super) mod within_plan;
 
 pub use authority_file::AuthorityFile;
+use body::Coverage;
 pub use body::TenantBody;
 pub use claim::normalized_prefix;
 pub(super) use claim::path_prefix;
 pub(super) use content::RawContentRule;
 pub(super) use gate::{GateDocument, TableName};
 pub(super) use pool::{ByRegion, UNNAMED};
+pub(super) use portal::PortalDocument;
 pub use proofs::ClaimedHost;
 pub(super) use reading::TenantParseResult;
 pub(super) use residency_rules::{ClientRule, PermissionRules, PermittedPlaces, Rules, UnknownClientRule};
@@ -70,6 +73,8 @@ pub struct TenantDocument {
     pub(super) owner: Option<OwnerName>,
     /// A hash of its `metadata`.
     pub(super) metadata: Option<u64>,
+    /// The sessions of its portal are valid only while this stays the same.
+    pub(super) portal_epoch: u64,
     /// A hash of the keys that the tenant has written itself, without `version`, `id` and `plan`.
     pub(super) own_keys: u64,
     digest: Digest,
@@ -191,11 +196,11 @@ impl TenantDocument {
 
     /// Returns whether it differs from `other` at most in the contents of the files that they name.
     pub(super) fn has_text_of(&self, other: &Self) -> bool {
-        let text = |document: &Self| document.canonical_with(|gate| gate.text_digest);
+        let text = |document: &Self| document.body.append(document.identity(), Coverage::Text);
         text(self) == text(other)
     }
 
-    /// Returns the paths of the lists, pages, keys and certificates that its request policies name.
+    /// Returns the paths of the lists, pages, keys and certificates that its request policies and its portal name.
     pub fn gate_files(&self) -> &[Box<str>] {
         &self.files
     }
@@ -291,12 +296,7 @@ impl TenantDocument {
     }
 
     fn canonical(&self) -> Canonical {
-        self.canonical_with(|written| written.gate.digest)
-    }
-
-    /// Returns the canonical encoding, in which the gate is represented by one of its digests.
-    fn canonical_with(&self, gate_digest: impl Fn(&GateDocument) -> Digest) -> Canonical {
-        self.body.append(self.identity(), gate_digest)
+        self.body.append(self.identity(), Coverage::TextAndFiles)
     }
 
     fn identity(&self) -> Canonical {
@@ -309,6 +309,9 @@ impl TenantDocument {
         }
         if let Some(hash) = self.metadata {
             canonical = canonical.text("metadata").number(hash);
+        }
+        if self.portal_epoch != 0 {
+            canonical = canonical.text("portal_epoch").number(self.portal_epoch);
         }
         self.append_proofs(canonical)
     }

@@ -2,6 +2,7 @@
 
 use graticule_node_http::headers::Headers;
 
+use super::portal_origin;
 use super::screening::Answer;
 use crate::policy::Gate;
 use crate::rules::shared::{OwnResponse, RequestUrl};
@@ -23,6 +24,7 @@ pub fn own_response(gate: &Gate, answer: Answer, url: RequestUrl<'_>, request: &
             let written = gate.rule_at(rule).and_then(|rule| rule.tables.respond.as_deref());
             written.map(|written| respond::response(written, url))
         }
+        Answer::PortalPreflight => Some(portal_origin::preflight(request)),
         Answer::Failure(status) => {
             let headers = Headers::from_iter([("cache-control", "no-store")]);
             Some(OwnResponse { status, headers, ..OwnResponse::default() })

@@ -34,6 +34,8 @@ pub enum Answer {
     Respond(GateRouteIndex),
     /// Like `Preflight`, by the `cors` of this content rule.
     RulePreflight(RuleIndex),
+    /// The response to a preflight request from the tenant's portal.
+    PortalPreflight,
     /// The `respond` of this content rule.
     RuleRespond(RuleIndex),
     /// The status of the failing share of a split.
@@ -75,6 +77,12 @@ pub fn screen(
         None if has_rules => respond::responding_rule(gate, &routes, request.client).map(Answer::RuleRespond),
         None => None,
     })
+}
+
+/// Refuses a visitor of the portal whom the tenant's own `networks` keep out. No other policy applies to the portal.
+#[cold]
+pub fn screen_portal(gate: &Gate, client: Option<IpAddr>, feeds: &FeedLists) -> Result<(), Reason> {
+    if admits(&gate.general, client, feeds) { Ok(()) } else { Err(Reason::NetworkNotPermitted) }
 }
 
 /// Screens a relayed request whose edge has other content rules, and so may have applied others. Returns whether it must

@@ -15,6 +15,8 @@ impl PoolIndex {
     pub const MODELS: Self = Self(u16::MAX);
     /// Stands for the pool of a rule that only responds, which no region has.
     pub const NONE: Self = Self(u16::MAX - 1);
+    /// Stands for the tenant's portal, which the nodes serve themselves.
+    pub const PORTAL: Self = Self(u16::MAX - 2);
 
     /// Returns the position among the named pools; `None` for the unnamed one.
     pub fn named(self) -> Option<usize> {

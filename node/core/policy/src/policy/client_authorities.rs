@@ -127,6 +127,7 @@ mod tests {
         let claim = |at: usize| TenantMatch {
             credential: None,
             port: None,
+            is_portal: false,
             host: tenants[at].0.parse().ok(),
             path_prefix: graticule_node_http::path_prefix::PathPrefix::new(&format!("/{at}")),
             header: None,

@@ -45,6 +45,20 @@ impl TrafficSplit {
         &MODELS
     }
 
+    /// Sends all requests to the tenant's portal.
+    pub fn portal() -> &'static Self {
+        static PORTAL: LazyLock<TrafficSplit> = LazyLock::new(|| TrafficSplit::all_to(PoolIndex::PORTAL));
+        &PORTAL
+    }
+
+    /// Returns what stands for its pool, if nodes serve its requests without a backend of the tenant.
+    pub fn without_backends(&self) -> Option<PoolIndex> {
+        self.0
+            .first()
+            .map(|share| share.pool)
+            .filter(|pool| matches!(*pool, PoolIndex::MODELS | PoolIndex::PORTAL))
+    }
+
     pub fn is_models(&self) -> bool {
         self.0.first().is_some_and(|share| share.pool == PoolIndex::MODELS)
     }

@@ -10,8 +10,8 @@ use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
     AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life, Mode,
-    Models, Permission, PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId,
-    TenantMatch, TrafficSplit,
+    Models, Permission, PlanName, Pool, PoolIndex, PoolName, Portal, RequestLimits, Residency, Route,
+    TenantId, TenantMatch, TrafficSplit,
 };
 use crate::document::WrittenResidency;
 
@@ -32,6 +32,10 @@ pub struct Tenant {
     pub claims: Box<[TenantMatch]>,
     /// The hosts that need or have a proof of ownership, in order.
     pub proofs: Arc<[HostProof]>,
+    /// The host of its portal, unless that waits for a proof.
+    pub portal_host: Option<Arc<str>>,
+    /// The sessions of its portal are valid only while this stays the same.
+    pub portal_epoch: u64,
     /// Everything else, which it dereferences to. A change through the tenant copies them first.
     pub settings: Arc<TenantSettings>,
 }
@@ -90,6 +94,8 @@ pub struct TenantSettings {
     pub gate: Option<Arc<Gate>>,
     /// Its aliases of models, if it has any.
     pub models: Option<Arc<Models>>,
+    /// Its developer portal, if it has one.
+    pub portal: Option<Arc<Portal>>,
     /// The networks that the signer of its document is limited to; `None` for all.
     pub backend_networks: Option<NetworkSet>,
 }
@@ -155,6 +161,7 @@ impl Tenant {
             addresses: AddressMask::Network,
             gate: None,
             models: None,
+            portal: None,
             backend_networks: None,
         };
         Self {
@@ -166,6 +173,8 @@ impl Tenant {
             version: DocumentVersion(1),
             claims: Box::default(),
             proofs: Arc::default(),
+            portal_host: None,
+            portal_epoch: 0,
             settings: Arc::new(settings),
         }
     }
@@ -191,12 +200,14 @@ impl Tenant {
         self.succession.map_or(self.life == Life::UNNAMED, |succession| succession.owns_files)
     }
 
-    /// Returns whether its own pools name secrets or client certificates, whose files are on the nodes.
+    /// Returns whether its own pools or its portal name secrets or client certificates, whose files are on the nodes.
     pub fn names_secret_files(&self) -> bool {
-        self.own_pools().any(|(_, pool)| {
-            pool.secrets().next().is_some()
-                || pool.tls.as_ref().is_some_and(|tls| tls.client_certificate.is_some())
-        })
+        let of_portal = self.portal.as_ref().and_then(|portal| portal.sign_in.as_ref()?.secret(&self.id));
+        of_portal.is_some_and(|secret| secret.tenant().is_some())
+            || self.own_pools().any(|(_, pool)| {
+                pool.secrets().next().is_some()
+                    || pool.tls.as_ref().is_some_and(|tls| tls.client_certificate.is_some())
+            })
     }
 
     /// Returns all pools, with their regions.
@@ -315,6 +326,7 @@ impl Tenant {
         match index.named() {
             None => self.pool_regions,
             Some(_) if index == PoolIndex::MODELS => self.permitted_regions(),
+            Some(_) if index == PoolIndex::PORTAL => self.portal_regions(),
             Some(named) => self.named.get(named).map_or(RegionSet::EMPTY, |named| named.regions),
         }
     }

@@ -34,6 +34,8 @@ pub struct TenantMatch {
     pub credential: Option<Box<CredentialMatch>>,
     /// The port of a TCP service. Never together with another part.
     pub port: Option<u16>,
+    /// Whether it is the host of the tenant's portal, which no other claim may share. Only together with an exact `host`.
+    pub is_portal: bool,
 }
 
 /// The owner of a request.
@@ -130,17 +132,24 @@ impl TenantMatcher {
     ) -> Result<Self, Vec<MatchConflict>> {
         let mut index = Self::default();
         let mut conflicts = Vec::new();
-        let tenants = tenants.into_iter();
+        let tenants: Vec<_> = tenants.into_iter().collect();
+        let mut portals = Vec::new();
         let mut exact = Hosts::default();
-        exact.reserve(tenants.size_hint().0);
-        for (tenant, claims) in tenants {
+        exact.reserve(tenants.len());
+        for (tenant, claims) in &tenants {
             for (at, claim) in claims.as_ref().iter().enumerate() {
-                let second = MatchPosition { tenant, claim: at as u32 };
+                let second = MatchPosition { tenant: *tenant, claim: at as u32 };
                 if let Err(first) = index.scope(&mut exact, claim).insert(claim, second) {
                     conflicts.push(MatchConflict::between(first, second, claim));
+                } else if claim.is_portal {
+                    portals.push((second, claim));
                 }
             }
         }
+        for (position, portal) in portals {
+            conflicts.extend(MatchConflict::at_portal(position, portal, &exact, &tenants));
+        }
+        conflicts.sort_by_key(|conflict| conflict.second);
         exact.shrink_to_fit();
         index.exact = Arc::new(exact);
         if conflicts.is_empty() { Ok(index) } else { Err(conflicts) }
@@ -209,6 +218,29 @@ impl TenantMatcher {
 }
 
 impl MatchConflict {
+    /// Returns the conflict of a portal with a claim of some requests for its host, whose pages would share its origin.
+    fn at_portal(
+        position: MatchPosition,
+        portal: &TenantMatch,
+        exact: &Hosts,
+        tenants: &[(TenantIndex, impl AsRef<[TenantMatch]>)],
+    ) -> Option<Self> {
+        let other = exact.get(portal.host.as_ref()?.name())?.other_than(position.tenant)?;
+        let claims = tenants.iter().find(|(tenant, _)| *tenant == other)?.1.as_ref();
+        // A claim of the whole host is a conflict anyway.
+        let is_partial = |claim: &TenantMatch| {
+            claim.header.is_some() || claim.credential.is_some() || !claim.includes_path_of(portal)
+        };
+        let (at, claim) =
+            claims.iter().enumerate().find(|(_, claim)| claim.host == portal.host && is_partial(claim))?;
+        let shared = MatchPosition { tenant: other, claim: at as u32 };
+        Some(if other < position.tenant {
+            Self::between(shared, position, portal)
+        } else {
+            Self::between(position, shared, claim)
+        })
+    }
+
     fn between(first: MatchPosition, second: MatchPosition, claim: &TenantMatch) -> Self {
         Self {
             first: first.tenant,
@@ -231,6 +263,7 @@ impl std::fmt::Display for TenantMatch {
             return write!(f, "port {port}");
         }
         match &self.host {
+            Some(host) if self.is_portal => write!(f, "portal host `{host}`")?,
             Some(host) => write!(f, "host `{host}`")?,
             None => f.write_str("any host")?,
         }

@@ -87,6 +87,7 @@ pub fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
         header: None,
         credential: None,
         port: None,
+        is_portal: false,
     };
     let claims = tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), vec![claim(tenant)]));
     Policy {

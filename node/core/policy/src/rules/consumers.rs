@@ -14,7 +14,7 @@ pub(crate) mod changes;
 mod claim_name;
 mod credential_place;
 mod effort;
-pub(super) mod grants;
+pub(crate) mod grants;
 mod issuer_name;
 mod key_set;
 mod password_hash;

@@ -20,6 +20,8 @@ pub struct Rationale {
     pub client: ClientCountry,
     /// Whether this node may record addresses and paths of this request.
     pub record_here: bool,
+    /// Whether the request is for the host of the tenant's portal, to which none of its request policies apply.
+    pub is_portal: bool,
     /// Every region of the fleet in the fleet's order; empty if the request was refused before routing.
     pub candidates: Vec<Candidate>,
 }

@@ -97,7 +97,7 @@ fn obstacle(input: &RoutingInput<'_>, region: RegionIndex) -> Option<Verdict> {
             .mesh
             .region(region)
             .map_or(Some(Verdict::Unreachable), |state| peers_obstacle(state, &input.tenant_lookup))
-            .filter(|verdict| !(*verdict == Verdict::NoHealthyBackend && split.is_models()))
+            .filter(|verdict| !(*verdict == Verdict::NoHealthyBackend && split.without_backends().is_some()))
     }
 }
 

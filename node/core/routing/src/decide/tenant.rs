@@ -1,7 +1,8 @@
 //! Identifies the tenant of a request.
 
 use graticule_node_base::Reason;
-use graticule_node_policy::policy::{Mode, Policy, Recognition, Tenant, TenantIndex};
+use graticule_node_policy::gate::{is_portal_preflight, origin_host};
+use graticule_node_policy::policy::{HostPattern, Mode, Policy, Portal, Recognition, Tenant, TenantIndex};
 
 use super::{ClientTransport, Rationale, Request};
 
@@ -28,12 +29,25 @@ pub(super) fn recognise<'p>(
             rationale.selected_by = Some(selected_by);
             tenant
         }
-        Some(Recognition::Unverified(..) | Recognition::Unidentified) => return Err(Reason::ConsumerUnknown),
+        Some(Recognition::Unverified(..) | Recognition::Unidentified) => {
+            tenant_of_calling_portal(policy, request).ok_or(Reason::ConsumerUnknown)?
+        }
         None if !is_ambiguous && !request.host.is_empty() => return Err(Reason::UnknownTenant),
         Some(Recognition::Tenant(_)) | None => return Err(Reason::BadRequest),
     };
     let document = policy.tenant(tenant).ok_or(Reason::UnknownTenant)?;
     Ok((tenant, document))
+}
+
+/// Returns the tenant whose portal has caused a preflight request, which lacks the credential that would identify it.
+/// The edge answers such a request itself.
+#[cold]
+fn tenant_of_calling_portal(policy: &Policy, request: &Request<'_>) -> Option<TenantIndex> {
+    let index = policy.claims.owner_of_host(origin_host(request.headers)?)?;
+    let tenant = policy.tenant(index)?;
+    let has_host =
+        tenant.api_hosts().any(|host| matches!(host, HostPattern::Exact(name) if name == request.host));
+    (has_host && is_portal_preflight(tenant, &request.content())).then_some(index)
 }
 
 /// Returns an error if the server name in the TLS handshake belongs to another tenant. Otherwise, a
@@ -69,6 +83,11 @@ pub(super) fn redirects_to_https(document: &Tenant, request: &Request<'_>) -> bo
     document.redirect_http
         && request.arrival == ClientTransport::Cleartext
         && !(document.serves_requests() && is_acme_challenge(request))
+}
+
+/// Returns whether a request for a portal is redirected to HTTPS, without which browsers keep no session.
+pub(super) fn portal_needs_https(request: &Request<'_>) -> bool {
+    request.arrival == ClientTransport::Cleartext && !Portal::is_local(request.host)
 }
 
 /// Returns whether a certificate authority may have sent the request, to verify control of its host.

@@ -148,7 +148,7 @@ impl PoolStates {
         let Some(pools) = self.of(tenant) else { return Availability::NoPool };
         let mut here = split.shares().iter().filter_map(|share| self.pool_of(pools, share.pool)).peekable();
         if here.peek().is_none() {
-            if split.is_models() { Availability::Able } else { Availability::NoPool }
+            if split.without_backends().is_some() { Availability::Able } else { Availability::NoPool }
         } else if here.any(|pool| pool.takes_requests()) {
             Availability::Able
         } else {
@@ -166,7 +166,7 @@ impl PoolStates {
                 |index| self.pool_of(pools, index).is_some_and(|pool| pool.takes_requests()),
                 weighted_selection::derive_random(random),
             )
-            .or_else(|| split.is_models().then_some(PoolIndex::MODELS))
+            .or_else(|| split.without_backends())
     }
 
     /// Returns the tenants that have pools in this region but no usable backend, in ascending order.

@@ -36,6 +36,7 @@ fn request(before: &Snapshot) -> OpenRequest<'_> {
         policy: &before.policy,
         tenant: &before.policy.tenants[0],
         is_connection: before.policy.tenants[0].mode != Mode::Http,
+        is_portal: false,
         path: &PATH,
         country: ClientCountry::NotAsked,
         address: None,

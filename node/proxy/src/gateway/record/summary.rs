@@ -17,6 +17,8 @@ pub(crate) struct DecisionSummary {
     pub(super) record: bool,
     /// The client's country, if rules depend on it.
     pub(super) client: ClientCountry,
+    /// Whether the request is for the tenant's portal, and so no call of its API.
+    pub(super) is_portal: bool,
 }
 
 impl DecisionSummary {
@@ -30,12 +32,30 @@ impl DecisionSummary {
         let rationale = &routed.rationale;
         let tenant = rationale.tenant;
         let record = rationale.record_here;
-        Self { label: routed.decision.label(), tenant, region, record, client: rationale.client }
+        Self {
+            label: routed.decision.label(),
+            tenant,
+            region,
+            record,
+            client: rationale.client,
+            is_portal: rationale.is_portal,
+        }
     }
 
     /// Returns the summary for a relayed request. A node that may serve a request may also record it.
     pub(crate) fn served(tenant: TenantIndex, here: RegionIndex, client: ClientCountry) -> Self {
-        Self { label: "serve", tenant: Some(tenant), region: Some(here), record: true, client }
+        Self {
+            label: "serve",
+            tenant: Some(tenant),
+            region: Some(here),
+            record: true,
+            client,
+            is_portal: false,
+        }
+    }
+
+    pub(crate) fn for_portal(self) -> Self {
+        Self { is_portal: true, ..self }
     }
 
     /// Returns the summary for a request that is refused before it is sent anywhere.

@@ -12,7 +12,7 @@ use crate::pipeline::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
 
 /// Returns whether a request without a usable region is one that caches respond to. It must then pass all checks.
 pub(in crate::pipeline) fn applies(edge: &EdgeRequest, routed: &Routed) -> bool {
-    let gate = routed.tenant().and_then(|tenant| tenant.gate.as_deref());
+    let gate = routed.tenant().filter(|_| !routed.is_portal()).and_then(|tenant| tenant.gate.as_deref());
     gate.is_some_and(|gate| {
         let matched = gate.match_request(&edge.facts.content());
         let is_cached =

@@ -1,6 +1,7 @@
 //! The phase that applies the tenant's limits and budgets to a client's request, once.
 
 use graticule_node_base::Reason;
+use graticule_node_state::PortalQueue;
 use tokio::time::Instant;
 
 use crate::pipeline::authenticate::authenticate;
@@ -63,6 +64,11 @@ async fn await_region(edge: &mut EdgeRequest, routed: &mut Routed) -> Result<boo
 fn apply_limits(edge: &mut EdgeRequest, routed: &Routed, is_served: bool) -> Result<(), BudgetStop> {
     let EdgeRequest { gateway, facts, body, gate, budgets, failover, record, deadline } = edge;
     let Some((index, tenant)) = routed.explained.rationale.tenant.zip(routed.tenant()) else { return Ok(()) };
+    if routed.is_portal() {
+        // The portal has limits of its own, and uses up nothing of the API's budgets.
+        body.limit(Some(PortalQueue::BODY_BYTES_MAX as u64))?;
+        return Ok(record.slot().assign(&routed.snapshot, index)?);
+    }
     let limits = gate.applied().map_or(tenant.limits, |gate| gate.limits(tenant.limits));
     *deadline =
         limits.request_timeout.map(|timeout| failover.waiting_since().unwrap_or_else(Instant::now) + timeout);

@@ -11,8 +11,8 @@ use super::relay::RelayAttempt;
 use crate::informational::{InformationalChannel, InformationalResponse, InformationalSender};
 use crate::pipeline::edge_request::{Caching, EdgeRequest, Routed};
 use crate::pipeline::models::ModelStage;
-use crate::pipeline::regional::RegionalRequest;
-use crate::pipeline::{AttemptResult, cache, fields, in_region, pool, responses};
+use crate::pipeline::regional::{RegionalRequest, RegionalScope};
+use crate::pipeline::{AttemptResult, cache, fields, in_region, pool, portal, responses};
 
 /// Makes an attempt. `informational` receives the backend's informational responses.
 #[inline]
@@ -31,6 +31,10 @@ pub(super) async fn attempt(
                 .gate
                 .own_response(answer, &edge.facts)
                 .ok_or(Failure::not_sent(Reason::UnknownTenant));
+        }
+        Decision::Local { tenant, pool: PoolIndex::PORTAL } => {
+            let scope = RegionalScope { gateway: &edge.gateway, snapshot, tenant, slot: edge.record.slot() };
+            portal::serve(scope, &edge.facts.request, &edge.body.stream).await?
         }
         Decision::Local { tenant, pool } if edge.gate.has_fields() => {
             fields::serve_at_edge(edge, snapshot, tenant, pool, caching, informational).await?

@@ -21,7 +21,7 @@ use crate::pipeline::edge_gate::EdgeGate;
 use crate::pipeline::edge_request::Caching;
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::RequestFacts;
-use crate::pipeline::{AttemptResult, idempotency, responses};
+use crate::pipeline::{AttemptResult, idempotency, portal, responses};
 use crate::relay::{self, Tunnel, TunnelRequest};
 use crate::response_body::ResponseBody;
 
@@ -47,15 +47,16 @@ impl RelayAttempt<'_> {
     ) -> AttemptResult {
         let tenant = rationale.tenant.and_then(|tenant| snapshot.policy.tenant(tenant));
         let tenant = tenant.ok_or(Failure::not_sent(Reason::UnknownTenant))?;
-        let tunnel =
-            self.tunnel(snapshot, tenant, region).ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+        let tunnel = self
+            .tunnel(snapshot, tenant, region, rationale.is_portal)
+            .ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
         self.adapt_to(&tunnel, tenant);
         let gateway = self.gateway;
         let peer = tunnel.target.id;
         self.failover.add_tried_peer(peer);
         let is_for_model = self.is_for_model();
         // Only the body shows whether the peer has a usable provider, and a peer may give up a request that waits.
-        let keeps_body = is_for_model || self.may_wait_in(tenant, region);
+        let keeps_body = is_for_model || rationale.is_portal || self.may_wait_in(tenant, region);
         if keeps_body {
             gateway.buffers.keep(self.body, &tenant.id);
         }
@@ -76,7 +77,7 @@ impl RelayAttempt<'_> {
         };
         let protects_identity = version.protects_identity();
         if !protects_identity {
-            self.allow_for_older_peer().map_err(Failure::not_sent)?;
+            self.allow_for_older_peer(rationale.is_portal).map_err(Failure::not_sent)?;
         }
         let mut attested = self.gate.applied().map(|gate| {
             let mut caching = self.caching.attested();
@@ -100,9 +101,8 @@ impl RelayAttempt<'_> {
             let request = attested.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
             tenant_header::add_life(&mut request.headers, life);
         }
-        if self.facts.request.is_deduplicated {
-            let request = attested.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
-            idempotency::announce(&mut request.headers);
+        if self.facts.request.is_deduplicated || rationale.is_portal {
+            self.announce(rationale.is_portal, &mut attested);
         }
         let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
         if let Some(attested) = &attested {
@@ -149,10 +149,21 @@ impl RelayAttempt<'_> {
         Ok(response)
     }
 
+    /// Tells the peer that the request is for the portal, or else that this node relies on its `Idempotency-Key`.
+    #[cold]
+    fn announce(&self, is_portal: bool, outgoing: &mut Option<UpstreamRequest>) {
+        let request = outgoing.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
+        if is_portal {
+            portal::announce(&mut request.headers);
+        } else {
+            idempotency::announce(&mut request.headers);
+        }
+    }
+
     /// A peer of an earlier release cannot read a document with later keys, so it has another one, and ignores those.
     #[cold]
-    fn allow_for_older_peer(&mut self) -> Result<(), Reason> {
-        if self.is_for_model() && self.consumer_models().is_some() {
+    fn allow_for_older_peer(&mut self, is_portal: bool) -> Result<(), Reason> {
+        if is_portal || self.is_for_model() && self.consumer_models().is_some() {
             return Err(Reason::PolicySkew);
         }
         if self.facts.request.is_deduplicated {
@@ -248,7 +259,13 @@ impl RelayAttempt<'_> {
     }
 
     /// Returns a tunnel to a node of `region` that the request was not sent to.
-    fn tunnel(&self, snapshot: &Snapshot, tenant: &Tenant, region: RegionIndex) -> Option<Rc<Tunnel>> {
+    fn tunnel(
+        &self,
+        snapshot: &Snapshot,
+        tenant: &Tenant,
+        region: RegionIndex,
+        is_portal: bool,
+    ) -> Option<Rc<Tunnel>> {
         let tunnels = &self.gateway.tunnels;
         if self.caching == Caching::InOutage {
             return tunnels.get(peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())?.id);
@@ -258,8 +275,8 @@ impl RelayAttempt<'_> {
         let peer =
             peers::choose(snapshot, region, &tenant.id, self.failover.tried_peers(), in_flight, random);
         let peer = peer.or_else(|| {
-            // A node calls providers whatever the state of the tenant's backends is.
-            if self.is_for_model() {
+            // A node calls providers and serves portals whatever the state of the tenant's backends is.
+            if is_portal || self.is_for_model() {
                 peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())
             } else {
                 None

@@ -10,12 +10,12 @@ use graticule_node_base::outcome::Protocol;
 use graticule_node_http::{headers, path};
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{Content, PoolIndex, Tenant, TenantIndex};
-use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve};
+use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve, serve_portal};
 
 use super::gate::RelayedGate;
-use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
+use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot, Slot};
 use crate::pipeline::regional::CacheDuty;
-use crate::pipeline::{cache, evidence, firewall, idempotency};
+use crate::pipeline::{cache, evidence, firewall, idempotency, portal};
 use crate::relay::EdgeNode;
 
 /// A relayed request that this node has accepted.
@@ -57,6 +57,9 @@ pub(super) fn relayed(
         return Err(Reason::Draining);
     }
     let snapshot = gateway.snapshot();
+    if portal::is_announced(&head.headers) {
+        return for_portal(gateway, snapshot, head, edge, client, gateway.slots.take(client_key, guard));
+    }
     let path = path::read(head.target.path())?;
     let query = head.target.query().unwrap_or_default();
     let content = Content { method: &head.method, path: &path.path, query, headers: &head.headers };
@@ -85,7 +88,9 @@ pub(super) fn relayed(
     let content = Content { headers: completed.as_ref().unwrap_or(&head.headers), ..content };
     let relayed = RelayedRequest { content, ..relayed };
     let (_, pool) = if completed.is_some() { select(&relayed)? } else { selected? };
-    if is_for_another_life(document, head) {
+    let is_portal_here =
+        document.portal_host.is_some() && document.is_portal_host(headers::without_port(&head.authority));
+    if is_portal_here || is_for_another_life(document, head) {
         return Err(Reason::PolicySkew);
     }
     idempotency::check_relayed(document, head, &path.path)?;
@@ -124,6 +129,41 @@ pub(super) fn relayed(
         cache_duty,
         content_rule,
         is_deduplicated,
+        record,
+    })
+}
+
+/// Admits a request that the edge has taken for one to a portal, if this node's documents agree.
+#[cold]
+#[inline(never)]
+fn for_portal(
+    gateway: &Gateway,
+    snapshot: SharedSnapshot,
+    head: &RequestHead,
+    edge: &EdgeNode,
+    client: Option<IpAddr>,
+    slot: Slot,
+) -> Result<AdmittedRelay, Reason> {
+    let tenant =
+        serve_portal(&snapshot, &head.tenant, headers::without_port(&head.authority), head.client, client)?;
+    if snapshot.policy.tenant(tenant).is_none_or(|document| is_for_another_life(document, head)) {
+        return Err(Reason::PolicySkew);
+    }
+    gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
+    slot.assign(&snapshot, tenant)?;
+    let mut record = RequestRecord::begin(&gateway.recorder, Protocol::Tunnel, slot);
+    let summary = DecisionSummary::served(tenant, snapshot.here.region, head.client);
+    record.begin_attempt(&snapshot, summary.for_portal());
+    Ok(AdmittedRelay {
+        snapshot,
+        tenant,
+        pool: PoolIndex::PORTAL,
+        client,
+        edge: Rc::clone(&edge.region),
+        gate: None,
+        cache_duty: None,
+        content_rule: None,
+        is_deduplicated: false,
         record,
     })
 }

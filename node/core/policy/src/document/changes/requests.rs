@@ -11,6 +11,9 @@ pub(super) fn claim(claim: &TenantMatch) -> String {
     if let Some(port) = claim.port {
         return format!("port {port}");
     }
+    if let Some(host) = claim.host.as_ref().filter(|_| claim.is_portal) {
+        return format!("host {host} of the portal");
+    }
     let path = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
     let requests = match (&claim.host, &claim.header) {
         (Some(host), header) => format!("host {host}{path}{}", with_header(header.as_deref())),
@@ -94,6 +97,7 @@ mod tests {
                 header: header.map(Box::new),
                 credential: None,
                 port: None,
+                is_portal: false,
             })
         };
         assert_eq!(described(Some("a.example"), "/shop", None), "host a.example/shop");

@@ -220,6 +220,7 @@ mod tests {
         let claim = |path, header: Option<&'static str>| TenantMatch {
             credential: None,
             port: None,
+            is_portal: false,
             host: None,
             path_prefix: PathPrefix::new(path),
             header: header.map(|value| {

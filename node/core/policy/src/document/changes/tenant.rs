@@ -6,7 +6,9 @@ use graticule_node_reader::value_readers::shown_duration;
 
 use super::differences::{Difference, Differences};
 use super::part::{Part, duration, value};
-use super::{Effect, RegionVersions, TenantVersion, budgets, gate, pool, requests, residency, rule_policies};
+use super::{
+    Effect, RegionVersions, TenantVersion, budgets, gate, pool, portal, requests, residency, rule_policies,
+};
 use crate::document::TenantDocument;
 use crate::document::tenant::ADDRESSES;
 use crate::policy::{AddressMask, ModelTarget, RequestLimits};
@@ -26,6 +28,7 @@ pub(super) fn differences(
     found.extend(written_differences(old, new).sentences());
     found.extend(budgets::differences(&before.resolved.budgets, &after.resolved.budgets));
     found.extend(gate::differences(old, new));
+    found.extend(portal::differences(old, new));
     found.extend(rule_policies::differences(old, new));
     if found.is_empty() && !rule_policies::have_same_rules(old, new) {
         found.push(Difference::new(Effect::Neutral, "content rules changed without any effect"));

@@ -11,14 +11,15 @@ use graticule_node_reader::diagnostics::{Located, Location};
 use super::models::ModelsDocument;
 use super::plan::PlanText;
 use super::values::OwnValue;
-use super::{ByRegion, GateDocument, RawContentRule, RouteRules, Rules, budgets, pool};
+use super::{ByRegion, GateDocument, PortalDocument, RawContentRule, RouteRules, Rules, budgets, pool};
 use crate::digest::Canonical;
 use crate::policy::{
     AddressMask, Budget, Digest, FixedResponse, GateRoute, Mode, Pool, PoolName, RequestLimits,
 };
 use crate::rules::limits;
 
-/// All keys of a tenant and its plan apart from `id`, `version`, `match`, `domains`, `proofs`, `owner` and `metadata`.
+/// All keys of a tenant and its plan apart from `id`, `version`, `match`, `domains`, `proofs`, `owner`, `metadata` and
+/// `portal_epoch`.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
 pub struct TenantBody {
@@ -50,14 +51,22 @@ pub struct TenantBody {
     pub(in crate::document) addresses: AddressMask,
     pub(in crate::document) gate: Option<GateDocument>,
     pub(in crate::document) models: Option<ModelsDocument>,
+    pub(in crate::document) portal: Option<Box<PortalDocument>>,
     /// Not part of the digest.
     pub(in crate::document) signed_by: Option<SignedBy>,
-    /// The files that the gate names.
+    /// The files that the gate and the portal name.
     pub(super) files: Vec<Box<str>>,
     /// The files that any key names.
     pub(in crate::document) named_files: Box<[Located<Box<str>>]>,
     /// The digest of all this, if there is a plan.
     pub(super) digest: Option<Digest>,
+}
+
+/// What the canonical encoding of a document depends on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Coverage {
+    Text,
+    TextAndFiles,
 }
 
 impl TenantBody {
@@ -84,7 +93,9 @@ impl TenantBody {
     /// Returns whether both differ at most in their request policies, their limits, the names of their plans and `suspended`.
     pub(in crate::document) fn has_routing_of(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|body| body.append_routing(Canonical::default(), None, false));
-        own == others && self.response_timeouts().eq(other.response_timeouts())
+        let [own_portal, other_portal] =
+            [self, other].map(|body| body.portal.as_ref().map(|portal| portal.digest));
+        own == others && own_portal == other_portal && self.response_timeouts().eq(other.response_timeouts())
     }
 
     /// Returns whether it sends requests only to backends to which `other` sends them, and by the same rules.
@@ -102,13 +113,15 @@ impl TenantBody {
         self.all_pools().map(|(_, pool)| pool.value.response_timeout())
     }
 
-    /// Appends the canonical encoding, in which the gate is represented by one of its digests.
-    pub(super) fn append(
-        &self,
-        canonical: Canonical,
-        gate_digest: impl Fn(&GateDocument) -> Digest,
-    ) -> Canonical {
-        let canonical = self.append_routing(canonical, self.gate.as_ref().map(gate_digest), true);
+    /// Appends the canonical encoding, in which the gate and the portal are represented by their digests.
+    pub(super) fn append(&self, canonical: Canonical, coverage: Coverage) -> Canonical {
+        let covered =
+            |text: Digest, with_files: Digest| if coverage == Coverage::Text { text } else { with_files };
+        let gate = self.gate.as_ref().map(|written| covered(written.text_digest, written.gate.digest));
+        let mut canonical = self.append_routing(canonical, gate, true);
+        if let Some(portal) = &self.portal {
+            canonical = canonical.text("portal").bytes(&covered(portal.text_digest, portal.digest).0);
+        }
         if self.suspended { canonical.text("suspended") } else { canonical }
     }
 

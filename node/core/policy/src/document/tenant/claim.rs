@@ -51,6 +51,7 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Located<TenantMatch>> {
             header: None,
             credential: None,
             port: None,
+            is_portal: false,
         });
         if claims.iter().all(|other| other.value != claim.value) {
             claims.push(claim);
@@ -106,6 +107,7 @@ fn read_match(diagnostics: &Diagnostics, node: &Node, id: &str) -> Vec<Located<T
         header: header.clone(),
         credential: credential.clone(),
         port,
+        is_portal: false,
     };
     match hosts(&table) {
         _ if partly_wrong => Vec::new(),

@@ -88,8 +88,11 @@ impl TenantDocument {
             })
         });
         let key_sources = self.gate.iter().flat_map(|written| written.gate.consumers.key_sources());
-        backends.chain(key_sources.filter_map(|source| {
-            let url = IssuerUrl::parse(source.location.url())?;
+        let of_portal = self.portal.iter().filter_map(|written| written.portal.sign_in.as_ref());
+        let urls =
+            key_sources.map(|source| source.location.url()).chain(of_portal.map(|sign_in| &*sign_in.issuer));
+        backends.chain(urls.filter_map(|url| {
+            let url = IssuerUrl::parse(url)?;
             let address = SocketAddr::new(address_of_host(url.server_name())?, url.port());
             Some(Destination { address, region: None, role: "issuer", location: Location::Document })
         }))

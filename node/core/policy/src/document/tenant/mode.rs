@@ -143,7 +143,7 @@ const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp
 const TENANT_KEYS: &str = "version id mode plan suspended unconfirmed_max match domains proofs residency networks pools budgets record";
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
-const CUSTOMER_KEYS: &str = "owner metadata within_plan values top_ups billing_change";
+const CUSTOMER_KEYS: &str = "owner metadata within_plan values top_ups billing_change portal_epoch";
 const BUDGET_KEYS: &str = "rate burst per strict shadow in_flight_max except quota first_day";
 
 #[cfg(test)]

@@ -10,11 +10,12 @@ use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, count, integer, one_of, parsed};
 
+use super::body::Coverage;
 use super::content::RuleTable;
 use super::plan::{PlanHeaders, PlanText};
 use super::{
     ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
-    content, exclusive_hosts, gate, metadata, mode, models, pool, proofs, residency_rules, route,
+    content, exclusive_hosts, gate, metadata, mode, models, pool, portal, proofs, residency_rules, route,
     unconfirmed, values,
 };
 use crate::digest::Canonical;
@@ -87,6 +88,7 @@ pub(in crate::document) fn read(
     let (pools, rule_tables) = Pools::read(&table, !origin.is_part && models.is_none(), origin.is_part);
     let reader = GateReader::new(diagnostics, files, pools.parts(&identity.claims));
     let gate = gate::read(&reader, &table, &route_tables, &rule_tables, origin.plan_headers);
+    let portal = portal::read(&reader, &table, origin.is_part).map(Box::new);
     let files = reader.into_used_files();
     let policies = gate.as_ref().map(|written| &*written.gate);
     if !diagnostics.has_errors() && !origin.is_part {
@@ -132,12 +134,13 @@ pub(in crate::document) fn read(
             addresses: settings.addresses,
             gate,
             models,
+            portal,
             files: files.keys().cloned().collect(),
             named_files: diagnostics.named_files(),
             digest: None,
         };
         body.digest =
-            origin.plan.map(|_| body.append(Canonical::of("body/1"), |gate| gate.gate.digest).digest());
+            origin.plan.map(|_| body.append(Canonical::of("body/1"), Coverage::TextAndFiles).digest());
         Arc::new(body)
     });
     TenantParseResult { exclusive_hosts, files, ..identity.with_body(body, origin, diagnostics) }
@@ -164,7 +167,7 @@ pub(in crate::document) fn read_id(tree: &Node, diagnostics: &Diagnostics) -> Op
 
 /// Returns whether a key belongs to one tenant, and not to its [`TenantBody`].
 pub(in crate::document) fn is_identity(key: &str) -> bool {
-    matches!(key, "id" | "version" | "match" | "domains" | "proofs" | "owner" | "metadata")
+    matches!(key, "id" | "version" | "match" | "domains" | "proofs" | "owner" | "metadata" | "portal_epoch")
 }
 
 fn shared_budgets(budgets: Vec<Located<Budget>>, of_plan: &Arc<[Budget]>) -> Arc<[Budget]> {
@@ -182,6 +185,7 @@ struct Identity {
     proofs: Arc<[HostProof]>,
     owner: Option<OwnerName>,
     metadata: Option<u64>,
+    portal_epoch: u64,
 }
 
 /// The pools of a tenant, with the rules that select them.
@@ -217,6 +221,7 @@ impl Identity {
             proofs: proofs::read(table, origin.plan.is_some_and(|plan| plan.demands_proof)),
             owner: table.optional("owner", parsed).map(|owner| owner.value),
             metadata: table.optional("metadata", metadata::read).map(|hash| hash.value),
+            portal_epoch: table.or("portal_epoch", 0, integer(0..=i64::MAX)).unsigned_abs(),
         }
     }
 
@@ -234,6 +239,11 @@ impl Identity {
                 mode::check_claims(diagnostics, body.mode.value, &self.claims);
             }
         }
+        if let Some((portal, id)) = body.as_ref().and_then(|body| body.portal.as_ref()).zip(self.id.as_ref())
+        {
+            let claim = portal.claim(&id.value, &self.claims, diagnostics);
+            self.claims.extend(claim);
+        }
         let unproven = proofs::take_unproven(&mut self.claims, &self.proofs);
         let claims: Arc<[_]> = self.claims.into();
         let document =
@@ -249,6 +259,7 @@ impl Identity {
                 is_managed: origin.is_managed,
                 owner: self.owner,
                 metadata: self.metadata,
+                portal_epoch: self.portal_epoch,
                 own_keys: origin.own_keys,
                 digest: Digest([0; 32]),
             });
@@ -354,6 +365,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys("owner metadata within_plan values top_ups billing_change"),
         keys("unconfirmed_max"),
         keys("idempotency_keys"),
+        keys("portal portal_epoch"),
     ];
     own.into_iter().chain(gate::tenant_keys().map(keys)).collect()
 });

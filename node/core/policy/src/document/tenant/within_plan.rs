@@ -63,6 +63,11 @@ impl Check<'_> {
                     );
                 }
                 "limits" => set(own, "limits", lowest_limits(entry.node, &inherited)),
+                "portal" => {
+                    for of_plan in inherited.into_iter().filter(|portal| !is_open(portal)) {
+                        self.portal(&entry.node, of_plan);
+                    }
+                }
                 // Another fixed response keeps requests from the backends too.
                 "respond" if entry.node.as_table().is_some() && entry.node.get("except").is_none() => {}
                 key if OWN_KEYS.split(' ').any(|own| own == key) => {}
@@ -73,6 +78,18 @@ impl Check<'_> {
                         self.report(&entry, &format!("replace `{}`", entry.key), help);
                     }
                 }
+            }
+        }
+    }
+
+    /// Reports the keys of a portal that change more than its host and its appearance.
+    fn portal(&self, own: &Node, of_plan: &Node) {
+        for entry in own.as_table().unwrap_or_default() {
+            let is_same = of_plan
+                .get(&entry.key)
+                .is_some_and(|node| canonical_text(node) == canonical_text(&entry.node));
+            if !is_same && !["host", "title", "logo", "colour"].contains(&entry.key.as_str()) {
+                self.report(entry, &format!("replace `portal.{}`", shortened(&entry.key)), "leave it out");
             }
         }
     }

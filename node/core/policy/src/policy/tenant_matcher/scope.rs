@@ -68,6 +68,11 @@ impl Scope {
         self.tenants.first().copied().filter(|_| self.tenants.len() == 1)
     }
 
+    /// Returns another tenant that has a claim.
+    pub(super) fn other_than(&self, tenant: TenantIndex) -> Option<TenantIndex> {
+        self.tenants.iter().copied().find(|other| *other != tenant)
+    }
+
     /// Returns whether `tenant` has a claim.
     pub(super) fn is_claimed_by(&self, tenant: TenantIndex) -> bool {
         self.tenants.binary_search(&tenant).is_ok()

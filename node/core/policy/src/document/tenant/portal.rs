@@ -1,0 +1,181 @@
+//! `[portal]`: a tenant's developer portal, and the claim of its host.
+
+use std::time::Duration;
+
+use graticule_node_base::RegionSet;
+use graticule_node_base::text::from_hex;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
+use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{duration, mismatch, one_of, text};
+
+use super::plan::ID_PLACEHOLDER;
+use crate::policy::{Approval, Digest, HostPattern, Logo, Portal, TenantId, TenantMatch};
+use crate::rules::shared::{GateReader, canonical_text};
+
+mod sign_in;
+
+/// A portal as it is written.
+#[derive(Debug)]
+pub(in crate::document) struct PortalDocument {
+    /// It may contain `{id}`. Only a plan, or a tenant without its plan, can lack it.
+    host: Option<Located<String>>,
+    pub(in crate::document) location: Location,
+    /// It is permitted nowhere until it is resolved in a fleet.
+    pub(in crate::document) portal: Portal,
+    /// The digest of `sign_in`, including its files.
+    pub(in crate::document) sign_in_digest: Option<Digest>,
+    /// The digest of the name and the contents of `logo`.
+    pub(in crate::document) logo_digest: Option<Digest>,
+    /// The digest of the table, including its files.
+    pub(super) digest: Digest,
+    pub(super) text_digest: Digest,
+}
+
+/// Reads the key `portal` of a document. If that `is_part`, its plan or its tenant may have the host.
+pub(super) fn read(reader: &GateReader<'_>, document: &Table<'_>, is_part: bool) -> Option<PortalDocument> {
+    let node = &document.entry("portal")?.node;
+    if node.as_table().is_none() {
+        if node.as_boolean() != Some(false) {
+            mismatch(reader.diagnostics, node, "false, or a table such as { host = \"developers.example\" }");
+        }
+        return None;
+    }
+    let table = Table::open(reader.diagnostics, node, KEYS)?;
+    let portal = Portal {
+        approval: table.or("approval", Approval::Admin, one_of(APPROVALS)),
+        calls: if is_off(&table, "calls") {
+            None
+        } else {
+            Some(table.or("calls", CALLS_DEFAULT, duration(CALLS_MIN..=Portal::CALLS_MAX)))
+        },
+        logo: table.optional("logo", |_, node| logo(reader, node)).map(|at| at.value),
+        colour: table.optional("colour", colour).map(|at| at.value),
+        title: table.optional("title", title).map(|at| at.value),
+        sign_in: if is_off(&table, "sign_in") {
+            None
+        } else {
+            table.optional("sign_in", |_, node| sign_in::read(reader, node)).map(|at| at.value)
+        },
+        residency: Portal::nowhere(),
+        regions: RegionSet::EMPTY,
+    };
+    let sign_in = table.entry("sign_in").filter(|_| portal.sign_in.is_some());
+    Some(PortalDocument {
+        host: if is_part { table.optional("host", text) } else { table.required("host", text) },
+        location: node.location,
+        portal,
+        sign_in_digest: sign_in.map(|entry| reader.canonical(&entry.node).digest()),
+        logo_digest: table.entry("logo").map(|entry| reader.canonical(&entry.node).digest()),
+        digest: reader.canonical(node).digest(),
+        text_digest: canonical_text(node).digest(),
+    })
+}
+
+impl PortalDocument {
+    /// Returns the claim of its host for the tenant `id`, which has the claims `of_api` too.
+    pub(super) fn claim(
+        &self,
+        id: &TenantId,
+        of_api: &[Located<TenantMatch>],
+        diagnostics: &Diagnostics,
+    ) -> Option<Located<TenantMatch>> {
+        let Located { value: written, location } = self.host.as_ref()?;
+        let written = written.replace(ID_PLACEHOLDER, id.as_str());
+        let host = match written.parse::<HostPattern>() {
+            Ok(host @ HostPattern::Exact(_)) => host,
+            Ok(HostPattern::Wildcard(_)) => {
+                diagnostics.error_with(*location, "a portal has one host", "write it without `*`");
+                return None;
+            }
+            Err(error) => {
+                diagnostics.error(*location, format!("{error}, found `{}`", shortened(&written)));
+                return None;
+            }
+        };
+        let covers = |other: &HostPattern| *other == host || other.includes(&host);
+        if let Some(shared) = of_api.iter().find(|claim| claim.value.host.as_ref().is_some_and(covers)) {
+            diagnostics.error_with(
+                // The tenant can change only what it has written itself.
+                if location.is_inherited() { shared.location } else { *location },
+                format!("the portal's host `{host}` also belongs to the match of {}", shared.value),
+                "give the portal a host of its own, because the pages of a backend must not share its origin",
+            );
+            return None;
+        }
+        let claim = TenantMatch {
+            host: Some(host),
+            path_prefix: None,
+            header: None,
+            credential: None,
+            port: None,
+            is_portal: true,
+        };
+        Some(Located { value: claim, location: *location })
+    }
+}
+
+fn is_off(table: &Table<'_>, key: &str) -> bool {
+    table.entry(key).is_some_and(|entry| entry.node.as_boolean() == Some(false))
+}
+
+fn title(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = text(diagnostics, node)?;
+    if written.trim().is_empty()
+        || written.chars().count() > TITLE_CHARS_MAX
+        || written.contains(char::is_control)
+    {
+        mismatch(diagnostics, node, &format!("one line of 1 to {TITLE_CHARS_MAX} characters"));
+        return None;
+    }
+    Some(written.into())
+}
+
+fn colour(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 3]> {
+    let colour = node.as_text().and_then(|written| from_hex(written.strip_prefix('#')?));
+    if colour.is_none() {
+        mismatch(diagnostics, node, "`#` and six hexadecimal digits, such as \"#0b6bcb\"");
+    }
+    colour
+}
+
+/// Returns `None` after an error, and if documents are checked without their files.
+fn logo(reader: &GateReader<'_>, node: &Node) -> Option<Logo> {
+    let named = reader.file(node)?;
+    let contents = named.file.contents;
+    if contents.len() > LOGO_BYTES_MAX {
+        let message = format!("`{}` has more than {} KiB", named.path, LOGO_BYTES_MAX / 1024);
+        reader.diagnostics.error_with(node.location, message, "use a smaller image");
+        return None;
+    }
+    let Some(content_type) = image_type(&contents) else {
+        let message = format!("`{}` is not an image in PNG, JPEG, WebP or SVG", named.path);
+        reader.diagnostics.error_with(node.location, message, "convert the logo to one of these formats");
+        return None;
+    };
+    Some(Logo { content_type, contents, digest: named.file.digest })
+}
+
+/// The contents decide, so that no other file of the documents can be published as a logo.
+fn image_type(contents: &[u8]) -> Option<&'static str> {
+    let is_svg = |text: &str| {
+        text.trim_start_matches('\u{feff}').trim_start().starts_with('<') && text.contains("<svg")
+    };
+    match contents {
+        [0x89, b'P', b'N', b'G', b'\r', b'\n', 0x1a, b'\n', ..] => Some("image/png"),
+        [0xff, 0xd8, 0xff, ..] => Some("image/jpeg"),
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => Some("image/webp"),
+        _ => str::from_utf8(contents).is_ok_and(is_svg).then_some("image/svg+xml"),
+    }
+}
+
+const KEYS: &[Key] =
+    &[key("host", "\"developers.acme.example\""), keys("approval calls sign_in title logo colour")];
+const APPROVALS: &[(&str, Approval)] = &[("admin", Approval::Admin), ("automatic", Approval::Automatic)];
+const CALLS_MIN: Duration = Duration::from_hours(24);
+const CALLS_DEFAULT: Duration = Duration::from_hours(7 * 24);
+const TITLE_CHARS_MAX: usize = 80;
+const LOGO_BYTES_MAX: usize = 256 * 1024;
+
+#[cfg(test)]
+mod tests;
