@@ -7,11 +7,12 @@ import uuid
 from dataclasses import replace
 
 from domains import prove, upload_certificate
-from features import PROOF, UPLOAD
+from features import PORTAL, PROOF, UPLOAD
 from journal import Life, QuotaReading, now
 from markers import Secret
 from places import REGIONS, acme_host
 from plans import draw_own_features, merged, without_nulls
+from portal import PortalUsers
 from timeline import Change, Rules
 from traffic import LINGER_S, Clients
 
@@ -40,7 +41,8 @@ class Customers:
         is_alike = False
         while True:
             await self.sign_up(is_alike)
-            Clients(self.run, self.life).start()
+            clients = Clients(self.run, self.life)
+            clients.start()
             self.run.tasks.start(self.read_quotas(self.life))
             await self.until_all_nodes_have(self.timeline.changes[-1])
             self.life.unambiguous_since = now()
@@ -50,10 +52,16 @@ class Customers:
                 await upload_certificate(self.run, self.life, self.rules.regions)
             if self.life.predecessor:
                 await self.replace_secrets()
+            portal_users = PortalUsers(self, clients) if PORTAL in self.life.features else None
+            if portal_users:
+                await portal_users.get_access()
             try:
                 for _ in range(self.random.choice([0, 0, 1, 1, 2])):
                     await asyncio.sleep(self.random.uniform(2, 4))
                     await self.run.steps.draw()(self)
+                if portal_users and portal_users.withdraws:
+                    await asyncio.sleep(1)
+                    await portal_users.withdraw_access()
             except RolloutFailed:
                 # Nodes can have either rules, and may record the ends of connections by them.
                 self.rules = replace(self.rules, regions=self.rules.regions | self.timeline.changes[-2].rules.regions)

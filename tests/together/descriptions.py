@@ -10,4 +10,9 @@ DESCRIPTIONS = {
         "info": {"title": "Orders", "version": "1"},
         "paths": {"/orders/{marker}": {"parameters": [MARKER], "post": ADD_ORDER}},
     },
+    "apis/partners.json": {
+        "openapi": "3.1.0",
+        "info": {"title": "Partners", "version": "1"},
+        "paths": {"/{marker}": {"parameters": [MARKER], "get": {"operationId": "getPartner"}}},
+    },
 }

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from markers import PLATFORM
-from places import REGIONS, SERVICE_PORTS, acme_host, own_host, server, upload_host
+from places import REGIONS, SERVICE_PORTS, acme_host, own_host, portal_host, server, upload_host
 
 
 @dataclass(frozen=True, eq=False)
@@ -145,6 +145,20 @@ PERSON_RULES = [
     {"at": "/email", "remove": True, "unless": {"from": ["country:DE"], "consumers": ["alice"]}},
 ]
 
+SCOPE = "partners"
+# An application sends these two. Its key opens only the first.
+PARTNER_REQUEST = Request("/partners/{marker}")
+UNGRANTED_REQUEST = replace(BASE_REQUEST)
+PORTAL = Feature(
+    "portal",
+    plan={
+        "portal": {"host": portal_host("{id}")},
+        "route": [{"path_prefix": "/partners", "openapi": {"file": "apis/partners.json", "scope": SCOPE}}],
+    },
+    is_permanent=True,
+    shows=lambda exchange: exchange.request is PARTNER_REQUEST,
+)
+
 PROOF = Feature(
     "proof of ownership",
     plan={"prove_domains": True},
@@ -186,6 +200,7 @@ FEATURES = (
     ),
     UPLOAD,
     PROOF,
+    PORTAL,
     Feature(
         "TLS in the tenant's regions only",
         tenant=lambda _: {"residency": {"receive": "allowed"}},

@@ -1,12 +1,13 @@
 """What a run must have tried, so that it cannot pass because nothing was served."""
 
 import itertools
+import math
 from collections import Counter
 
-from features import FEATURES, stayed_open
+from features import FEATURES, PARTNER_REQUEST, PORTAL, stayed_open
 from invariants import usage_bounds
-from markers import Marker
-from places import REGIONS
+from markers import APPLICATION, Marker, Name
+from places import CALLS, REGIONS
 from timeline import PossibleRules
 
 EXCHANGES_MIN = 3
@@ -45,6 +46,8 @@ def coverage(journal):
     counted = {reading.life for reading in journal.quota_readings if reading.used}
     goals["successor with a quota"] = len({one.life for one in journal.quota_readings if one.life.predecessor in counted}), 1
 
+    goals |= {f"portal: {goal}": (count, 1) for goal, count in portal_counts(journal, changes).items()}
+
     places = Counter(place for _, place, kind, _ in journal.sightings if kind is Marker)
     goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span", "exported log")}
     goals["event by webhook"] = len(journal.event_ids), 1
@@ -62,6 +65,21 @@ def http3_counts(served: list) -> dict[str, int]:
         "open connection": sum(map(stayed_open, over_http3)),
         "automatic or uploaded certificate": sum(bool(one.certificate) for one in over_http3),
         "TCP after a refused handshake": sum(one.tries_http3 and not one.is_http3 and one.life.is_confined for one in served),
+    }
+
+
+def portal_counts(journal, changes: list) -> dict[str, int]:
+    withdrawn = {change.rules.life: change.began for change in changes if change.kind == "withdrawal"}
+    refused = [one for one in journal.exchanges.values() if one.request is PARTNER_REQUEST and one.status == 403]
+    succeeded = {life.predecessor for life in journal.lives if PORTAL in life.features}
+    of_team = [visit for visit in journal.visits if visit.viewer == APPLICATION]
+    return {
+        "call after a withdrawal": sum(one.sent > withdrawn.get(one.life.number, math.inf) for one in refused),
+        "call on a team's page": sum(bool(visit.markers) for visit in of_team),
+        "session at a successor": sum(visit.life in succeeded and visit.status in (303, 401) for visit in journal.visits),
+        "call on a disk": sum(place.startswith(CALLS) for _, place, _, _ in journal.sightings),
+        "name on a disk": sum(kind is Name for _, _, kind, _ in journal.sightings),
+        "file of a life that is then erased": sum(life.erased_everywhere < math.inf for _, life, _ in journal.portal_files),
     }
 
 

@@ -3,10 +3,10 @@
 from collections import Counter
 from datetime import datetime
 
-from features import IDEMPOTENCY_KEYS, INVALID_ORDER, VALID_ORDER
+from features import IDEMPOTENCY_KEYS, INVALID_ORDER, UNGRANTED_REQUEST, VALID_ORDER
 from journal import BEGAN_UNIX
-from markers import ANONYMOUS, PLATFORM, Secret
-from places import REGIONS, STRANGER
+from markers import ADMIN, ANONYMOUS, PLATFORM, Marker, Name, Secret
+from places import NAMES, REGIONS, STRANGER
 from timeline import GRACE_S
 
 # A worker assigns usage to a period late, and a request that was admitted in time may still wait for its backend.
@@ -49,7 +49,7 @@ def backends_get_the_true_identity(journal, _):
         tenant = exchange.life.tenant
         expected = {
             "x-graticule-tenant": [[tenant]],
-            "x-graticule-consumer": [[exchange.key.holder] if exchange.key else []],
+            "x-graticule-consumer": [[exchange.life.consumer_of(exchange.key.holder)] if exchange.key else []],
         }
         if arrival.kind == "backend":
             # The plan sets this header, and a route can replace that rule.
@@ -166,6 +166,7 @@ def records_stay_in_permitted_regions(journal, possible):
     for (region, place, kind, text), found in journal.sightings.items():
         if kind is Secret:
             yield journal.lives[text.life - 1].tenant, f"{text} is in {place} of {region}"
+        if kind is not Marker:
             continue
         exchange = journal.exchanges[text.serial]
         # A connection ends after its last message. An earlier record is that of an attempt which the edge has given up.
@@ -260,11 +261,63 @@ def erased_lives_leave_no_consumers(journal, _):
             yield record["tenant"], f"a usage record has outlasted the erasure with its consumer: {record}"
 
 
+def applications_call_only_their_apis(journal, _):
+    for exchange in journal.exchanges.values():
+        if exchange.request is UNGRANTED_REQUEST and (exchange.is_served or exchange.reached("backend")):
+            yield exchange.life.tenant, f"{exchange} was served"
+
+
+def sessions_follow_the_rules(journal, possible):
+    """The client cannot see which node has made a page."""
+    for visit in journal.visits:
+        tenant = visit.life.tenant
+        meanwhile = [(region, rules) for region in REGIONS for rules in possible.at(region, tenant, visit.sent, visit.ended)]
+        if visit.status == 200 and not any(rules.is_open(visit.life) and region in rules.regions for region, rules in meanwhile):
+            yield tenant, f"no node was permitted to serve {visit}"
+
+
+def pages_show_only_their_team(journal, possible):
+    for visit in journal.visits:
+        life = visit.life
+        for name in visit.names:
+            # A team sees which admin has decided.
+            if name.life != life.number or not (visit.viewer in (ADMIN, name.team) or name.team == ADMIN):
+                yield life.tenant, f"{visit} shows {name}"
+        for marker in visit.markers:
+            exchange = journal.exchanges[marker.serial]
+            # A node rightly logs the refused request of a predecessor or successor for the life that it knows.
+            until = exchange.ended + GRACE_S if exchange.is_served else visit.ended
+            tenant = exchange.life.tenant
+            lives = {rules.life for region in REGIONS for rules in possible.at(region, tenant, exchange.sent, until)}
+            is_of_team = (marker.life, marker.consumer) == (life.number, visit.viewer)
+            if not (is_of_team or (visit.viewer == ADMIN and life.number in lives)):
+                yield life.tenant, f"{visit} shows {exchange}"
+
+
+def names_stay_in_their_store(journal, possible):
+    """No history or log has a name, and the store has it only in a region that the life has permitted."""
+    for (region, place, kind, name), found in journal.sightings.items():
+        if kind is Name:
+            life = journal.lives[name.life - 1]
+            so_far = possible.at(region, life.tenant, 0, found)
+            if not (place.startswith(NAMES) and any(one.life == life.number and region in one.regions for one in so_far)):
+                yield life.tenant, f"{name} is in {place} of {region}, found at {found:.2f}"
+
+
+def erased_lives_leave_no_calls_or_names(journal, _):
+    for (region, life, place), seen in journal.portal_files.items():
+        # Nobody waits for the confirmation of a node that is forgotten.
+        forgotten = [fault for fault in journal.faults if fault.kind == "forget" and region in fault.regions]
+        is_excused = any(fault.began < life.erased_everywhere < fault.ended + GRACE_S for fault in forgotten)
+        if seen > life.erased_everywhere and not is_excused:
+            yield life.tenant, f"{place} was on the disk of {region} at {seen:.2f}, after the erasure of life {life.number}"
+
+
 def usage_bounds(journal, possible):
     """Returns the fewest and the most requests of each tenant, name of a life and consumer that the manual permits."""
     least, most, logged_hits = Counter(), Counter(), Counter(journal.logged_hits)
     for exchange in journal.exchanges.values():
-        account = exchange.life.tenant, exchange.life.name, exchange.marker.consumer
+        account = exchange.life.tenant, exchange.life.name, exchange.life.consumer_of(exchange.marker.consumer)
         answered = [arrival for arrival in exchange.arrivals if arrival.kind in ("backend", "service", "provider")]
         is_cacheable = exchange.is_connected and "cache-control" in exchange.request.response_headers
         # The client cannot see which node has a hit.
@@ -309,6 +362,11 @@ INVARIANTS = (
     lives_have_distinct_names,
     usage_equals_responses,
     erased_lives_leave_no_consumers,
+    applications_call_only_their_apis,
+    sessions_follow_the_rules,
+    pages_show_only_their_team,
+    names_stay_in_their_store,
+    erased_lives_leave_no_calls_or_names,
 )
 
 

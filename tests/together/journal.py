@@ -33,6 +33,9 @@ class Life:
     is_confined: bool = False
     # The keys that its clients send, also after their revocation.
     keys: list = field(default_factory=list)
+    # What its portal has generated: the texts of keys, and the names of their holders' consumers.
+    issued_keys: dict = field(default_factory=dict)
+    consumer_names: dict = field(default_factory=dict)
     # Since when all nodes have this life, until its removal is near. Meanwhile, a request without a key belongs to no other.
     unambiguous_since: float = math.inf
     # When the customer set the record that proves its domain; 0 if it needs none.
@@ -52,6 +55,9 @@ class Life:
     @property
     def features(self):
         return self.plan.features + self.own_features
+
+    def consumer_of(self, holder: str) -> str:
+        return self.consumer_names.get(holder, holder)
 
 
 @dataclass(eq=False)
@@ -171,6 +177,23 @@ class UploadSighting:
 
 
 @dataclass
+class Visit:
+    """A page of a portal, as somebody with a session of `life` has got it. The markers are ids of requests in the call log."""
+
+    life: Life
+    viewer: str
+    path: str
+    sent: float
+    ended: float
+    status: int | None
+    markers: set = field(default_factory=set)
+    names: set = field(default_factory=set)
+
+    def __str__(self) -> str:
+        return f"{self.path} for {self.viewer} of life {self.life.number} (at {self.sent:.2f}, status {self.status})"
+
+
+@dataclass
 class QuotaReading:
     life: Life
     time: float
@@ -184,12 +207,15 @@ class Journal:
     exchanges: dict = field(default_factory=dict)
     timelines: dict = field(default_factory=lambda: defaultdict(Timeline))
     faults: list = field(default_factory=list)
-    # When a marker or a secret was first found, by region, place and text. The place is a file, "span" or "exported log".
+    # When a marker, a name or a secret was first found, by region, place and text. The place is a file, "span" or "exported log".
     sightings: dict = field(default_factory=dict)
     # Each has a region, a place and a hidden value. The place can also be "memory".
     hidden_sightings: set = field(default_factory=set)
     key_sightings: list = field(default_factory=list)
     upload_sightings: list = field(default_factory=list)
+    visits: list = field(default_factory=list)
+    # When a file with calls or names was last seen, by region, life and place.
+    portal_files: dict = field(default_factory=dict)
     quota_readings: list = field(default_factory=list)
     event_ids: set = field(default_factory=set)
     usage_records: list = field(default_factory=list)

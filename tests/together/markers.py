@@ -6,6 +6,9 @@ from typing import NamedTuple
 # The life of the secrets that belong to the platform.
 PLATFORM = 0
 ANONYMOUS = "nobody"
+# The holder of the key that a portal issues, and the team that it belongs to.
+APPLICATION = "app"
+ADMIN = "admin"
 
 
 class Marker(NamedTuple):
@@ -39,6 +42,20 @@ class Hidden(NamedTuple):
 
     def __str__(self) -> str:
         return f"hidden-{self.member}-{self.region}-{self.serial}x"
+
+
+class Name(NamedTuple):
+    """What the people of a team, or an admin, are called in a portal, and all that they write there."""
+
+    life: int
+    team: str
+
+    def __str__(self) -> str:
+        return f"name-{self.life}-{self.team}-x"
+
+
+def names_in(data: bytes) -> set[Name]:
+    return {Name(int(life), team.decode()) for life, team in NAME.findall(data)}
 
 
 def hidden_in(data: bytes) -> set[Hidden]:
@@ -83,4 +100,5 @@ def ticks_in(data):
 # Each ends with `x`, so that a text that is cut off is not taken for another one.
 MARKER = re.compile(rb"mark-(\d+)-([a-z]+)-(\d+)x")
 SECRET = re.compile(rb"secret-(\d+)-([a-z]+)-(\d+)x")
+NAME = re.compile(rb"name-(\d+)-([a-z]+)-x")
 HIDDEN = re.compile(rb"hidden-([a-z]+)-([a-z]+)-(\d+)x")

@@ -35,7 +35,8 @@ class Fleet:
             write_file(self.documents / path, json.dumps(description))
         run("graticule", "check", self.documents)
         run("graticule", "ca", "init", directory / "authority", "--mesh", "together")
-        self.certificate, _ = self_signed(directory / "certificates", "hosts", "DNS:*.app.test,DNS:*.own.test,DNS:api.test")
+        hosts = "DNS:*.app.test,DNS:*.own.test,DNS:*.portal.test,DNS:api.test"
+        self.certificate, _ = self_signed(directory / "certificates", "hosts", hosts)
         write_file(directory / "secret", "whsec_" + "A" * 32)
         self.name_server = NameServer(directory)
         self.pebble = Pebble(directory)
@@ -98,6 +99,7 @@ class Node(Process):
         identity = "--region", region, "--node", self.name
         run("graticule", "ca", "issue", "--ca", directory / "authority", *identity, "--out", self.home)
         write_file(self.secrets / "providers/provider", str(Secret(PLATFORM, region)))
+        write_file(self.secrets / "fleet/portal", "0123456789abcdef" * 4)
         write_toml(self.home / "node.toml", self.settings(root, pebble))
 
     def settings(self, root, pebble):
@@ -127,6 +129,8 @@ class Node(Process):
             "waf": {"engines": [server("engine", self.region)]},
             "geo": {"overrides": {'"127.16.0.0/12"': "DE"}},
             "access_log": {"path": self.access_log.name},
+            "calls": {},
+            "evidence": {},
             "otlp": {"endpoint": f"http://{server('collector', self.region)}", "signals": ["traces", "metrics", "logs"]},
             # Short periods show when a node has recorded something.
             "usage": {"period": "2s"},

@@ -5,9 +5,9 @@ import contextlib
 import json
 
 from journal import KeySighting, UploadSighting, now
-from markers import hidden_in, markers_in, secrets_in
+from markers import hidden_in, markers_in, names_in, secrets_in
 from pebble import certificate_file
-from places import SERVICE_PORTS, acme_host
+from places import CALLS, NAMES, SERVICE_PORTS, acme_host
 from residue import memory
 
 
@@ -48,6 +48,10 @@ class Disk:
             self.journal.note_sightings(self.node.region, place, texts)
             self.journal.note_hidden(self.node.region, place, hidden)
             self.journal.upload_sightings += [UploadSighting(self.node.region, life, place, began) for life in uploaders]
+            if place.startswith((CALLS, NAMES)):
+                for life in self.journal.lives:
+                    if life.name and life.name in place:
+                        self.journal.portal_files[self.node.region, life, place] = began
 
     def tenants_with_keys(self):
         tenants = []
@@ -59,6 +63,7 @@ class Disk:
 
     def read(self):
         found = []
+        issued = [(key, text.encode()) for life in self.journal.lives for key, text in life.issued_keys.copy().items()]
         for path in self.node.home.rglob("*"):
             with contextlib.suppress(IsADirectoryError, FileNotFoundError), path.open("rb") as file:
                 file.seek(self.offsets.get(path, 0))
@@ -68,7 +73,8 @@ class Disk:
                     self.offsets[path] = self.offsets.get(path, 0) + data.rfind(b"\n") + 1
                 uploaders = [life for life in self.journal.lives if any(trace in data for trace in life.key_traces)]
                 place = str(path.relative_to(self.node.home))
-                found.append((place, [*markers_in(data), *secrets_in(data)], hidden_in(data), uploaders))
+                texts = [*markers_in(data), *secrets_in(data), *names_in(data), *(key for key, text in issued if text in data)]
+                found.append((place, texts, hidden_in(data), uploaders))
         return found
 
     def logged_hits(self):

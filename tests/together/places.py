@@ -23,10 +23,17 @@ SERVER_PORTS = {kind: 3000 + number for number, kind in enumerate(SERVERS)}
 SERVICE_PORTS = {f"shop{number}": 5000 + number for number in range(16)}
 # The id and the plan of a tenant that claims the domains of all others.
 STRANGER = "stranger"
+# Where a node keeps the call logs, and the names that people write in portals.
+CALLS = "data/calls/"
+NAMES = "data/portal-names/"
 
 
 def own_host(tenant: str) -> str:
     return f"{tenant}.own.test"
+
+
+def portal_host(tenant: str) -> str:
+    return f"{tenant}.portal.test"
 
 
 def upload_host(tenant: str) -> str:

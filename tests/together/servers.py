@@ -8,7 +8,7 @@ import json
 import wire
 from features import PERSON
 from journal import Arrival, now
-from markers import Hidden, hidden_in, markers_in, secrets_in, serial_of_address, tick, ticks_in, traced_serials
+from markers import Hidden, hidden_in, markers_in, names_in, secrets_in, serial_of_address, tick, ticks_in, traced_serials
 from places import REGIONS, SERVER_PORTS
 
 TICK_S = 0.25
@@ -88,13 +88,14 @@ class Servers:
     async def collector(self, call):
         traced = {self.journal.exchanges[serial].marker for serial in traced_serials(call.body)}
         place = "exported log" if call.target == "/v1/logs" else "span"
-        self.journal.note_sightings(self.region, place, [*traced, *call.arrival.markers, *call.arrival.secrets])
+        texts = [*traced, *call.arrival.markers, *call.arrival.secrets, *names_in(call.body)]
+        self.journal.note_sightings(self.region, place, texts)
         self.journal.note_hidden(self.region, place, hidden_in(call.body))
         call.respond(200, {"content-type": "application/json"}, "{}")
 
     async def receiver(self, call):
         self.journal.event_ids.update(call.arrival.values("webhook-id"))
-        self.journal.note_sightings(self.region, "event", [*call.arrival.markers, *call.arrival.secrets])
+        self.journal.note_sightings(self.region, "event", [*call.arrival.markers, *call.arrival.secrets, *names_in(call.body)])
         call.respond(200, {}, "")
 
     async def provider(self, call):

@@ -4,11 +4,21 @@ import unittest
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from features import BASE_REQUEST, BY_KEY, IDEMPOTENCY_KEYS, INVALID_ORDER, PAYMENT, PAYMENT_WITH_KEY, VALID_ORDER, Request
+from features import (
+    BASE_REQUEST,
+    BY_KEY,
+    IDEMPOTENCY_KEYS,
+    INVALID_ORDER,
+    PAYMENT,
+    PAYMENT_WITH_KEY,
+    UNGRANTED_REQUEST,
+    VALID_ORDER,
+    Request,
+)
 from invariants import INVARIANTS
-from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading, UploadSighting
-from markers import Hidden, Marker, Secret
-from places import REGIONS, STRANGER
+from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading, UploadSighting, Visit
+from markers import ADMIN, Hidden, Marker, Name, Secret
+from places import CALLS, NAMES, REGIONS, STRANGER
 from timeline import Change, PossibleRules, Rules
 
 KEY = Secret(1, "alice")
@@ -228,4 +238,59 @@ class Invariants(unittest.TestCase):
         self.record("eu", 5, requests=1)
         self.expect("usage_equals_responses")
         self.journal.logged_hits.append(exchange.marker)
+        self.expect()
+
+    def test_application_is_known_by_its_generated_name_and_calls_only_its_api(self) -> None:
+        exchange = self.send(5)
+        self.life.consumer_names["alice"] = "app-1"
+        self.expect("backends_get_the_true_identity", "usage_equals_responses")
+        exchange.arrivals[0].headers[1] = ("x-graticule-consumer", "app-1")
+        self.journal.usage_records[0]["consumer"] = "app-1"
+        self.expect()
+        exchange.request = UNGRANTED_REQUEST
+        self.expect("applications_call_only_their_apis")
+
+    def test_session_ends_with_its_life_or_a_suspension(self) -> None:
+        for rules in replace(RULES, life=2), replace(RULES, is_suspended=True), replace(RULES, is_removed=True):
+            self.setUp()
+            self.change(rules)
+            self.journal.visits.append(Visit(self.life, ADMIN, "/keys", 19.9, 25, 200))
+            self.journal.visits.append(Visit(self.life, ADMIN, "/keys", 21, 22, 401))
+            self.expect()
+            self.journal.visits.append(Visit(self.life, ADMIN, "/keys", 20.1, 21, 200))
+            self.expect("sessions_follow_the_rules")
+
+    def test_page_shows_names_and_calls_only_to_their_team_and_its_admin(self) -> None:
+        for contents in {"markers": {self.send(5).marker}}, {"names": {Name(1, "alice")}}:
+            for viewer, is_permitted in ("alice", True), (ADMIN, True), ("bob", False):
+                self.journal.visits = [Visit(self.life, viewer, "/calls", 6, 7, 200, **contents)]
+                self.expect(*([] if is_permitted else ["pages_show_only_their_team"]))
+
+    def test_successor_sees_only_calls_that_it_may_have_refused(self) -> None:
+        successor = Life(2, "shop", None, (), self.life)
+        self.change(replace(RULES, life=2), began=50, seen=51)
+        served, refused = self.send(5), self.send(60, is_billed=False)
+        refused.status, refused.arrivals = 401, []
+        self.journal.usage_records.pop()
+        for contents, is_permitted in [
+            ({"markers": {refused.marker}}, True),
+            ({"markers": {served.marker}}, False),
+            ({"names": {Name(1, ADMIN)}}, False),
+        ]:
+            self.journal.visits = [Visit(successor, ADMIN, "/calls", 70, 71, 200, **contents)]
+            self.expect(*([] if is_permitted else ["pages_show_only_their_team"]))
+
+    def test_name_is_only_in_the_store_of_a_permitted_region(self) -> None:
+        store = f"{NAMES}shop"
+        for region, place, is_permitted in ("us", store, True), ("ap", store, False), ("eu", "data/history.redb", False):
+            self.journal.sightings = {(region, place, Name, Name(1, "alice")): 5}
+            self.expect(*([] if is_permitted else ["names_stay_in_their_store"]))
+
+    def test_only_a_forgotten_node_may_have_calls_after_an_erasure(self) -> None:
+        self.life.erased_everywhere = 20
+        self.journal.portal_files["us", self.life, f"{CALLS}shop"] = 19
+        self.expect()
+        self.journal.portal_files["us", self.life, f"{CALLS}shop"] = 21
+        self.expect("erased_lives_leave_no_calls_or_names")
+        self.journal.faults.append(Fault("forget", ("us",), began=15, ended=25))
         self.expect()

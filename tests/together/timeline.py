@@ -22,10 +22,13 @@ class Rules:
     is_suspended: bool = False
     is_removed: bool = False
 
+    def is_open(self, life) -> bool:
+        return self.life == life.number and not self.is_suspended and not self.is_removed
+
     def serve(self, exchange, *regions):
         """Whether the tenant's client may be served, with the help of these regions."""
-        is_open = self.life == exchange.life.number and not self.is_suspended and not self.is_removed
-        return is_open and (exchange.key is None or exchange.key in self.keys) and self.regions.issuperset(regions)
+        has_key = exchange.key is None or exchange.key in self.keys
+        return self.is_open(exchange.life) and has_key and self.regions.issuperset(regions)
 
 
 @dataclass

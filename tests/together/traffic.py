@@ -2,13 +2,14 @@
 
 import asyncio
 import contextlib
+import itertools
 import json
 import zlib
 from collections.abc import AsyncIterator
 
 import http3
 import wire
-from features import BASE_REQUEST
+from features import BASE_REQUEST, PARTNER_REQUEST, UNGRANTED_REQUEST
 from journal import Exchange, now
 from markers import ANONYMOUS, PLATFORM, Marker, client_address, hidden_in, markers_in, secrets_in, tick, ticks_in, traceparent
 from places import REGIONS, SERVICE_PORTS, acme_host, upload_host
@@ -20,6 +21,7 @@ RESPONSE_TIMEOUT_S = 10
 # Clients go on for so long after their tenant's removal. It is more than open connections may take to end.
 LINGER_S = 8
 OPEN_CONNECTIONS = 2
+APPLICATION_INTERVAL_S = 0.8
 # Whatever the features of their tenant, so many of the requests and of the open connections try HTTP/3 first.
 HTTP3_SHARE = {"request": 0.15, "stream": 0.4, "websocket": 0.4, "tcp": 0}
 
@@ -53,10 +55,17 @@ class Clients:
                     self.run.tasks.start(self.perform(exchange))
             await asyncio.sleep(self.random.expovariate(2 if stays_open else self.run.requests_per_s))
 
-    def begin(self, request):
+    async def keep_calling(self, key) -> None:
+        """Sends the requests of an application, in addition to the others."""
+        requests = itertools.cycle([PARTNER_REQUEST] * 3 + [UNGRANTED_REQUEST])
+        while not self.is_over():
+            self.run.tasks.start(self.perform(self.begin(next(requests), key)))
+            await asyncio.sleep(APPLICATION_INTERVAL_S)
+
+    def begin(self, request, key=None):
         life, journal = self.life, self.run.journal
         # The first key is never revoked.
-        key = self.random.choice([None, *life.keys[:1]] if request.is_open else life.keys)
+        key = key or self.random.choice([None, *life.keys[:1]] if request.is_open else life.keys)
         marker = Marker(life.number, key.holder if key else ANONYMOUS, len(journal.exchanges) + 1)
         entry = self.random.choice(list(REGIONS))
         exchange = Exchange(marker, life, life.features, request, key, entry, now())
@@ -151,7 +160,8 @@ class Clients:
         headers = {"host": exchange.host, "x-request-id": marker, "traceparent": traceparent(marker)}
         headers |= {"accept-encoding": "gzip", "origin": "https://page.test"} | FORGED | request.headers
         if exchange.key:
-            headers |= self.random.choice([{"x-api-key": exchange.key}] * 3 + [{"authorization": f"Bearer {exchange.key}"}])
+            key = self.life.issued_keys.get(exchange.key, exchange.key)
+            headers |= self.random.choice([{"x-api-key": key}] * 3 + [{"authorization": f"Bearer {key}"}])
         path = request.path.format(n=self.random.randrange(2), marker=marker)
         if not request.body:
             return path, headers, b""
