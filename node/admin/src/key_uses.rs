@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, join_all, select};
-use graticule_gossip_core::NodeName;
+use graticule_gossip_core::{Announcement, NodeName};
 use graticule_node_control::state_file::StateFile;
 use graticule_node_mesh::framing::AdminCall;
 use graticule_node_policy::policy::{Consumers, Life, TenantId};
@@ -16,7 +16,7 @@ use graticule_node_state::{ErasureOrder, KeyHours, KeyUse, KeyUseTable};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{AdminState, remote};
+use super::{AdminState, confirmation, remote};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Saved {
@@ -88,7 +88,21 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
 
 /// Returns the last uses of a consumer's keys that the live nodes of its tenant's regions know.
 pub(super) async fn collect(state: &AdminState, tenant: &TenantId, consumer: &str) -> KeyHours {
-    let nodes = nodes_of(state, tenant);
+    ask_nodes(state, tenant, consumer).await.0
+}
+
+/// Returns the last uses of all keys of a tenant, and the nodes of its regions that are down or have not responded.
+pub(super) async fn collect_all(state: &AdminState, tenant: &TenantId) -> (KeyHours, Vec<NodeName>) {
+    let (hours, mut missing) = ask_nodes(state, tenant, ALL_CONSUMERS).await;
+    let dead = confirmation::dead_members(state);
+    missing.extend(in_regions_of(state, tenant, dead.iter().map(|member| &member.announcement)));
+    (hours, missing)
+}
+
+/// Also returns the nodes that have not responded.
+async fn ask_nodes(state: &AdminState, tenant: &TenantId, consumer: &str) -> (KeyHours, Vec<NodeName>) {
+    let view = Arc::clone(&state.view.borrow());
+    let nodes = in_regions_of(state, tenant, view.live());
     let path = format!("{PATH}{tenant}/{consumer}");
     let ask = async |node: &NodeName| {
         let asking = remote::ask(state, node, AdminCall { path: path.clone(), token: None });
@@ -96,11 +110,18 @@ pub(super) async fn collect(state: &AdminState, tenant: &TenantId, consumer: &st
         serde_json::from_slice::<KeyHours>(&answer.body).ok()
     };
     let mut hours = answer_remote(state, &path);
-    for (key, hour) in join_all(nodes.iter().map(ask)).await.into_iter().flatten().flatten() {
+    let answers = join_all(nodes.iter().map(ask)).await;
+    let silent = nodes
+        .iter()
+        .zip(&answers)
+        .filter(|(_, answer)| answer.is_none())
+        .map(|(node, _)| node.clone())
+        .collect();
+    for (key, hour) in answers.into_iter().flatten().flatten() {
         let known = hours.entry(key).or_default();
         *known = hour.max(*known);
     }
-    hours
+    (hours, silent)
 }
 
 /// Returns whether a call of another node is one for [`answer_remote`].
@@ -117,6 +138,9 @@ pub(super) fn answer_remote(state: &AdminState, path: &str) -> KeyHours {
         let tenant = policy.tenant(policy.tenant_by_id(&id.parse().ok()?)?)?;
         let table = state.shared.key_uses.table.load();
         let hours = table.get(&(tenant.id.clone(), tenant.life.clone()))?;
+        if name == ALL_CONSUMERS {
+            return Some(KeyHours::clone(hours));
+        }
         let keys =
             tenant.gate.as_ref()?.consumers.keys().filter(|(_, consumer)| consumer.name.as_str() == name);
         let fingerprints = keys.map(|(key, _)| key.fingerprint());
@@ -125,18 +149,21 @@ pub(super) fn answer_remote(state: &AdminState, path: &str) -> KeyHours {
     find().unwrap_or_default()
 }
 
-/// Returns the other live nodes of the regions that a tenant permits.
-fn nodes_of(state: &AdminState, id: &TenantId) -> Vec<NodeName> {
+/// Returns the others among `nodes` that are in the regions which a tenant permits.
+fn in_regions_of<'a>(
+    state: &AdminState,
+    id: &TenantId,
+    nodes: impl Iterator<Item = &'a Announcement>,
+) -> Vec<NodeName> {
     let policy = &state.shared.snapshot().policy;
     let Some(tenant) = policy.tenant_by_id(id).and_then(|at| policy.tenant(at)) else { return Vec::new() };
     let regions = tenant.permitted_regions();
-    let view = state.view.borrow();
-    let others = view.live().filter(|live| live.node != state.node);
-    others
-        .filter(|live| {
-            policy.fleet.region_by_name(&live.region).is_some_and(|region| regions.contains(region))
+    nodes
+        .filter(|other| other.node != state.node)
+        .filter(|other| {
+            policy.fleet.region_by_name(&other.region).is_some_and(|region| regions.contains(region))
         })
-        .map(|live| live.node.clone())
+        .map(|other| other.node.clone())
         .collect()
 }
 
@@ -218,6 +245,8 @@ fn restore(state: &AdminState) -> String {
 
 /// The path between nodes, which the tenant and the consumer follow.
 const PATH: &str = "/v1/key-uses/";
+/// Stands in the place of the consumer.
+const ALL_CONSUMERS: &str = "*";
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The name of the file in the data directory.

@@ -26,6 +26,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 mod access;
 mod acme_accounts;
+mod applications;
 mod backend_probes;
 mod budget_states;
 mod budgets;
@@ -84,6 +85,7 @@ mod why_portal;
 mod why_url;
 
 pub use access::Access;
+pub use applications::NameStore;
 pub use events::Subscribers;
 pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
@@ -141,6 +143,7 @@ pub struct AdminState {
     pub subscribers: Arc<Subscribers>,
     pub purge_retries: Arc<PurgeRetries>,
     pub missed_purges: MissedPurgeStore,
+    pub portal_names: NameStore,
     /// Lists of this node's own state.
     pub own_lists: Arc<OwnLists>,
     /// Lists that are collected from the whole fleet.
@@ -187,6 +190,7 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         server.serve(listener),
         tenants::publish(&state),
         Box::pin(key_uses::keep(&state)),
+        Box::pin(applications::keep(&state)),
         Box::pin(current_rules::confirm(&state)),
         Box::pin(missing_endpoints::follow(&state)),
         lists::sample_rates(&state),

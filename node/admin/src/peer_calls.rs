@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use graticule_gossip_core::NodeName;
+use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_config::config::AdminRole;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use graticule_node_tls::identity::PeerIdentity;
 use serde::Serialize;
 
@@ -13,8 +13,9 @@ use super::problems::for_peer;
 use super::purge::{self, Order};
 use super::remote::send;
 use super::{
-    AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
-    history_use, key_uses, lists, missing_endpoints, problem, survey, tenants, waf_blocks, webhooks, why,
+    AdminState, applications, backend_probes, cordon, current_rules, demand, disconnect, drain, forget,
+    history_position, history_use, key_uses, lists, missing_endpoints, problem, survey, tenants, waf_blocks,
+    webhooks, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
@@ -25,6 +26,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     };
     if target.as_ref().is_none_or(|node| *node == state.node) {
         if let Some(answer) = tenants::answer_about_usage(state, &call).await {
+            return answer;
+        }
+        if let Some(answer) = applications::answer_peer(state, &call.path).await {
             return answer;
         }
         if purge::is_peer_call(&call.path) {
@@ -50,6 +54,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         && !tenants::is_about_usage(&call.path)
         && !webhooks::is_peer_call(&call.path)
         && !purge::is_peer_call(&call.path)
+        && !applications::is_offer(&call.path)
         && split_regional(&call.path).is_none()
         && !lists::is_for_metrics(&call.path)
         && !missing_endpoints::is_remote_call(&call.path)
@@ -149,16 +154,19 @@ pub(super) fn refusal_by_region(
     let (id, _) = split_regional(&call.path)?;
     let policy = &state.shared.snapshot().policy;
     let tenant = policy.tenant_by_id(&id).and_then(|index| policy.tenant(index));
-    let is_permitted =
-        tenant.zip(policy.fleet.region_by_name(&peer.region)).is_some_and(|(tenant, region)| {
-            tenant.permissions().all(|permission| permission.all.contains(region))
-        });
+    let is_permitted = tenant.is_some_and(|tenant| permits_all_data(policy, tenant, &peer.region));
     if is_permitted || forwarded.is_none() && peer.region == state.region {
         return None;
     }
     let detail =
         format!("by the documents of `{}`, {} may not have the data of `{id}`", state.node, peer.region);
     Some(for_peer(&problem(409, "outside-regions", "Outside the tenant's regions", detail)))
+}
+
+/// Returns whether all rules of a tenant permit a region, for every path and every client.
+pub(super) fn permits_all_data(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
+    let region = policy.fleet.region_by_name(region);
+    region.is_some_and(|region| tenant.permissions().all(|permission| permission.all.contains(region)))
 }
 
 fn is_about_history(path: &str) -> bool {

@@ -28,6 +28,7 @@ pub(super) mod erasure;
 mod lookups;
 mod new_hosts;
 mod owners;
+mod portal_edits;
 mod proof_draft;
 mod proofs;
 mod reads;
@@ -48,11 +49,13 @@ use call::Call;
 pub(super) use certificate::{answer_about_upload, is_about_upload};
 pub(super) use domains::statuses as domain_statuses;
 use draft::Signer;
+pub(super) use portal_edits::{PortalEdit, PortalEditError};
 use refusal::Refusal;
 use repetitions::Repetition;
 pub(super) use serving::{answer_remote, is_remote_call};
 use upload::UploadLanes;
 pub(super) use usage::{answer_about_usage, is_about_usage};
+pub(super) use writes::new_api_key;
 
 /// What a node with `admin.signing_key` needs to change tenants.
 #[derive(Debug)]
@@ -61,26 +64,33 @@ pub struct TenantPublisher {
     batches: Batches,
     /// Calls for one tenant take turns, because all but one would otherwise lose the race for the next version.
     turns: Box<[Mutex<()>]>,
+    /// The edits of the portal take these turns first, because each depends on the version that it has read.
+    portal_turns: Box<[Mutex<()>]>,
     upload_lanes: UploadLanes,
 }
 
 impl TenantPublisher {
     /// Creates a publisher that signs with `key`. `root` are the keys of the root signers.
     pub fn new(key: SigningKey, root: Vec<SignerKey>) -> Self {
-        let turns = std::iter::repeat_with(Mutex::default).take(TURNS).collect();
+        let turns = || std::iter::repeat_with(Mutex::default).take(TURNS).collect();
         Self {
             signer: Arc::new(Signer::new(key, root)),
             batches: Batches::new(),
-            turns,
+            turns: turns(),
+            portal_turns: turns(),
             upload_lanes: UploadLanes::default(),
         }
     }
 
     async fn turn(&self, tenant: &TenantId) -> MutexGuard<'_, ()> {
-        let mut hasher = DefaultHasher::new();
-        tenant.hash(&mut hasher);
-        self.turns[hasher.finish() as usize % TURNS].lock().await
+        take_turn(&self.turns, tenant).await
     }
+}
+
+async fn take_turn<'t>(turns: &'t [Mutex<()>], tenant: &TenantId) -> MutexGuard<'t, ()> {
+    let mut hasher = DefaultHasher::new();
+    tenant.hash(&mut hasher);
+    turns[hasher.finish() as usize % turns.len()].lock().await
 }
 
 /// Returns the routes, which authorize their callers themselves.

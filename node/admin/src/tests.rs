@@ -127,6 +127,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         })),
         access: Arc::new(Access::new(Vec::new(), LOOPBACK.ip())),
         subscribers: Arc::default(),
+        portal_names: NameStore::default(),
         purge_retries: Arc::default(),
         missed_purges: MissedPurgeStore::open(&World::system(), "/nonexistent".as_ref(), Threads::Own, false),
         own_lists: Arc::default(),

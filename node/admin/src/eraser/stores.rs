@@ -25,6 +25,8 @@ pub(super) enum Store {
     Symptoms,
     Webhooks,
     KeyUses,
+    /// The names of applications, and the reasons for their access.
+    PortalNames,
     MissedPurges,
     /// What crashes have left, and the documents from before the history.
     Leftovers,
@@ -41,6 +43,7 @@ impl Store {
         Self::Memory,
         Self::Certificates,
         Self::Uploads,
+        Self::PortalNames,
         Self::Symptoms,
         Self::Webhooks,
         Self::KeyUses,
@@ -91,6 +94,7 @@ impl Round<'_> {
                 state.webhooks.erase(state).await.map_err(|error| format!("webhooks: {error}"))
             }
             Store::KeyUses => control.key_uses.order(self.thread).await,
+            Store::PortalNames => self.on_thread(crate::applications::erase).await,
             Store::MissedPurges => self.erase_missed_purges().await,
             Store::Leftovers => self.erase_leftovers().await,
             Store::Quotas => control.quotas.order(self.thread).await,

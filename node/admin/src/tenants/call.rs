@@ -12,7 +12,7 @@ use axum::response::Response;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
-use graticule_node_editing::{Object, PATH_PREFIX, Precondition, Target, parse_object};
+use graticule_node_editing::{Object, PATH_PREFIX, Precondition, Target, entity_tag, parse_object};
 use graticule_node_ownership::parse_domain;
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId, TopUp};
@@ -55,6 +55,8 @@ pub(super) struct Call {
     pub(super) now_s: u64,
     /// The description in its body, once that has been read.
     pub(super) upload: Option<Arc<Upload>>,
+    /// Whether a form of the portal has caused it.
+    pub(super) is_of_portal: bool,
 }
 
 /// The parameters of a query.
@@ -154,6 +156,39 @@ impl Call {
             seed,
             now_s,
             upload: None,
+            is_of_portal: false,
+        })
+    }
+
+    /// Returns the call with which the portal changes this version of a tenant. It acts for the tenant, whoever owns it.
+    pub(super) fn of_portal(
+        tenant: TenantId,
+        target: Target,
+        version: u64,
+        now_s: u64,
+    ) -> Result<Self, Refusal> {
+        Ok(Self {
+            route: TenantRoute::PatchConsumer,
+            caller: Caller {
+                name: None,
+                role: AdminRole::Operator,
+                tenants: Some(vec![tenant.clone()]),
+                owner: None,
+            },
+            tenant: Some(tenant),
+            target,
+            path_values: String::new(),
+            change: None,
+            budget: None,
+            options: Options { wait: true, ..Options::default() },
+            precondition: Precondition { if_match: Some(entity_tag(version)), if_none_match: None },
+            idempotency_key: None,
+            nonce: Some(u64::from_le_bytes(random()?)),
+            new_life: Life::UNNAMED,
+            seed: random()?,
+            now_s,
+            upload: None,
+            is_of_portal: true,
         })
     }
 

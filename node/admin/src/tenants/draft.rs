@@ -452,6 +452,8 @@ impl Proposal<'_> {
     fn note(&self, is_erasure: bool) -> String {
         let caller = match &self.call.caller.name {
             Some(name) => format!("{NOTE_PREFIX}token `{name}`"),
+            // The history reaches every region, so it does not name the person.
+            None if self.call.is_of_portal => format!("{NOTE_PREFIX}portal"),
             None => format!("{NOTE_PREFIX}no token"),
         };
         if is_erasure { format!("{}: {caller}", Catalogue::ERASURE_NOTE) } else { caller }

@@ -23,6 +23,10 @@ impl Refusal {
         problem(status, kind, title, detail.to_string()).into()
     }
 
+    pub(super) fn problem(&self) -> &Problem {
+        &self.0.problem
+    }
+
     /// Refuses a parameter of the path or the query.
     pub(super) fn parameter(name: &str, detail: impl Display) -> Self {
         let name: String = name.chars().take(NAME_CHARS_MAX).collect();

@@ -42,6 +42,27 @@ pub(super) async fn change(
     Write::new(state, history, call, edit, identity)?.respond(None).await
 }
 
+/// Publishes an edit, and returns without waiting for the nodes.
+pub(super) async fn publish(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: Call,
+    edit: Edit,
+) -> Result<Rollout, Refusal> {
+    let tenant = call.tenant()?.clone();
+    let outcome = Write::new(state, history, call, edit, None)?.publish_after_rollouts().await?;
+    Ok(outcome.rollout(&history.state(), &tenant, false))
+}
+
+/// Returns `None` if there are no random numbers.
+pub(crate) fn new_api_key() -> Option<String> {
+    generate_key().ok()
+}
+
+fn generate_key() -> Result<String, Refusal> {
+    Ok(format!("gk_{}", Hex(&random::<KEY_BYTES>()?)))
+}
+
 /// Generates a key for the consumer of a call. `new` has its name and expiry.
 pub(super) async fn create_key(
     state: &AdminState,
@@ -60,7 +81,7 @@ pub(super) async fn create_key(
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };
     let identity = identity(state, &call, &new).await?;
-    let secret = format!("gk_{}", Hex(&random::<KEY_BYTES>()?));
+    let secret = generate_key()?;
     let digest = Digest::of(&secret).to_string();
     let name = match new.get("name") {
         None | Some(Value::Null) => digest.chars().take(GENERATED_NAME_DIGITS).collect(),

@@ -108,6 +108,7 @@ pub(super) fn admin_state(
         })),
         access: Arc::new(Access::new(config.admin.tokens.clone(), config.admin.listen.ip())),
         subscribers: Arc::default(),
+        portal_names: admin::NameStore::default(),
         purge_retries: Arc::default(),
         missed_purges: admin::MissedPurgeStore::open(
             world,

@@ -99,6 +99,25 @@ pub enum Command {
     RevokeKey { application: String, key: String },
 }
 
+impl Command {
+    /// Returns the id of its application, unless it creates one.
+    pub fn application(&self) -> Option<&str> {
+        match self {
+            Self::Create { .. } => None,
+            Self::Rename { application, .. }
+            | Self::Delete { application }
+            | Self::Request { application, .. }
+            | Self::Cancel { application, .. }
+            | Self::Approve { application, .. }
+            | Self::Reject { application, .. }
+            | Self::Withdraw { application, .. }
+            | Self::IssueKey { application, .. }
+            | Self::ExpireKey { application, .. }
+            | Self::RevokeKey { application, .. } => Some(application),
+        }
+    }
+}
+
 /// The part of a [`Command`] that has a mistake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Field {

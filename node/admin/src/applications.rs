@@ -1,0 +1,197 @@
+//! The applications of the portal: what a person who is signed in may see of them, and may do to them.
+//!
+//! What an application may call is in its tenant's document. What people have written about it is in the store of names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use graticule_node_policy::policy::{Consumer, Life, OpenApi, Tenant, TenantId};
+use graticule_node_portal_core::applications::{Command, Listing};
+use graticule_node_portal_core::names::{Names, team_hash};
+
+use crate::tenants::PortalEdit;
+use crate::{AdminState, key_uses};
+
+mod copies;
+mod error;
+mod overview;
+mod placement;
+mod plan;
+mod store;
+
+pub(crate) use copies::{answer_peer, is_offer, keep};
+pub(crate) use error::Error;
+use overview::Overview;
+use plan::Plan;
+pub use store::NameStore;
+use store::Owner;
+pub(crate) use store::erase;
+
+/// The person of a session.
+#[derive(Clone)]
+pub(crate) struct Actor {
+    pub(crate) tenant: TenantId,
+    pub(crate) life: Life,
+    pub(crate) subject: String,
+    pub(crate) name: String,
+    pub(crate) is_admin: bool,
+    pub(crate) teams: Vec<String>,
+    /// The secret with which the names of this tenant's teams are hashed.
+    pub(crate) team_key: [u8; 32],
+}
+
+/// The result of a command.
+pub(crate) struct Applied {
+    /// The id of its application.
+    pub(crate) application: String,
+    pub(crate) key: Option<IssuedKey>,
+    /// Whether it has granted all its scopes.
+    pub(crate) is_granted: bool,
+    /// The nodes that may not have the change yet.
+    pub(crate) unconfirmed_nodes: Vec<String>,
+}
+
+/// A new API key. No node keeps its secret.
+pub(crate) struct IssuedKey {
+    pub(crate) id: String,
+    pub(crate) secret: String,
+}
+
+/// Returns whether [`apply`] can work at this node.
+pub(crate) fn can_sign(state: &AdminState) -> bool {
+    state.tenant_publisher.is_some() && state.history.is_some()
+}
+
+/// Returns whether the actor is an admin, or in a team that has an application with the scope `preview`. It asks no other
+/// node, and so knows only the applications that were created with the present secret of the portal.
+pub(crate) fn sees_drafts(tenant: &Tenant, actor: &Actor) -> bool {
+    actor.sees_drafts(tenant, &Names::default())
+}
+
+/// Returns the applications of the actor's teams, or all for an admin.
+pub(crate) async fn list(state: &Arc<AdminState>, actor: &Actor) -> Result<Listing, Error> {
+    describe(state, actor, None).await
+}
+
+/// Like [`list`], with only one application.
+pub(crate) async fn get(state: &Arc<AdminState>, actor: &Actor, id: &str) -> Result<Listing, Error> {
+    let listing = describe(state, actor, Some(id.to_owned())).await?;
+    if listing.applications.is_empty() { Err(Error::NotFound) } else { Ok(listing) }
+}
+
+/// Returns the names of the applications that [`list`] has, by their ids.
+pub(crate) async fn names(state: &Arc<AdminState>, actor: &Actor) -> Result<BTreeMap<String, String>, Error> {
+    let (overview, _) = overview(state, actor).await?;
+    state.background.run(move || overview.names_by_id()).await.ok_or_else(Error::internal)
+}
+
+/// Carries out a command, and waits until the live nodes have confirmed it.
+///
+/// Names are saved first, so that no application lacks one. A decision is saved once the history has accepted it, so that
+/// of two concurrent ones only the effective one is recorded, and so that a full disk cannot delay a withdrawal.
+pub(crate) async fn apply(
+    state: &Arc<AdminState>,
+    actor: &Actor,
+    command: Command,
+) -> Result<Applied, Error> {
+    let is_managed = actor.current_tenant(state)?.is_managed;
+    let history = state.history.as_ref().filter(|_| is_managed).ok_or(Error::ReadOnly)?;
+    if !can_sign(state) {
+        return Err(Error::CannotSign);
+    }
+    let (overview, _) = overview(state, actor).await?;
+    let planning = state.background.run(move || Plan::of(&overview, command));
+    let Plan { edit, names, decisions, key, is_granted } = planning.await.ok_or_else(Error::internal)??;
+    let edit = Arc::new(PortalEdit { tenant: actor.tenant.clone(), life: actor.life.clone(), edit });
+    let owner = actor.owner();
+
+    let mut unconfirmed = BTreeSet::new();
+    if let Some(names) = names {
+        edit.check(state, history).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
+        unconfirmed.extend(copies::save(state, &owner, names).await.ok_or_else(Error::unsaved)?);
+    }
+    let published =
+        edit.publish(state, history).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
+    if let Some(decisions) = decisions {
+        unconfirmed.extend(
+            copies::save(state, &owner, decisions).await.unwrap_or_else(|| vec![state.node.to_string()]),
+        );
+    }
+    let confirmed = edit.confirm(state, history, published).await;
+    unconfirmed.extend(confirmed.map_err(|error| Error::of_edit(error, &actor.tenant))?);
+    let application = edit.edit.application.clone();
+    Ok(Applied { application, key, is_granted, unconfirmed_nodes: unconfirmed.into_iter().collect() })
+}
+
+async fn describe(state: &Arc<AdminState>, actor: &Actor, only: Option<String>) -> Result<Listing, Error> {
+    let (found, (hours, silent)) =
+        tokio::join!(overview(state, actor), key_uses::collect_all(state, &actor.tenant));
+    let (overview, mut missing) = found?;
+    missing.extend(silent.iter().map(ToString::to_string));
+    let is_read_only = !overview.tenant.is_managed || state.history.is_none();
+    let listing = state.background.run(move || Listing {
+        applications: overview.applications(only.as_deref(), &hours),
+        offered: overview.offered_scopes(),
+        is_read_only,
+        is_automatic: overview.is_automatic(),
+        missing_nodes: missing.into_iter().collect(),
+    });
+    listing.await.ok_or_else(Error::internal)
+}
+
+/// Also returns the nodes whose names are missing.
+async fn overview(state: &Arc<AdminState>, actor: &Actor) -> Result<(Overview, BTreeSet<String>), Error> {
+    let tenant = actor.current_tenant(state)?;
+    // Only the portal writes names, and it cannot change a tenant without a history.
+    let (names, missing) = if state.history.is_some() {
+        copies::collect(state, &actor.owner()).await.ok_or_else(Error::internal)?
+    } else {
+        (Names::default(), BTreeSet::new())
+    };
+    Ok((Overview { actor: actor.clone(), tenant, names, now_ms: now_ms(state) }, missing))
+}
+
+impl Actor {
+    /// Returns its tenant, if that still has the same life, and a portal in this node's region.
+    fn current_tenant(&self, state: &AdminState) -> Result<Arc<Tenant>, Error> {
+        let snapshot = state.shared.snapshot();
+        let tenant = self.owner().find(&snapshot.policy);
+        tenant
+            .filter(|tenant| tenant.portal_regions().contains(snapshot.here.region))
+            .cloned()
+            .ok_or(Error::TenantGone)
+    }
+
+    fn owner(&self) -> Owner {
+        Owner { tenant: self.tenant.clone(), life: self.life.clone() }
+    }
+
+    fn applications<'t>(
+        &self,
+        tenant: &'t Tenant,
+        names: &Names,
+    ) -> impl Iterator<Item = &'t Consumer> + use<'t> {
+        let teams = self.team_hashes(names);
+        tenant.gate.iter().flat_map(|gate| gate.consumers.all()).filter(move |consumer| {
+            let team = consumer.application.as_ref().map(|application| &*application.team);
+            team.is_some_and(|team| teams.as_ref().is_none_or(|teams| teams.contains(team)))
+        })
+    }
+
+    fn sees_drafts(&self, tenant: &Tenant, names: &Names) -> bool {
+        let mut scopes = self.applications(tenant, names).flat_map(|consumer| &consumer.scopes);
+        self.is_admin || scopes.any(|scope| &**scope == OpenApi::PREVIEW_SCOPE)
+    }
+
+    /// Returns the hashes that stand for its teams in the document; `None` if it acts for all teams.
+    fn team_hashes(&self, names: &Names) -> Option<BTreeSet<String>> {
+        let current = self.teams.iter().map(|team| team_hash(&self.team_key, team));
+        let earlier = self.teams.iter().flat_map(|team| names.hashes_of(team)).map(str::to_owned);
+        (!self.is_admin).then(|| current.chain(earlier).collect())
+    }
+}
+
+fn now_ms(state: &AdminState) -> u64 {
+    state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+}

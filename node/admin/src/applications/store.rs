@@ -1,0 +1,256 @@
+//! The files with the names of applications, one for each life of a tenant whose portal was used.
+//!
+//! Every write passes [`Files::merge`], which checks the life and the region with the documents of that moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use graticule_node_editing::key_id;
+use graticule_node_policy::policy::{Consumers, Digest, Life, Policy, Tenant, TenantId};
+use graticule_node_portal_core::names::{Names, NamesError, Topic};
+use graticule_node_runtime::task::Background;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::now_ms;
+use crate::AdminState;
+use crate::peer_calls::permits_all_data;
+
+/// The names that a node keeps for portals. It has no thread and no index until they are first needed.
+#[derive(Debug, Default)]
+pub struct NameStore {
+    thread: OnceLock<Option<Background>>,
+    /// The index of the files. Only background threads take the lock, and hold it while they use the disk.
+    slots: Mutex<Option<BTreeMap<Owner, Slot>>>,
+    /// Whether files have changed since they were last compared with their keepers.
+    pub(super) has_changed: AtomicBool,
+    pub(super) first_use: Notify,
+}
+
+/// The life of a tenant that names belong to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Owner {
+    pub(super) tenant: TenantId,
+    pub(super) life: Life,
+}
+
+/// What a node remembers about one file.
+#[derive(Debug)]
+pub(super) struct Slot {
+    pub(super) digest: Digest,
+    /// Rises whenever someone may begin to rely on this copy, which cancels a removal that was decided before.
+    pub(super) pins: u64,
+    /// Stands for the contents and the keepers when all of those last had it.
+    pub(super) settled: Option<Digest>,
+    /// The rounds that have failed to settle it.
+    pub(super) failures: u32,
+    /// When the node found that its region is not permitted.
+    pub(super) forbidden_since: Option<Instant>,
+}
+
+/// The access to all files, on their thread.
+pub(super) struct Files<'f> {
+    pub(super) state: &'f AdminState,
+    pub(super) slots: &'f mut BTreeMap<Owner, Slot>,
+}
+
+/// Runs a job on the thread of the store. Logs its error, and returns `None` then.
+pub(super) async fn with_files<T: Send + 'static>(
+    state: &Arc<AdminState>,
+    job: impl FnOnce(&mut Files<'_>) -> io::Result<T> + Send + 'static,
+) -> Option<T> {
+    let start = || {
+        let started = Background::start(DIRECTORY, state.symptom_file.threads);
+        started
+            .inspect_err(|error| tracing::error!(%error, "cannot start the thread for the names of portals"))
+            .ok()
+    };
+    let thread = state.portal_names.thread.get_or_init(start).as_ref()?;
+    let own = Arc::clone(state);
+    let running = thread.run(move || {
+        let mut slots = own.portal_names.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slots = match &mut *slots {
+            Some(slots) => slots,
+            absent => absent.insert(load(&own)?),
+        };
+        job(&mut Files { state: &own, slots })
+    });
+    let result = running.await?;
+    result
+        .inspect_err(|error| tracing::warn!(%error, directory = DIRECTORY, "cannot use the names of portals"))
+        .ok()
+}
+
+/// Returns whether the node has no file of names.
+pub(super) fn is_empty(state: &AdminState) -> bool {
+    paths(state).is_ok_and(|paths| paths.is_empty())
+}
+
+/// Deletes the names of all erased tenants, and what crashes have left.
+pub(crate) fn erase(state: &AdminState) -> Result<(), String> {
+    let mut slots = state.portal_names.slots.lock().unwrap_or_else(PoisonError::into_inner);
+    let erased = state.shared.erased_lives();
+    let is_erased = |owner: &Owner| erased.covers(owner.tenant.as_str(), &owner.life);
+    if let Some(slots) = &mut *slots {
+        slots.retain(|owner, _| !is_erased(owner));
+    }
+    let removing = paths(state).and_then(|mut paths| {
+        paths.retain(|path| {
+            Owner::of_file(path).map_or_else(|| is_temporary(path), |owner| is_erased(&owner))
+        });
+        paths.iter().try_for_each(|path| remove(state, path))
+    });
+    removing.map_err(|error| format!("{DIRECTORY}: {error}"))
+}
+
+impl Files<'_> {
+    pub(super) fn digest(&self, owner: &Owner) -> Option<Digest> {
+        self.slots.get(owner).map(|slot| slot.digest)
+    }
+
+    /// Like [`digest`](Self::digest), for a peer that may then delete its own copy.
+    pub(super) fn pin(&mut self, owner: &Owner) -> Option<Digest> {
+        let slot = self.slots.get_mut(owner)?;
+        slot.pins += 1;
+        Some(slot.digest)
+    }
+
+    /// Returns the contents of a file, if the node has it.
+    pub(super) fn bytes(&self, owner: &Owner) -> io::Result<Option<Vec<u8>>> {
+        if !self.slots.contains_key(owner) {
+            return Ok(None);
+        }
+        match self.state.world.disk.read(&owner.path(self.state), Names::BYTES_MAX) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Adds records to a file, and returns when they are durable. A damaged file is replaced.
+    pub(super) fn merge(&mut self, owner: &Owner, new: Names) -> io::Result<()> {
+        let state = self.state;
+        let snapshot = state.shared.snapshot();
+        let tenant = owner
+            .find(&snapshot.policy)
+            .filter(|tenant| permits_all_data(&snapshot.policy, tenant, &state.region));
+        let tenant =
+            tenant.ok_or_else(|| io::Error::other(format!("`{}` has left this region", owner.tenant)))?;
+        let old = self.bytes(owner)?;
+        let mut names = match old.as_deref().map(Names::decode) {
+            Some(Ok(names)) => names,
+            Some(Err(error @ NamesError::LaterFormat(_))) => return Err(owner.invalid(error)),
+            Some(Err(NamesError::Damaged)) | None => Names::default(),
+        };
+        names.merge(new);
+        let none = Consumers::default();
+        names.prune(
+            existing_topics(tenant.gate.as_ref().map_or(&none, |gate| &gate.consumers)),
+            now_ms(state),
+        );
+        let bytes = names.encode();
+        if bytes.len() > Names::BYTES_MAX {
+            return Err(owner.invalid(format!("it would exceed {} bytes", Names::BYTES_MAX)));
+        }
+        if old.as_ref() != Some(&bytes) {
+            state.world.disk.create_directory(&directory(state))?;
+            state.world.disk.replace(&owner.path(state), &bytes)?;
+        }
+        let digest = Digest::of(&bytes);
+        let slot = self.slots.entry(owner.clone()).or_insert_with(|| Slot::new(digest));
+        slot.digest = digest;
+        slot.pins += 1;
+        state.portal_names.has_changed.store(true, Ordering::Relaxed);
+        state.portal_names.first_use.notify_one();
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, owner: &Owner) -> io::Result<()> {
+        remove(self.state, &owner.path(self.state))?;
+        self.slots.remove(owner);
+        Ok(())
+    }
+}
+
+impl Slot {
+    fn new(digest: Digest) -> Self {
+        Self { digest, pins: 0, settled: None, failures: 0, forbidden_since: None }
+    }
+}
+
+impl Owner {
+    /// Returns the tenant, if it is in force with this life.
+    pub(super) fn find<'p>(&self, policy: &'p Policy) -> Option<&'p Arc<Tenant>> {
+        policy.tenant(policy.tenant_in_life(&self.tenant, &self.life)?)
+    }
+
+    pub(super) fn invalid(&self, problem: impl std::fmt::Display) -> io::Error {
+        io::Error::new(ErrorKind::InvalidData, format!("the file of `{}`: {problem}", self.tenant))
+    }
+
+    fn path(&self, state: &AdminState) -> PathBuf {
+        directory(state).join(format!("{}+{}.json", self.tenant, self.life))
+    }
+
+    fn of_file(path: &Path) -> Option<Self> {
+        let (tenant, life) = path.file_name()?.to_str()?.strip_suffix(".json")?.split_once('+')?;
+        Some(Self { tenant: tenant.parse().ok()?, life: life.parse().ok()? })
+    }
+}
+
+/// Returns the test whether a record is about something that a document has.
+fn existing_topics(consumers: &Consumers) -> impl Fn(&Topic) -> bool {
+    let applications = consumers.all().iter().filter_map(|consumer| consumer.application.as_deref());
+    let teams: BTreeSet<_> = applications.map(|application| &*application.team).collect();
+    let keys: BTreeSet<_> = consumers.keys().map(|(digest, _)| key_id(digest)).collect();
+    move |topic: &Topic| match topic {
+        Topic::Team(hash) => teams.contains(hash.as_str()),
+        Topic::Key(id) => keys.contains(id),
+        Topic::Application(application)
+        | Topic::Creation(application)
+        | Topic::Request { application, .. }
+        | Topic::Decision { application, .. } => consumers.named(application).is_some(),
+    }
+}
+
+/// Reads the index, and deletes what crashes have left. A file that cannot be read is listed too, so that it is deleted
+/// when its tenant moves.
+fn load(state: &AdminState) -> io::Result<BTreeMap<Owner, Slot>> {
+    let mut slots = BTreeMap::new();
+    for path in paths(state)? {
+        if let Some(owner) = Owner::of_file(&path) {
+            let digest = state.world.disk.digest(&path, Names::BYTES_MAX).unwrap_or_default();
+            slots.insert(owner, Slot::new(Digest(digest)));
+        } else if is_temporary(&path) {
+            remove(state, &path)?;
+        }
+    }
+    Ok(slots)
+}
+
+fn directory(state: &AdminState) -> PathBuf {
+    state.symptom_file.data.join(DIRECTORY)
+}
+
+fn paths(state: &AdminState) -> io::Result<Vec<PathBuf>> {
+    match state.world.disk.list(&directory(state)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
+fn is_temporary(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".tmp"))
+}
+
+fn remove(state: &AdminState, path: &Path) -> io::Result<()> {
+    match state.world.disk.remove(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// The name of the directory in the data directory.
+const DIRECTORY: &str = "portal-names";
