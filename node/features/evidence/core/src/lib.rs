@@ -1,1 +1,38 @@
 //! The signed records of where requests were handled, and their verification.
+//!
+//! A node counts each tenant's [`Activity`], and seals all of them into an [`Entry`] of its [`Chain`]. A
+//! [`PartBuilder`] turns its entries into its [`Part`] of a [`Report`], which [`verify`] turns into an [`Audit`].
+//! `docs/reference/evidence-format.md` specifies the formats and the verdict.
+//!
+//! What is hashed or signed is the JSON of a struct, so such structs declare their fields in alphabetical order.
+
+mod activity;
+mod audit;
+mod bytes;
+mod certificate;
+mod chain;
+mod entry;
+mod merkle;
+mod part;
+mod period;
+mod record;
+mod report;
+mod rules;
+mod stored;
+mod tenant_file;
+mod verify;
+mod vrf;
+
+pub use activity::{Activity, Clients, Destination, Event, Key, KeyChange, Provider, Rule};
+pub use audit::{Audit, Finding, FindingKind, NodeSummary, Recipient, RegionSummary, RulesInForce, Verdict};
+pub use certificate::{Authorities, SignError};
+pub use chain::{Chain, ChainKey, Draft, Facts};
+pub use entry::Entry;
+pub use part::{Part, PartBuilder};
+pub use period::{MonthError, Period};
+pub use record::{Ending, Head, Record, Sighting, Subject};
+pub use report::{Checkpoint, InputError, Missing, Report};
+pub use rules::Rules;
+pub use stored::StoredError;
+pub use tenant_file::TenantFile;
+pub use verify::{Demand, verify};

@@ -1,0 +1,264 @@
+//! The result of a verification.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::activity::Event;
+use crate::period::{Period, Time};
+use crate::record::Subject;
+
+mod html;
+mod table;
+mod text;
+
+/// The verdict about a report, and what its authentic records say. It is displayed as text for a terminal.
+#[derive(Debug, Clone, Serialize)]
+pub struct Audit {
+    pub verdict: Verdict,
+    pub tenant: Subject,
+    pub period: Period,
+    /// The mesh that the certificates name; `None` without an authentic record.
+    pub mesh: Option<String>,
+    /// The gravest first.
+    pub findings: Vec<Finding>,
+    pub regions: Vec<RegionSummary>,
+    pub recipients: Vec<Recipient>,
+    pub rules: Vec<RulesInForce>,
+    pub nodes: Vec<NodeSummary>,
+    /// What no evidence proves.
+    pub limits: &'static [&'static str],
+}
+
+/// Ordered from the best to the gravest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    Consistent,
+    Incomplete,
+    Violated,
+    Altered,
+}
+
+/// A reason why a report is not consistent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    pub kind: FindingKind,
+    pub node: Option<String>,
+    /// In seconds since 1970.
+    pub from: u64,
+    pub to: u64,
+    pub text: String,
+}
+
+/// Ordered from the gravest. The specification defines the gaps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FindingKind {
+    /// The report is about another tenant, life or period than the auditor has asked for.
+    OtherSubject,
+    Altered,
+    Fork,
+    Violation,
+    MissingNode,
+    MissingRecords,
+    Crash,
+    LostCounts,
+    Clock,
+    Certificate,
+    Withheld,
+    Uncovered,
+    UnknownTenant,
+}
+
+/// What the nodes of one region have recorded.
+#[derive(Debug, Clone, Serialize)]
+pub struct RegionSummary {
+    pub region: String,
+    pub country: String,
+    /// Those with records in the period.
+    pub nodes: Vec<String>,
+    /// Whether any rule in the period let it serve requests; `None` if the report has no rules.
+    pub permitted: Option<bool>,
+    /// Whether it has records, and each proves that it has no leaf of the tenant.
+    pub saw_nothing: bool,
+    /// By [`Event::name`], without zeros.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The counts that include violations.
+    pub violated: BTreeSet<&'static str>,
+}
+
+/// A model provider or a collector that a region has sent data to, or a key that it has had.
+#[derive(Debug, Clone, Serialize)]
+pub struct Recipient {
+    pub region: String,
+    pub event: Event,
+    pub count: u64,
+    /// From the first to the last record with it.
+    pub period: Period,
+    pub permitted: bool,
+}
+
+/// Rules that consecutive versions of the tenant's document have in common.
+#[derive(Debug, Clone, Serialize)]
+pub struct RulesInForce {
+    /// From the first to the last record in which a node has applied them.
+    pub period: Period,
+    pub first_version: u64,
+    pub last_version: u64,
+    pub sentences: Vec<String>,
+}
+
+/// One chain of the report.
+#[derive(Debug, Clone, Serialize)]
+pub struct NodeSummary {
+    pub node: String,
+    pub region: String,
+    pub releases: Vec<String>,
+    /// The number of its records in the period.
+    pub records: u64,
+    /// From the first to the last of them.
+    pub period: Period,
+    /// Until when a checkpoint proves that they were not rewritten.
+    pub checkpointed_until: Option<u64>,
+}
+
+impl Audit {
+    pub(crate) const LIMITS: &[&str] = &[
+        "It does not prove where a machine stands. The region is what the fleet's CA has written into the node's certificate.",
+        "It does not prove that the nodes ran an unmodified program, or that their clocks were right.",
+        "It does not prove that no undisclosed node exists. A node is missed only if another node or a checkpoint names it.",
+        "It does not show what backends, model providers, collectors, or proxies in front of the nodes did with the data.",
+        "It does not prove that the rules are those that you agreed on. Compare them with your contract.",
+        "Without checkpoints, the operator can rewrite everything. Only records before a checkpoint that you keep are protected.",
+    ];
+
+    /// Returns a sentence that says what the verdict means.
+    fn explanation(&self) -> &'static str {
+        match self.verdict {
+            Verdict::Consistent => {
+                "The records are authentic and complete, and all that they count is permitted by the rules."
+            }
+            Verdict::Incomplete => "The records are authentic and show no violation, but they have gaps.",
+            Verdict::Violated => "Nodes have recorded something that the tenant's rules do not permit.",
+            Verdict::Altered => {
+                "The report is not what the nodes have signed, or not what you asked for. Do not rely on it."
+            }
+        }
+    }
+
+    /// Returns a sentence that says how far checkpoints protect the records.
+    fn protection(&self) -> String {
+        let with_records = || self.nodes.iter().filter(|node| node.records > 0);
+        let unprotected = with_records().filter(|node| node.checkpointed_until < Some(node.period.to));
+        let since = unprotected.map(|node| node.checkpointed_until.unwrap_or(node.period.from)).min();
+        match since {
+            _ if with_records().all(|node| node.checkpointed_until.is_none()) => {
+                "No checkpoint confirms these records, so the operator could have rewritten them.".to_owned()
+            }
+            Some(since) => format!(
+                "Checkpoints confirm all records until {} UTC. The operator could have rewritten later ones.",
+                Time(since)
+            ),
+            None => "Checkpoints confirm all records of the period.".to_owned(),
+        }
+    }
+}
+
+impl Verdict {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Consistent => "consistent",
+            Self::Incomplete => "incomplete",
+            Self::Violated => "violated",
+            Self::Altered => "altered",
+        }
+    }
+
+    pub fn exit_status(self) -> u8 {
+        match self {
+            Self::Consistent => 0,
+            Self::Violated | Self::Altered => 1,
+            Self::Incomplete => 2,
+        }
+    }
+}
+
+impl FindingKind {
+    pub fn verdict(self) -> Verdict {
+        match self {
+            Self::OtherSubject | Self::Altered | Self::Fork => Verdict::Altered,
+            Self::Violation => Verdict::Violated,
+            Self::MissingNode
+            | Self::MissingRecords
+            | Self::Crash
+            | Self::LostCounts
+            | Self::Clock
+            | Self::Certificate
+            | Self::Withheld
+            | Self::Uncovered
+            | Self::UnknownTenant => Verdict::Incomplete,
+        }
+    }
+
+    fn title(self) -> &'static str {
+        match self {
+            Self::OtherSubject => "wrong report",
+            Self::Altered => "altered",
+            Self::Fork => "fork",
+            Self::Violation => "violation",
+            Self::MissingNode => "gap: missing node",
+            Self::MissingRecords => "gap: missing records",
+            Self::Crash => "gap: crash",
+            Self::LostCounts => "gap: lost counts",
+            Self::Clock => "gap: clock",
+            Self::Certificate => "gap: certificate",
+            Self::Withheld => "gap: withheld",
+            Self::Uncovered => "gap: no records",
+            Self::UnknownTenant => "gap: unknown tenant",
+        }
+    }
+}
+
+impl Finding {
+    pub(crate) fn new(kind: FindingKind, node: Option<&str>, period: Period, text: String) -> Self {
+        Self { kind, node: node.map(str::to_owned), from: period.from, to: period.to, text }
+    }
+
+    pub fn period(&self) -> Period {
+        Period { from: self.from, to: self.to }
+    }
+
+    /// Joins findings that say the same about adjacent times, and puts the gravest first.
+    pub(crate) fn merged(mut findings: Vec<Self>) -> Vec<Self> {
+        findings
+            .sort_by(|one, other| one.statement().cmp(&other.statement()).then(one.from.cmp(&other.from)));
+        findings.dedup_by(|later, earlier| {
+            let is_same = later.statement() == earlier.statement() && later.from <= earlier.to;
+            if is_same {
+                earlier.to = earlier.to.max(later.to);
+            }
+            is_same
+        });
+        findings.sort_by_key(|finding| (finding.kind, finding.from));
+        findings
+    }
+
+    fn statement(&self) -> (FindingKind, Option<&str>, &str) {
+        (self.kind, self.node.as_deref(), &self.text)
+    }
+}
+
+impl RulesInForce {
+    pub(crate) fn versions(first: u64, last: u64) -> String {
+        if first == last { format!("version {first}") } else { format!("versions {first} to {last}") }
+    }
+
+    fn title(&self) -> String {
+        format!(
+            "Document {}, applied from {}",
+            Self::versions(self.first_version, self.last_version),
+            self.period
+        )
+    }
+}

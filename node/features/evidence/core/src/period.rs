@@ -1,0 +1,105 @@
+//! The time that a report is about.
+
+use std::fmt;
+
+use graticule_node_base::calendar;
+use serde::{Deserialize, Serialize};
+use time::{Date, Month, UtcDateTime};
+
+/// A time span in seconds since 1970, which includes `from` and excludes `to`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Period {
+    pub from: u64,
+    pub to: u64,
+}
+
+/// The error for a text that is not a month.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected a month such as 2027-01")]
+pub struct MonthError;
+
+impl Period {
+    /// Parses a month in UTC, such as `2027-01`.
+    pub fn month(text: &str) -> Result<Self, MonthError> {
+        let start_s = || {
+            let (year, month) = text.split_once('-')?;
+            let is_number =
+                |text: &str, digits| text.len() == digits && text.bytes().all(|b| b.is_ascii_digit());
+            if !is_number(year, 4) || !is_number(month, 2) {
+                return None;
+            }
+            let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
+            let date = Date::from_calendar_date(year.parse().ok()?, month, 1).ok()?;
+            u64::try_from(date.midnight().assume_utc().unix_timestamp()).ok()
+        };
+        start_s().map(Self::month_of).ok_or(MonthError)
+    }
+
+    /// Returns the month in UTC that contains a time.
+    pub fn month_of(time_s: u64) -> Self {
+        let window = calendar::Period::Month { first_day: 1 }.window(time_s);
+        Self { from: window.start_s, to: window.end_s }
+    }
+
+    /// Returns the part before `now_s`; `None` if there is none.
+    pub fn until(self, now_s: u64) -> Option<Self> {
+        (self.from < now_s).then_some(Self { from: self.from, to: self.to.min(now_s) })
+    }
+
+    /// Returns the part of a time span that is within this one, or else the nearest instant of this one.
+    pub(crate) fn clip(self, from: u64, to: u64) -> Self {
+        let from = from.max(self.from).min(self.to);
+        Self { from, to: to.min(self.to).max(from) }
+    }
+
+    /// Returns the shortest period that contains both.
+    pub(crate) fn hull(self, other: Self) -> Self {
+        Self { from: self.from.min(other.from), to: self.to.max(other.to) }
+    }
+}
+
+impl fmt::Display for Period {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} to {} UTC", Time(self.from), Time(self.to))
+    }
+}
+
+/// Displays seconds since 1970 as a date and a time in UTC. Times after the year 9999 are shown as its end.
+pub(crate) struct Time(pub(crate) u64);
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time =
+            i64::try_from(self.0).ok().and_then(|second| UtcDateTime::from_unix_timestamp(second).ok());
+        let time = time.unwrap_or(UtcDateTime::MAX);
+        let (year, month, day) = time.to_calendar_date();
+        let (hour, minute, second) = time.as_hms();
+        write!(f, "{year:04}-{:02}-{day:02} {hour:02}:{minute:02}:{second:02}", u8::from(month))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn month_is_parsed_strictly() {
+        let february = Period::month("2028-02").unwrap();
+        assert_eq!(february.to_string(), "2028-02-01 00:00:00 to 2028-03-01 00:00:00 UTC");
+        for text in
+            ["", "2027", "2027-1", "2027-13", "2027-00", "1969-12", "+027-01", "2027-01-01", "2027-+1"]
+        {
+            assert_eq!(Period::month(text), Err(MonthError), "{text}");
+        }
+    }
+
+    #[test]
+    fn running_month_ends_now_and_a_later_one_has_no_period() {
+        let period = Period { from: 10, to: 20 };
+        assert_eq!(
+            [10, 15, 25].map(|now_s| period.until(now_s).map(|part| part.to)),
+            [None, Some(15), Some(20)]
+        );
+    }
+}

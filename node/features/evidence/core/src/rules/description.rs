@@ -1,0 +1,74 @@
+//! Describes rules in sentences.
+
+use super::evaluation::Scope;
+use super::{ANY, Permission, Receive, Rules, RulesText, Table};
+use crate::activity::{Clients, Rule};
+
+impl Rules {
+    /// Returns a sentence for each rule and each set.
+    pub(crate) fn describe(&self) -> Vec<String> {
+        let text = self.text();
+        let sets =
+            text.sets.iter().map(|(name, countries)| format!("set:{name} is {}.", countries.join(", ")));
+        text.tables.iter().flat_map(|table| sentences(text, table)).chain(sets).collect()
+    }
+
+    /// Returns the requests that a rule is for, such as `requests below /eu from set:EU`.
+    pub(crate) fn name_of(&self, rule: Rule) -> String {
+        let table = self.text().tables.get(usize::from(rule.table));
+        table.map_or_else(|| "a route that does not exist".to_owned(), |table| requests(table, rule.clients))
+    }
+}
+
+fn sentences(text: &RulesText, table: &Table) -> Vec<String> {
+    let sentence = |clients: Clients, places: String| {
+        let regions: Vec<&str> = Scope { text, table, clients }.regions().collect();
+        let requests = requests(table, clients);
+        if regions.is_empty() {
+            format!("All {requests} are refused.")
+        } else {
+            format!("All {requests} may be served only in {} ({places}).", regions.join(", "))
+        }
+    };
+    let by_client = (0..=u8::MAX).zip(&table.clients);
+    let mut sentences: Vec<String> =
+        by_client.map(|(index, rule)| sentence(Clients::Rule(index), places(&rule.permission))).collect();
+    sentences.push(sentence(Clients::Other, places(&table.permission)));
+    if !table.clients.is_empty() {
+        sentences.push(sentence(Clients::Unknown, "the home region".to_owned()));
+    }
+    let receive = match table.receive {
+        Receive::Any => {
+            "Nodes in any region may decrypt these requests and relay them, without storing them."
+        }
+        Receive::Allowed => "Only nodes in these regions may decrypt these requests.",
+    };
+    sentences.push(receive.to_owned());
+    sentences
+}
+
+fn requests(table: &Table, clients: Clients) -> String {
+    let path = if table.path.is_empty() { String::new() } else { format!(" below {}", table.path) };
+    let clients = match clients {
+        Clients::Rule(index) => table.clients.get(usize::from(index)).map(|rule| rule.when.join(", ")),
+        _ if table.clients.is_empty() => None,
+        Clients::Any => None,
+        Clients::Other => Some("other countries".to_owned()),
+        Clients::Unknown => Some("an unknown country".to_owned()),
+    };
+    format!("requests{path}{}", clients.map(|clients| format!(" from {clients}")).unwrap_or_default())
+}
+
+fn places(permission: &Permission) -> String {
+    let tiers = std::iter::once(&permission.allow).chain(&permission.fallback);
+    let tiers: Vec<String> = tiers
+        .filter(|tier| !tier.is_empty())
+        .map(|tier| if *tier == [ANY] { "anywhere".to_owned() } else { tier.join(", ") })
+        .collect();
+    let allowed = tiers.join(", or else ");
+    if permission.deny.is_empty() {
+        allowed
+    } else {
+        format!("{allowed}, but never {}", permission.deny.join(", "))
+    }
+}

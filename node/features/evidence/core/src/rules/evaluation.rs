@@ -1,0 +1,149 @@
+//! Decides whether rules permit an event in a region.
+//!
+//! This shares no code with the routing of nodes, so that a fault there cannot hide itself.
+
+use super::{ANY, Mode, Permission, Receive, Rules, RulesText, Table};
+use crate::activity::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
+
+impl Rules {
+    /// Returns whether a node of the region `here` may do this under a rule.
+    pub(crate) fn permit(&self, rule: Rule, event: &Event, here: &str) -> bool {
+        let text = self.text();
+        let Some(table) = text.tables.get(usize::from(rule.table)) else { return false };
+        let scope = Scope { text, table, clients: rule.clients };
+        let is_here_permitted = scope.permits_region(here);
+        let may_receive = table.receive == Receive::Any || is_here_permitted;
+        match event {
+            Event::Cleartext | Event::Answered | Event::Refused | Event::Continued => true,
+            // Some node has to read the request of a client that may be served nowhere, in order to refuse it.
+            Event::Decrypted | Event::Received => {
+                may_receive
+                    || (scope.regions().next().is_none() && Scope::whole(text, table).permits_region(here))
+            }
+            Event::Relayed => may_receive,
+            Event::ConnectionForwarded => text.mode != Mode::Tcp || may_receive,
+            Event::Served | Event::CacheHit | Event::ConnectionServed => is_here_permitted,
+            Event::Provider(provider) => is_here_permitted && scope.permits_provider(provider),
+            Event::Logged(to) | Event::Traced(to) => is_here_permitted && scope.permits_destination(to),
+            Event::Key(key) => text.permits_key(key, here),
+        }
+    }
+
+    /// Returns whether any rule lets a region serve any client.
+    pub(crate) fn reach(&self, region: &str) -> bool {
+        self.text().tables.iter().any(|table| Scope::whole(self.text(), table).permits_region(region))
+    }
+}
+
+impl RulesText {
+    fn permits_key(&self, key: &Key, here: &str) -> bool {
+        let is_key_region = |region: &str| {
+            let mut restricting = self.tables.iter().filter(|table| table.receive == Receive::Allowed);
+            restricting.all(|table| Scope::whole(self, table).permits_region(region))
+        };
+        key.change == KeyChange::Deleted
+            || key.shared
+            || is_key_region(here)
+            || !self.regions.keys().any(|region| is_key_region(region))
+    }
+
+    /// Returns whether a country with these labels is in a place.
+    fn is_in(&self, place: &str, country: &str, labels: &[String]) -> bool {
+        match place.split_once(':') {
+            Some(("country", code)) => code == country,
+            Some(("set", name)) => {
+                self.sets.get(name).is_some_and(|set| set.iter().any(|code| code == country))
+            }
+            Some(("label", name)) => labels.iter().any(|label| label == name),
+            _ => place == ANY,
+        }
+    }
+}
+
+/// The part of a table that applies to some clients.
+#[derive(Clone, Copy)]
+pub(super) struct Scope<'r> {
+    pub(super) text: &'r RulesText,
+    pub(super) table: &'r Table,
+    pub(super) clients: Clients,
+}
+
+impl<'r> Scope<'r> {
+    fn whole(text: &'r RulesText, table: &'r Table) -> Self {
+        Self { text, table, clients: Clients::Any }
+    }
+
+    /// Returns the permitted regions.
+    pub(super) fn regions(self) -> impl Iterator<Item = &'r str> {
+        self.text.regions.keys().map(String::as_str).filter(move |region| self.permits_region(region))
+    }
+
+    fn permits_region(self, name: &str) -> bool {
+        let Some(region) = self.text.regions.get(name) else { return false };
+        (!self.is_confined() || name == self.table.home)
+            && self.permissions().any(|permission| self.admits(permission, &region.country, &region.labels))
+    }
+
+    fn permits_provider(self, provider: &Provider) -> bool {
+        let Provider { countries, labels, .. } = provider;
+        if self.is_confined() && !matches!(countries.as_slice(), [only] if self.is_home_country(only)) {
+            return false;
+        }
+        self.permissions().any(|permission| {
+            if countries.is_empty() {
+                permission.allowed().any(|place| place == ANY) && self.denied(permission).next().is_none()
+            } else {
+                countries.iter().all(|country| self.admits(permission, country, labels))
+            }
+        })
+    }
+
+    fn permits_destination(self, destination: &Destination) -> bool {
+        match destination {
+            Destination::Node | Destination::Local => true,
+            Destination::Region(name) => self.permits_region(name),
+            Destination::Country(country) => self.permits_country(country),
+        }
+    }
+
+    fn permits_country(self, country: &str) -> bool {
+        let is_admitted = |permission: &'r Permission| {
+            let mut regions = self.text.regions.values().filter(|region| region.country == country);
+            self.admits(permission, country, &[])
+                && !regions.any(|region| self.denies(permission, country, &region.labels))
+        };
+        (!self.is_confined() || self.is_home_country(country)) && self.permissions().any(is_admitted)
+    }
+
+    fn permissions(self) -> impl Iterator<Item = &'r Permission> {
+        let (skipped, taken) = match self.clients {
+            Clients::Any => (0, usize::MAX),
+            Clients::Other | Clients::Unknown => (0, 1),
+            Clients::Rule(index) => (usize::from(index) + 1, 1),
+        };
+        self.table.permissions().skip(skipped).take(taken)
+    }
+
+    /// Returns whether the clients may be served in the home region only.
+    fn is_confined(self) -> bool {
+        self.clients == Clients::Unknown && !self.table.clients.is_empty()
+    }
+
+    fn is_home_country(self, country: &str) -> bool {
+        self.text.regions.get(&self.table.home).is_some_and(|home| home.country == country)
+    }
+
+    fn admits(self, permission: &'r Permission, country: &str, labels: &[String]) -> bool {
+        permission.allowed().any(|place| self.text.is_in(place, country, labels))
+            && !self.denies(permission, country, labels)
+    }
+
+    fn denies(self, permission: &'r Permission, country: &str, labels: &[String]) -> bool {
+        self.denied(permission).any(|place| self.text.is_in(place, country, labels))
+    }
+
+    /// What the table denies stays denied in its rules for clients.
+    fn denied(self, permission: &'r Permission) -> impl Iterator<Item = &'r String> {
+        permission.deny.iter().chain(&self.table.permission.deny)
+    }
+}

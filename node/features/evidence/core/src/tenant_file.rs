@@ -1,0 +1,210 @@
+//! All that a node needs to read one tenant's leaves: its secret and its texts.
+//!
+//! Entries have a tenant's counts only encrypted with that secret, so deleting this file erases the tenant and leaves
+//! the chain as it is.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use aws_lc_rs::hmac;
+use serde::{Deserialize, Serialize};
+
+use crate::activity::{Activity, Opening, Row, RowKind};
+use crate::bytes::{Bytes, Digest, canonical, digest, first};
+use crate::entry::StoredLeaf;
+use crate::record::Position;
+use crate::rules::Rules;
+use crate::stored::{Reader, StoredError, frame, put_number, unframe};
+
+/// The secret of one life of a tenant on one node, and the texts that its packed counts refer to by number.
+#[derive(Clone)]
+pub struct TenantFile {
+    secret: Bytes<32>,
+    rules: BTreeMap<Digest, Rules>,
+    kinds: BTreeMap<u64, NumberedKind>,
+    numbers: BTreeMap<RowKind, u64>,
+    /// Numbers are never used again.
+    next_number: u64,
+    is_unsaved: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct NumberedKind {
+    number: u64,
+    kind: RowKind,
+    /// No use is later than this.
+    used_until_s: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    secret: Bytes<32>,
+    next_number: u64,
+    rules: Vec<Rules>,
+    kinds: Vec<NumberedKind>,
+}
+
+impl TenantFile {
+    /// Creates a file with a random secret.
+    pub fn new(secret: [u8; 32]) -> Self {
+        let stored = Stored { secret: Bytes(secret), next_number: 0, rules: Vec::new(), kinds: Vec::new() };
+        Self { is_unsaved: true, ..Self::from_stored(stored) }
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, StoredError> {
+        serde_json::from_slice(unframe(bytes)?).map(Self::from_stored).map_err(|_| StoredError::Damaged)
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        frame(&canonical(&Stored {
+            secret: self.secret,
+            next_number: self.next_number,
+            rules: self.rules.values().cloned().collect(),
+            kinds: self.kinds.values().cloned().collect(),
+        }))
+    }
+
+    /// Returns whether it has changed. It must be saved before anything that was packed or sealed with it.
+    pub fn is_unsaved(&self) -> bool {
+        self.is_unsaved
+    }
+
+    pub fn mark_saved(&mut self) {
+        self.is_unsaved = false;
+    }
+
+    /// Returns whether it has no texts, so that nothing refers to it.
+    pub fn is_empty(&self) -> bool {
+        self.kinds.is_empty()
+    }
+
+    /// Removes texts that were last used before a time. They can stay up to 30 days longer.
+    pub fn expire(&mut self, before_s: u64) {
+        let count = self.kinds.len();
+        self.kinds.retain(|_, numbered| numbered.used_until_s >= before_s);
+        if self.kinds.len() < count {
+            self.numbers.retain(|_, number| self.kinds.contains_key(number));
+            self.rules.retain(|digest, _| self.numbers.keys().any(|kind| kind.rules == *digest));
+            self.is_unsaved = true;
+        }
+    }
+
+    /// Returns an activity in a few bytes for each row, and keeps its texts.
+    pub fn pack(&mut self, activity: &Activity, now_s: u64) -> Vec<u8> {
+        for (digest, rules) in &activity.rules {
+            self.rules.entry(*digest).or_insert_with(|| rules.clone());
+        }
+        let mut packed = Vec::new();
+        for (version, counts) in &activity.counts {
+            put_number(&mut packed, *version);
+            put_number(&mut packed, counts.len() as u64);
+            for (kind, count) in counts {
+                put_number(&mut packed, self.number_of(kind, now_s));
+                put_number(&mut packed, *count);
+            }
+        }
+        packed
+    }
+
+    /// Reverses [`pack`](Self::pack).
+    pub fn unpack(&self, packed: &[u8]) -> Result<Activity, StoredError> {
+        let rows = self.rows(packed)?;
+        Ok(Activity::from_rows(self.rules_of(&rows).ok_or(StoredError::Damaged)?, rows))
+    }
+
+    /// Returns the leaf for an activity in the record with this sequence number.
+    pub(crate) fn seal(
+        &mut self,
+        activity: &Activity,
+        position: Position,
+        sequence: u64,
+        now_s: u64,
+    ) -> StoredLeaf {
+        let commitment = digest(&Opening { rows: activity.rows(), salt: self.salt(sequence) });
+        let packed = self.pack(activity, now_s);
+        StoredLeaf { position, commitment, encrypted: self.apply_key_stream(&commitment, packed) }
+    }
+
+    /// Returns the contents of a leaf and the rules that they name, if it was sealed with this file.
+    pub(crate) fn open(&self, leaf: &StoredLeaf, sequence: u64) -> Option<(Opening, Vec<Rules>)> {
+        let rows = self.rows(&self.apply_key_stream(&leaf.commitment, leaf.encrypted.clone())).ok()?;
+        let rules = self.rules_of(&rows)?;
+        let opening = Opening { rows, salt: self.salt(sequence) };
+        (digest(&opening) == leaf.commitment).then_some((opening, rules))
+    }
+
+    fn from_stored(stored: Stored) -> Self {
+        Self {
+            secret: stored.secret,
+            rules: stored.rules.into_iter().map(|rules| (rules.digest(), rules)).collect(),
+            numbers: stored.kinds.iter().map(|numbered| (numbered.kind.clone(), numbered.number)).collect(),
+            kinds: stored.kinds.into_iter().map(|numbered| (numbered.number, numbered)).collect(),
+            next_number: stored.next_number,
+            is_unsaved: false,
+        }
+    }
+
+    fn number_of(&mut self, kind: &RowKind, now_s: u64) -> u64 {
+        let used_until_s = now_s.saturating_add(USE_AHEAD_S);
+        if let Some(numbered) = self.numbers.get(kind).and_then(|number| self.kinds.get_mut(number)) {
+            if numbered.used_until_s < now_s {
+                numbered.used_until_s = used_until_s;
+                self.is_unsaved = true;
+            }
+            return numbered.number;
+        }
+        let number = self.next_number;
+        self.next_number += 1;
+        self.numbers.insert(kind.clone(), number);
+        self.kinds.insert(number, NumberedKind { number, kind: kind.clone(), used_until_s });
+        self.is_unsaved = true;
+        number
+    }
+
+    fn rows(&self, packed: &[u8]) -> Result<Vec<Row>, StoredError> {
+        let mut reader = Reader(packed);
+        let mut rows = Vec::new();
+        while !reader.is_empty() {
+            let version = reader.number()?;
+            for _ in 0..reader.number()? {
+                let numbered = self.kinds.get(&reader.number()?).ok_or(StoredError::Damaged)?;
+                rows.push(numbered.kind.row(version, reader.number()?));
+            }
+        }
+        Ok(rows)
+    }
+
+    fn rules_of(&self, rows: &[Row]) -> Option<Vec<Rules>> {
+        rows.iter().map(|row| self.rules.get(&row.rules).cloned()).collect()
+    }
+
+    fn salt(&self, sequence: u64) -> Digest {
+        Bytes(self.derive(b"salt", &sequence.to_be_bytes()))
+    }
+
+    /// Encrypts or decrypts with HMAC in counter mode. The commitment is both the nonce and the authentication tag, as in
+    /// SIV, so a restored backup never uses one stream for two contents.
+    fn apply_key_stream(&self, commitment: &Digest, mut bytes: Vec<u8>) -> Vec<u8> {
+        for (counter, block) in (0u64..).zip(bytes.chunks_mut(32)) {
+            let stream = self.derive(b"stream", &[&commitment.0[..], &counter.to_be_bytes()[..]].concat());
+            for (byte, key) in block.iter_mut().zip(stream) {
+                *byte ^= key;
+            }
+        }
+        bytes
+    }
+
+    fn derive(&self, purpose: &[u8], input: &[u8]) -> [u8; 32] {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.secret.0);
+        first(hmac::sign(&key, &[purpose, input].concat()).as_ref())
+    }
+}
+
+impl fmt::Debug for TenantFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TenantFile").finish_non_exhaustive()
+    }
+}
+
+/// A use is noted this far ahead, so that the file of an active tenant is written only that often.
+const USE_AHEAD_S: u64 = 30 * 86_400;
