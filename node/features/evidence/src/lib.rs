@@ -1,1 +1,28 @@
-//! The chain of signed records that a node keeps.
+//! Keeps a node's chain of signed records: collects the counts of its workers, saves them, and signs them every hour.
+//!
+//! ```text
+//! workers --every second--> open period --every hour--> record --> part of a report
+//!                               |                          |
+//!                            journal           records/ and tenants/
+//! ```
+//!
+//! The formats and their verification are in `graticule-node-evidence-core`.
+
+mod activity;
+mod allowance;
+mod error;
+mod frames;
+mod journal;
+mod keys;
+mod period;
+mod recorder;
+mod signer;
+mod steady_time;
+mod store;
+mod writer;
+
+pub use allowance::Asker;
+pub use error::StoreError;
+pub use keys::{KeyNames, KeySource};
+pub use recorder::{Recorder, RecorderSetup};
+pub use store::{erase_unused, part_of_stopped_node};

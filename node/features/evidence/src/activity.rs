@@ -1,0 +1,103 @@
+//! Turns the tallies of workers into the rows of records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use graticule_node_config::config::OtlpConfig;
+use graticule_node_evidence_core::{Activity, Clients, Destination, Event, Provider, Rule, Rules};
+use graticule_node_policy::policy::{Fleet, ModelTarget, Policy, Tenant, TenantSettings};
+use graticule_node_state::{AppliedRule, ClientRule, Handling, Tally};
+
+/// The texts of the rules in use. The tenants of a plan share their settings, and therefore one text.
+#[derive(Default)]
+pub(crate) struct RuleTexts {
+    /// By the address of the settings, which each value keeps in use. Another fleet document results in other settings.
+    known: BTreeMap<usize, (Arc<TenantSettings>, Rules)>,
+}
+
+impl RuleTexts {
+    pub(crate) fn of(&mut self, policy: &Policy, tenant: &Tenant) -> Rules {
+        if self.known.len() >= TEXTS_MAX {
+            self.known.clear();
+        }
+        let known = self.known.entry(Arc::as_ptr(&tenant.settings).addr());
+        known.or_insert_with(|| (Arc::clone(&tenant.settings), Rules::of(policy, tenant))).1.clone()
+    }
+}
+
+/// Returns where the collector of logs and traces is, as `[otlp]` states it.
+pub(crate) fn collector(otlp: Option<&OtlpConfig>) -> Destination {
+    match otlp {
+        Some(OtlpConfig { region: Some(region), .. }) => Destination::Region(region.to_string()),
+        Some(OtlpConfig { country: Some(country), .. }) => Destination::Country(country.to_string()),
+        _ => Destination::Local,
+    }
+}
+
+/// Returns what a tally has counted.
+pub(crate) fn counted(tally: &Tally, collector: &Destination, texts: &mut RuleTexts) -> Activity {
+    let handled = [
+        (Handling::Decrypted, Event::Decrypted),
+        (Handling::Cleartext, Event::Cleartext),
+        (Handling::Received, Event::Received),
+        (Handling::Relayed, Event::Relayed),
+        (Handling::Served, Event::Served),
+        (Handling::Answered, Event::Answered),
+        (Handling::Refused, Event::Refused),
+        (Handling::CacheHit, Event::CacheHit),
+        (Handling::ConnectionForwarded, Event::ConnectionForwarded),
+        (Handling::ConnectionServed, Event::ConnectionServed),
+        (Handling::Logged, Event::Logged(Destination::Node)),
+        (Handling::LogExported, Event::Logged(collector.clone())),
+        (Handling::SpanExported, Event::Traced(collector.clone())),
+    ];
+    let handled: [_; Handling::COUNT] = handled.map(|(handling, event)| (event, tally.count(handling)));
+    let calls = tally.model_calls.iter();
+    let calls = calls.map(|(target, count)| (Event::Provider(provider(&tally.policy.fleet, target)), *count));
+    rows(tally, handled.into_iter().chain(calls), texts)
+}
+
+/// Returns the requests and connections of a tally that are still open, for the period that begins.
+pub(crate) fn continued(tally: &Tally, texts: &mut RuleTexts) -> Activity {
+    rows(tally, [(Event::Continued, tally.open)].into_iter(), texts)
+}
+
+fn rows(tally: &Tally, counts: impl Iterator<Item = (Event, u64)>, texts: &mut RuleTexts) -> Activity {
+    let mut activity = Activity::default();
+    let mut rules = None;
+    for (event, count) in counts.filter(|(_, count)| *count > 0) {
+        let rules = rules.get_or_insert_with(|| texts.of(&tally.policy, &tally.tenant));
+        activity.add(rules, tally.tenant.version.0, rule(tally.rule), event, count);
+    }
+    activity
+}
+
+fn rule(applied: AppliedRule) -> Rule {
+    let (route, client) = match applied {
+        AppliedRule::Unmatched => return Rule::CONNECTION,
+        AppliedRule::Portal => return Rule { table: 0, clients: Clients::Any },
+        AppliedRule::Matched { route, client } => (route, client),
+    };
+    let clients = match client {
+        ClientRule::General => Clients::Other,
+        ClientRule::Listed(at) => u8::try_from(at).map_or(Clients::Any, Clients::Rule),
+        ClientRule::Unlocated => Clients::Unknown,
+    };
+    Rule { table: route.map_or(0, |at| at + 1), clients }
+}
+
+/// A provider that the fleet lacks, or that names no countries, may be anywhere.
+fn provider(fleet: &Fleet, target: &ModelTarget) -> Provider {
+    let known = fleet.provider(&target.provider);
+    let countries = known.and_then(|provider| provider.countries_of(&target.model));
+    let labels = known.iter().flat_map(|provider| &provider.labels);
+    Provider {
+        countries: countries.into_iter().flatten().map(ToString::to_string).collect(),
+        labels: labels.map(|label| String::from(label.clone())).collect(),
+        model: target.model.to_string(),
+        name: target.provider.to_string(),
+    }
+}
+
+/// The maximum number of texts that are remembered.
+const TEXTS_MAX: usize = 200_000;

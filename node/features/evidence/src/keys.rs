@@ -1,0 +1,145 @@
+//! Notices which hosts of tenants this node has TLS keys for.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use graticule_node_evidence_core::{Activity, Event, Key, KeyChange, Period, Rule, Rules};
+use graticule_node_policy::policy::{HostPattern, Policy, Tenant, TenantIndex};
+
+use crate::activity::RuleTexts;
+use crate::period::{OpenPeriod, TenantLife};
+
+/// Lists the keys that the node has now. It is called on a background thread.
+pub type KeySource = Box<dyn Fn() -> KeyNames + Send>;
+
+/// The DNS names of the certificates whose keys a node has, in lower case.
+#[derive(Debug, Default)]
+pub struct KeyNames {
+    /// Those of files and uploads.
+    pub supplied: BTreeSet<String>,
+    /// Those from ACME. A wildcard among them that covers a host without being claimed is the platform's.
+    pub automatic: BTreeSet<String>,
+}
+
+/// The keys of the last scan.
+#[derive(Default)]
+pub(crate) struct KeyWatch {
+    holders: BTreeMap<TenantLife, Holder>,
+    /// The beginning of the month for which all keys have been listed.
+    listed_month_s: Option<u64>,
+}
+
+/// A tenant with keys at this node.
+struct Holder {
+    keys: BTreeSet<HeldKey>,
+    /// The rules that the keys are judged by, and the version of the tenant that has them.
+    rules: Rules,
+    version: u64,
+    /// When the tenant was first seen with other rules.
+    changed_s: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct HeldKey {
+    host: String,
+    is_shared: bool,
+}
+
+impl KeyWatch {
+    /// Returns whether the next scan lists all keys.
+    pub(crate) fn is_listing_due(&self, period: &OpenPeriod) -> bool {
+        self.listed_month_s != Some(Period::month_of(period.heading.start_s).from)
+    }
+
+    /// Adds the changes since the last scan to the period, and all keys once in each month and process.
+    pub(crate) fn scan(&mut self, policy: &Policy, names: &KeyNames, texts: &mut RuleTexts, period: &mut OpenPeriod) {
+        let is_first = self.listed_month_s.is_none();
+        let is_listing = self.is_listing_due(period);
+        self.listed_month_s = Some(Period::month_of(period.heading.start_s).from);
+        let now_s = period.heading.complete_s;
+        let mut before = std::mem::take(&mut self.holders);
+        for (tenant, keys) in names.by_tenant(policy) {
+            let life = TenantLife::of(tenant);
+            let rules = texts.of(policy, tenant);
+            let version = tenant.version.0;
+            let mut holder = before.remove(&life).unwrap_or_else(|| Holder {
+                keys: if is_first { keys.clone() } else { BTreeSet::new() },
+                rules: rules.clone(),
+                version,
+                changed_s: None,
+            });
+            let has_new_rules = holder.follow(rules, version, now_s);
+            period.add(life.clone(), holder.rows(holder.keys.difference(&keys), KeyChange::Deleted));
+            period.add(life.clone(), holder.rows(keys.difference(&holder.keys), KeyChange::Arrived));
+            if is_listing || has_new_rules {
+                period.add_unjournaled(life.clone(), holder.rows(keys.intersection(&holder.keys), KeyChange::Held));
+            }
+            holder.keys = keys;
+            self.holders.insert(life, holder);
+        }
+        for (life, holder) in before {
+            period.add(life, holder.rows(holder.keys.iter(), KeyChange::Deleted));
+        }
+    }
+}
+
+impl Holder {
+    /// Adopts other rules after [`REMOVAL_S_MAX`], and returns whether it has done so now.
+    fn follow(&mut self, rules: Rules, version: u64, now_s: u64) -> bool {
+        let is_changed = rules != self.rules;
+        if is_changed && now_s < *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX {
+            return false;
+        }
+        self.rules = rules;
+        self.version = version;
+        self.changed_s = None;
+        is_changed
+    }
+
+    fn rows<'k>(&self, keys: impl Iterator<Item = &'k HeldKey>, change: KeyChange) -> Activity {
+        let mut activity = Activity::default();
+        for HeldKey { host, is_shared } in keys {
+            let key = Key { change, host: host.clone(), shared: *is_shared };
+            activity.add(&self.rules, self.version, Rule::CONNECTION, Event::Key(key), 1);
+        }
+        activity
+    }
+}
+
+impl KeyNames {
+    /// Returns the tenants that have keys here. Each key is named by a host of its tenant, never by one of another.
+    fn by_tenant<'p>(&self, policy: &'p Policy) -> Vec<(&'p Tenant, BTreeSet<HeldKey>)> {
+        if self.supplied.is_empty() && self.automatic.is_empty() {
+            return Vec::new();
+        }
+        // This finds the names below a wildcard that a tenant claims.
+        let mut owned = BTreeMap::<TenantIndex, BTreeSet<HeldKey>>::new();
+        for name in self.supplied.iter().chain(&self.automatic) {
+            if let Some(owner) = policy.claims.owner_of_host(name) {
+                owned.entry(owner).or_default().insert(HeldKey { host: name.clone(), is_shared: false });
+            }
+        }
+        let with_keys = (0..).zip(&policy.tenants).filter_map(|(at, tenant)| {
+            let mut keys = owned.remove(&TenantIndex(at)).unwrap_or_default();
+            for host in tenant.claims.iter().filter_map(|claim| claim.host.as_ref()) {
+                keys.extend(self.covering(host));
+            }
+            (!keys.is_empty()).then_some((&**tenant, keys))
+        });
+        with_keys.collect()
+    }
+
+    fn covering(&self, pattern: &HostPattern) -> impl Iterator<Item = HeldKey> + use<> {
+        let host = pattern.to_string();
+        let wildcard = match pattern {
+            HostPattern::Exact(name) => name.split_once('.').map(|(_, parent)| format!("*.{parent}")),
+            HostPattern::Wildcard(_) => None,
+        };
+        let has_wildcard = |names: &BTreeSet<String>| wildcard.as_ref().is_some_and(|name| names.contains(name));
+        let has_own = self.supplied.contains(&host) || self.automatic.contains(&host) || has_wildcard(&self.supplied);
+        let shared = has_wildcard(&self.automatic).then(|| HeldKey { host: host.clone(), is_shared: true });
+        has_own.then_some(HeldKey { host, is_shared: false }).into_iter().chain(shared)
+    }
+}
+
+/// How long a node may take to delete the keys that new rules forbid, before they are listed under those.
+const REMOVAL_S_MAX: u64 = 30;

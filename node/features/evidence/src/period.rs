@@ -1,0 +1,103 @@
+//! The time since the last record, with everything that the next one will say.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use graticule_node_evidence_core::{Activity, Sighting, Subject};
+use graticule_node_policy::policy::{Life, Tenant, TenantId};
+use graticule_node_state::ErasedLives;
+use serde::{Deserialize, Serialize};
+
+use crate::frames::{Reader, put_field};
+
+/// What is kept for a tenant belongs to its id and its life.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TenantLife {
+    pub(crate) id: TenantId,
+    pub(crate) life: Life,
+}
+
+#[derive(Default)]
+pub(crate) struct OpenPeriod {
+    pub(crate) heading: Heading,
+    pub(crate) seen: BTreeSet<Sighting>,
+    pub(crate) tenants: BTreeMap<TenantLife, Activity>,
+    /// What the journal lacks of `seen` and `tenants`.
+    pub(crate) unsaved_seen: BTreeSet<Sighting>,
+    pub(crate) unsaved: BTreeMap<TenantLife, Activity>,
+}
+
+/// The facts of a period that do not concern tenants or peers. Times are seconds since 1970.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Heading {
+    pub(crate) start_s: u64,
+    /// Everything before this time has been collected from all workers.
+    pub(crate) complete_s: u64,
+    /// The generation of the process that counts.
+    pub(crate) run: u64,
+    pub(crate) is_lossy: bool,
+    pub(crate) release: String,
+    /// The digest of the documents.
+    pub(crate) documents: String,
+    pub(crate) country: String,
+}
+
+impl OpenPeriod {
+    /// Returns the period that follows this one at `start_s`.
+    pub(crate) fn next(&self, start_s: u64) -> Self {
+        Self { heading: Heading { start_s, is_lossy: false, ..self.heading.clone() }, ..Self::default() }
+    }
+
+    pub(crate) fn add(&mut self, tenant: TenantLife, activity: Activity) {
+        if !activity.is_empty() {
+            self.unsaved.entry(tenant.clone()).or_default().merge(activity.clone());
+            self.add_unjournaled(tenant, activity);
+        }
+    }
+
+    /// Adds what the next process finds out again after a crash.
+    pub(crate) fn add_unjournaled(&mut self, tenant: TenantLife, activity: Activity) {
+        if !activity.is_empty() {
+            self.tenants.entry(tenant).or_default().merge(activity);
+        }
+    }
+
+    pub(crate) fn note_sighting(&mut self, sighting: Sighting) {
+        if !self.seen.contains(&sighting) {
+            self.unsaved_seen.insert(sighting.clone());
+            self.seen.insert(sighting);
+        }
+    }
+
+    /// Returns the beginning of the hour in which the counts are complete, if the period has begun before it.
+    pub(crate) fn passed_hour_s(&self) -> Option<u64> {
+        let Heading { start_s, complete_s, .. } = self.heading;
+        Some(complete_s - complete_s % HOUR_S).filter(|hour_s| *hour_s > start_s)
+    }
+}
+
+impl TenantLife {
+    pub(crate) fn of(tenant: &Tenant) -> Self {
+        Self { id: tenant.id.clone(), life: tenant.life.clone() }
+    }
+
+    pub(crate) fn subject(&self) -> Subject {
+        Subject::new(&self.id, &self.life)
+    }
+
+    pub(crate) fn is_among(&self, erased: &ErasedLives) -> bool {
+        erased.covers(self.id.as_str(), &self.life)
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        put_field(out, self.id.as_str().as_bytes());
+        put_field(out, self.life.to_string().as_bytes());
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        let id = str::from_utf8(reader.field()?).ok()?.parse().ok()?;
+        let life = str::from_utf8(reader.field()?).ok()?.parse().ok()?;
+        Some(Self { id, life })
+    }
+}
+
+pub(crate) const HOUR_S: u64 = 3_600;

@@ -1,0 +1,253 @@
+//! The handle of a node's evidence, for the control runtime. All work is done on background threads.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use std::{fmt, io};
+
+use graticule_gossip_core::{Generation, NodeName, View};
+use graticule_node_config::config::{EvidenceConfig, OtlpConfig};
+use graticule_node_evidence_core::{Head, Part, Period, Sighting, Subject};
+use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::{Clock, World};
+use graticule_node_state::{EvidenceQueue, NodeState};
+use graticule_node_tls::identity::Identity;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::allowance::{Allowance, Asker};
+use crate::period::{Heading, OpenPeriod};
+use crate::steady_time::SteadyTime;
+use crate::store::Directory;
+use crate::writer::{Ledger, Memory, Order, Round, Writer};
+use crate::{KeySource, StoreError, activity};
+
+/// What a node needs to record evidence.
+pub struct RecorderSetup<'a> {
+    pub world: &'a World,
+    pub shared: &'a Arc<NodeState>,
+    /// The data directory.
+    pub data: &'a Path,
+    pub config: EvidenceConfig,
+    pub otlp: Option<&'a OtlpConfig>,
+    pub identity: Identity,
+    pub keys: KeySource,
+    pub workers: usize,
+    pub generation: Generation,
+    /// The last generation of the process before this one, whether or not that has recorded evidence.
+    pub previous_generation: Generation,
+    pub threads: Threads,
+}
+
+/// The evidence of this node.
+pub struct Recorder {
+    shared: Arc<NodeState>,
+    clock: Arc<dyn Clock>,
+    node: NodeName,
+    queue: Arc<EvidenceQueue>,
+    directory: Directory,
+    /// Only jobs of `writing` take the lock.
+    writer: Arc<Mutex<Writer>>,
+    writing: Background,
+    /// Builds reports, which must not delay the saving.
+    reading: Background,
+    /// Steps take turns, so that each has the tallies of one round.
+    turn: tokio::sync::Mutex<()>,
+    view: OnceLock<watch::Receiver<Arc<View>>>,
+    time: Mutex<SteadyTime>,
+    allowance: Mutex<Allowance>,
+    /// The end of the last record on disk.
+    signed_s: Arc<AtomicU64>,
+    started_s: u64,
+}
+
+impl Recorder {
+    /// Opens the chain, and lets the workers count. Call it before they start. An error means that a thread cannot be
+    /// started: if the disk fails, the node serves requests all the same.
+    pub async fn start(setup: RecorderSetup<'_>) -> io::Result<Arc<Self>> {
+        let RecorderSetup { world, shared, identity, threads, .. } = setup;
+        let queue = shared.accounting.evidence.get_or_init(|| Arc::new(EvidenceQueue::new(setup.workers)));
+        let directory = Directory::new(Arc::clone(&world.disk), setup.data);
+        let started_s = world.clock.wall_s();
+        let heading = Heading {
+            start_s: started_s,
+            complete_s: started_s,
+            run: setup.generation.0,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            ..Heading::default()
+        };
+        let node = identity.own().node;
+        let retention_s = setup.config.retention.as_secs();
+        let previous_run = setup.previous_generation.0;
+        let writer = Writer {
+            shared: Arc::clone(shared),
+            queue: Arc::clone(queue),
+            ledger: Ledger::new(world, directory.clone(), identity, Arc::clone(queue), retention_s, previous_run),
+            collector: activity::collector(setup.otlp),
+            key_source: setup.keys,
+            period: OpenPeriod { heading, ..OpenPeriod::default() },
+            memory: Memory::default(),
+        };
+        let recorder = Arc::new(Self {
+            shared: Arc::clone(shared),
+            clock: Arc::clone(&world.clock),
+            node,
+            queue: Arc::clone(queue),
+            directory,
+            writer: Arc::new(Mutex::new(writer)),
+            writing: Background::start("evidence", threads)?,
+            reading: Background::start("reports", threads)?,
+            turn: tokio::sync::Mutex::default(),
+            view: OnceLock::new(),
+            time: Mutex::default(),
+            allowance: Mutex::default(),
+            signed_s: Arc::default(),
+            started_s,
+        });
+        // The writer logs a failure, and repeats this with each step.
+        drop(timeout(DISK_TIMEOUT, recorder.with_writer(Writer::open)).await);
+        Ok(recorder)
+    }
+
+    /// Saves the counts about every second, and signs a record every hour. `view` has the members of the mesh.
+    pub async fn run(self: Arc<Self>, view: watch::Receiver<Arc<View>>) {
+        self.view.get_or_init(|| view);
+        loop {
+            let saved = self.step(Order::Save).await;
+            sleep(if saved.is_ok() { SAVE_INTERVAL } else { RETRY_INTERVAL }).await;
+        }
+    }
+
+    /// Signs the last record. Call it after the workers have stopped.
+    pub async fn finish(&self) {
+        if !matches!(timeout(DISK_TIMEOUT, self.step(Order::Finish)).await, Ok(Ok(()))) {
+            tracing::error!("stopping without a last record of evidence; reports will show a gap");
+        }
+    }
+
+    /// Removes the secrets and texts of all erased tenants.
+    pub async fn erase(&self) -> Result<(), StoreError> {
+        self.step(Order::Erase).await
+    }
+
+    /// Returns the time of records, in seconds since 1970. It never steps back.
+    pub fn now_s(&self) -> u64 {
+        // A record that a report has asked for, or the last one of a process, ends with the current second.
+        let signed_s = self.signed_s.load(Ordering::Relaxed).saturating_sub(1);
+        lock(&self.time).now_s(self.shared.time.now_s(&*self.clock).max(signed_s), self.clock.now())
+    }
+
+    /// Returns when this process began to record.
+    pub fn started_s(&self) -> u64 {
+        self.started_s
+    }
+
+    /// Returns the time that a report or checkpoint can reach: the next second, unless too many have asked for that.
+    pub fn horizon_s(&self, asker: Asker) -> u64 {
+        let now_s = self.now_s();
+        lock(&self.allowance).horizon_s(asker, now_s, self.clock.now())
+    }
+
+    /// Signs a record if the chain ends before `to_s`, and the limit permits that. If that time is only a moment away,
+    /// this waits for it.
+    pub async fn sign_until(&self, to_s: u64) -> Result<(), StoreError> {
+        let is_signed = || self.signed_s.load(Ordering::Relaxed) >= to_s;
+        while !is_signed() && (1..=EARLINESS_S_MAX).contains(&to_s.saturating_sub(self.now_s())) {
+            sleep(CLOCK_POLL_INTERVAL).await;
+        }
+        let turn = self.turn.lock().await;
+        let reached_s = to_s.min(self.now_s());
+        if is_signed() || !lock(&self.allowance).take(reached_s, self.clock.now()) {
+            return Ok(());
+        }
+        self.step_in_turn(Order::SignUntil(reached_s), turn).await
+    }
+
+    /// Returns the newest record; `None` if there is none.
+    pub async fn head(&self) -> Result<Option<Head>, StoreError> {
+        self.with_writer(|writer| Ok(writer.head())).await
+    }
+
+    /// Finds what the records say about a tenant, and passes it to `then` on the same thread. It is `None` if there are no
+    /// records for the period.
+    pub async fn read_part<T: Send + 'static>(
+        &self,
+        tenant: Subject,
+        period: Period,
+        then: impl FnOnce(Option<Part>) -> T + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let directory = self.directory.clone();
+        self.in_background(move || directory.part(&tenant, period).map(then)).await?
+    }
+
+    /// Runs a job on the thread for reports.
+    pub async fn in_background<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, StoreError> {
+        self.reading.run(job).await.ok_or(StoreError::Panicked)
+    }
+
+    async fn step(&self, order: Order) -> Result<(), StoreError> {
+        self.step_in_turn(order, self.turn.lock().await).await
+    }
+
+    async fn step_in_turn(&self, order: Order, _turn: tokio::sync::MutexGuard<'_, ()>) -> Result<(), StoreError> {
+        let asked_s = self.now_s();
+        let is_complete = timeout(WORKER_TIMEOUT, self.queue.collect()).await.is_ok();
+        let mut round = Round { complete_s: is_complete.then_some(asked_s), ..Round::default() };
+        let view = self.view.get().map(|view| Arc::clone(&view.borrow()));
+        for member in view.iter().flat_map(|view| view.live()) {
+            if member.node == self.node {
+                round.run = Some(member.generation.0);
+            } else {
+                round.seen.push(Sighting { node: member.node.to_string(), run: member.generation.0 });
+            }
+        }
+        self.with_writer(move |writer| writer.step(&round, order)).await
+    }
+
+    async fn with_writer<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Writer) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let writer = Arc::clone(&self.writer);
+        let signed_s = Arc::clone(&self.signed_s);
+        let running = self.writing.run(move || {
+            let mut guard = writer.lock().unwrap_or_else(|poisoned| {
+                // The job that has panicked may have dropped counts.
+                let mut guard = poisoned.into_inner();
+                guard.period.heading.is_lossy = true;
+                guard
+            });
+            writer.clear_poison();
+            let result = job(&mut guard);
+            signed_s.fetch_max(guard.ledger.end_s().unwrap_or(0), Ordering::Relaxed);
+            result
+        });
+        running.await.ok_or(StoreError::Panicked)?
+    }
+}
+
+impl fmt::Debug for Recorder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Recorder").field("directory", &self.directory.path).finish_non_exhaustive()
+    }
+}
+
+/// These locks guard a few numbers, which are valid even if a holder has panicked.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The pause between two saves.
+const SAVE_INTERVAL: Duration = Duration::from_millis(750);
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a step waits for the counts of a worker.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a node that starts or stops waits for its disk.
+const DISK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How far the clock of a node that asks may be ahead.
+const EARLINESS_S_MAX: u64 = 10;
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
