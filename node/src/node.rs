@@ -11,6 +11,7 @@ use graticule_node_admin::StartLog;
 use graticule_node_admin::telemetry::{AccessLog, Exporter};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::usage::UsageLog;
+use graticule_node_evidence::Recorder;
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::task::{Task, Threads};
@@ -68,6 +69,8 @@ pub struct Node {
     exporter: Option<Exporter>,
     /// Saved after the workers have handed over their last counts.
     usage: Option<UsageLog>,
+    /// Signs its last record after the workers have stopped.
+    evidence: Option<Arc<Recorder>>,
     /// Written after the last request.
     bucket_file: BucketFile,
     starts: Arc<StartLog>,
@@ -194,7 +197,7 @@ impl Node {
         }
     }
 
-    /// Closes all tunnels with the given reason and stops the node. Then it saves the last usage and the
+    /// Closes all tunnels with the given reason and stops the node. Then it saves the last usage, evidence and the
     /// buckets of slow budgets, and exports the last telemetry. A worker that has not stopped within a second is abandoned and ends with
     /// the process.
     pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
@@ -215,6 +218,9 @@ impl Node {
         }
         if let Some(usage) = self.usage.take() {
             usage.finish().await;
+        }
+        if let Some(recorder) = self.evidence.take() {
+            recorder.finish().await;
         }
         if let Some(log) = self.access_log.take() {
             log.finish().await;

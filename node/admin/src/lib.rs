@@ -87,6 +87,7 @@ mod why_url;
 pub use access::Access;
 pub use applications::NameStore;
 pub use events::Subscribers;
+pub use evidence::{Evidence, key_source};
 pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
@@ -158,6 +159,8 @@ pub struct AdminState {
     pub tenant_publisher: Option<TenantPublisher>,
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
+    /// The evidence of residency, if it is enabled.
+    pub evidence: Option<Evidence>,
     pub webhooks: Webhooks,
     /// The automatic certificates, if they are enabled.
     pub acme: Option<Arc<Acme>>,
@@ -264,7 +267,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Usage => get(usage::totals),
         Route::UsageRecords => get(usage::records),
         Route::UsageAcknowledge => post(usage::acknowledge),
-        Route::EvidenceCheckpoint | Route::EvidenceReport => get(evidence::get),
+        Route::EvidenceCheckpoint => get(evidence::checkpoint),
+        Route::EvidenceReport => get(evidence::report),
         Route::Webhooks => get(webhooks::calls::get),
         Route::WebhookTest => post(webhooks::calls::post_test),
         Route::Session => get(handlers::session),

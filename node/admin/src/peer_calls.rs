@@ -13,7 +13,7 @@ use super::problems::for_peer;
 use super::purge::{self, Order};
 use super::remote::send;
 use super::{
-    AdminState, applications, backend_probes, cordon, current_rules, demand, disconnect, drain, forget,
+    AdminState, applications, backend_probes, cordon, current_rules, demand, disconnect, drain, evidence, forget,
     history_position, history_use, key_uses, lists, missing_endpoints, problem, survey, tenants, waf_blocks,
     webhooks, why,
 };
@@ -30,6 +30,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         }
         if let Some(answer) = applications::answer_peer(state, &call.path).await {
             return answer;
+        }
+        if evidence::is_peer_call(&call.path) {
+            return evidence::answer_peer(state, &call).await;
         }
         if purge::is_peer_call(&call.path) {
             return purge::answer_peer(state, &call).await;
@@ -53,6 +56,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     if !is_about_history(&call.path)
         && !tenants::is_about_usage(&call.path)
         && !webhooks::is_peer_call(&call.path)
+        && !evidence::is_peer_call(&call.path)
         && !purge::is_peer_call(&call.path)
         && !applications::is_offer(&call.path)
         && split_regional(&call.path).is_none()

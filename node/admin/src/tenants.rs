@@ -150,7 +150,11 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
             return reads::in_background(&state, history, call.clone(), respond).await;
         }
         TenantRoute::GetUsage => return Box::pin(usage::respond(&state, &call, &head.headers)).await,
-        TenantRoute::GetEvidence => return Err(super::evidence::disabled(&state).into()),
+        TenantRoute::GetEvidence => {
+            let month = call.options.month.as_deref();
+            let report = super::evidence::report_for_tenant_api(&state, call.tenant()?, month, &head.headers);
+            return Ok(Box::pin(report).await?);
+        }
         TenantRoute::ListCalls | TenantRoute::GetLocations => {
             return Err(Refusal::not_found(call.tenant()?, &Target::Tenant));
         }

@@ -14,6 +14,7 @@ use graticule_node_control::usage::UsageLog;
 use graticule_node_control::{issuers, replication};
 use graticule_node_discovery as discovery;
 use graticule_node_dns::{self as dns, ChallengePublisher};
+use graticule_node_evidence::Recorder;
 use graticule_node_policy::policy::Policy;
 use graticule_node_proxy::upstream::TokenServices;
 use graticule_node_proxy::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
@@ -53,6 +54,8 @@ pub(super) struct ControlSetup {
     pub(super) export: Option<Export>,
     /// The usage records, if they are enabled.
     pub(super) usage: Option<UsageLog>,
+    /// The evidence of residency, if it is enabled.
+    pub(super) evidence: Option<Arc<Recorder>>,
 }
 
 /// The running tasks of the control runtime.

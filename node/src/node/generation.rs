@@ -31,6 +31,11 @@ pub(super) fn next(world: &World, data: &Path) -> Generation {
     Generation(next)
 }
 
+/// Returns the generation that was given out last; 0 if that is unknown.
+pub(super) fn last(world: &World, data: &Path) -> Generation {
+    Generation(read(world, &data.join(FILE)).unwrap_or(0))
+}
+
 /// Returns the generation of the last start, or 0 if there is none.
 fn read(world: &World, path: &Path) -> io::Result<u64> {
     match world.disk.read(path, BYTES_MAX) {

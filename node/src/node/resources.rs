@@ -65,6 +65,8 @@ pub(super) struct Resources {
     pub(super) admin_certificates: Option<Certificates>,
     pub(super) sockets: ControlSockets,
     pub(super) generation: Generation,
+    /// The last generation of the process before this one.
+    pub(super) previous_generation: Generation,
     pub(super) pools: PoolContext,
     /// The backends at which requests fail.
     pub(super) failing: mpsc::Receiver<(MemberId, StreakEvent)>,
@@ -127,6 +129,7 @@ impl Resources {
             config,
             worker::workers(config),
         );
+        let previous_generation = generation::last(world, &config.data);
         let generation = generation::next(world, &config.data);
         let sockets = loader.bind_sockets(&shared)?;
         let certificates =
@@ -177,6 +180,7 @@ impl Resources {
             admin_certificates,
             sockets,
             generation,
+            previous_generation,
             pools,
             failing,
             history,

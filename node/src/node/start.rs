@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use graticule_node_admin::StartLog;
 use graticule_node_admin::telemetry::{AccessLog, Export, ExportSenders};
+use graticule_node_admin::{OwnCertificates, StartLog, key_source};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::usage::UsageLog;
+use graticule_node_evidence::{Recorder, RecorderSetup};
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason};
 use graticule_node_proxy::gateway::Recorders;
 use graticule_node_runtime::task::{self, Threads};
@@ -21,7 +22,7 @@ use super::control::{self, Control, ControlSetup};
 use super::reload::ReloadRequests;
 use super::resources::Resources;
 use super::saved_buckets::BucketFile;
-use super::worker::ClientAddresses;
+use super::worker::{self, ClientAddresses};
 use super::{Addresses, GossipCodec, Node, StartError, shutdown};
 
 mod workers;
@@ -35,7 +36,7 @@ pub(super) async fn start(
     codec: GossipCodec,
 ) -> Result<Node, StartError> {
     let resources = Resources::open(world, config, threads).await?;
-    let recording = Recording::start(&resources)?;
+    let recording = Recording::start(&resources).await?;
     let (phase, phases) = watch::channel(Phase::Serving);
     let has_history = resources.history.is_some();
     resources.shared.readiness.outdated.send_replace(has_history);
@@ -77,7 +78,7 @@ impl Started {
         self.resources.net.set_listeners(addresses, &others);
         let codec = codec.open(config.mesh.advertise.ip(), addresses.mesh.port());
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
-        let Recording { access_log, usage, export, .. } = recording;
+        let Recording { access_log, usage, evidence, export, .. } = recording;
         let shared = Arc::clone(&resources.shared);
         let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
         // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
@@ -96,6 +97,7 @@ impl Started {
             access_log: access_log.as_ref().map(AccessLog::counts),
             export,
             usage: usage.clone(),
+            evidence: evidence.clone(),
         };
         let Control { tasks: control, view, history, exporter } = control::start(setup, codec).await?;
         let (ending, ended) = watch::channel(None);
@@ -113,6 +115,7 @@ impl Started {
             access_log,
             exporter,
             usage,
+            evidence,
             bucket_file,
             starts,
         };
@@ -134,7 +137,7 @@ impl Started {
 }
 
 impl Node {
-    /// Starts the tasks that leave and join the mesh, and the one that saves usage.
+    /// Starts the tasks that leave and join the mesh, and those that save usage and evidence.
     fn start_lifecycle(
         &mut self,
         ending: watch::Sender<Option<ShutdownReason>>,
@@ -148,6 +151,8 @@ impl Node {
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
         let saving = self.usage.clone().map(|usage| usage.run(Arc::clone(&self.shared)));
         self.control.extend(saving.map(|saving| task::spawn("usage", saving)));
+        let recording = self.evidence.clone().map(|recorder| recorder.run(self.view.clone()));
+        self.control.extend(recording.map(|recording| task::spawn("evidence", recording)));
     }
 }
 
@@ -162,17 +167,19 @@ fn reload_channels() -> ([mpsc::Sender<oneshot::Sender<()>>; 2], ReloadRequests)
 struct Recording {
     access_log: Option<AccessLog>,
     usage: Option<UsageLog>,
+    evidence: Option<Arc<Recorder>>,
     export: Option<Export>,
     senders: ExportSenders,
 }
 
 impl Recording {
-    fn start(resources: &Resources) -> Result<Self, StartError> {
+    async fn start(resources: &Resources) -> Result<Self, StartError> {
         let opened = resources.config.otlp.as_ref().map(|otlp| Export::open(&resources.world, otlp));
         let (export, senders) = opened.transpose()?.unzip();
         Ok(Self {
             access_log: open_access_log(resources)?,
             usage: start_accounting(resources)?,
+            evidence: Box::pin(start_evidence(resources)).await?,
             export,
             senders: senders.unwrap_or_default(),
         })
@@ -201,6 +208,31 @@ fn start_accounting(resources: &Resources) -> Result<Option<UsageLog>, StartErro
     let log = log.map_err(StartError::thread)?;
     shared.accounting.usage.get_or_init(|| Arc::clone(log.queue()));
     Ok(Some(log))
+}
+
+/// Opens the chain of evidence, if it is enabled.
+async fn start_evidence(resources: &Resources) -> Result<Option<Arc<Recorder>>, StartError> {
+    let Resources { world, config, shared, identity, .. } = resources;
+    let Some(settings) = config.evidence else { return Ok(None) };
+    let certificates = OwnCertificates {
+        mesh: None,
+        ingress: resources.certificates.clone(),
+        admin: resources.admin_certificates.clone(),
+    };
+    let starting = Recorder::start(RecorderSetup {
+        world,
+        shared,
+        data: &config.data,
+        config: settings,
+        otlp: config.otlp.as_ref(),
+        identity: identity.clone(),
+        keys: key_source(certificates, resources.acme.clone()),
+        workers: worker::workers(config),
+        generation: resources.generation,
+        previous_generation: resources.previous_generation,
+        threads: resources.threads,
+    });
+    starting.await.map(Some).map_err(StartError::thread)
 }
 
 /// Maximum number of pending requests to reload files.

@@ -34,6 +34,8 @@ pub(super) enum Store {
     Usage,
     /// The usage records that were put aside, or that the node no longer adds to.
     UnusedUsage,
+    /// The secrets and texts without which the leaves of records cannot be read.
+    Evidence,
     History,
 }
 
@@ -52,6 +54,7 @@ impl Store {
         Self::Quotas,
         Self::Usage,
         Self::UnusedUsage,
+        Self::Evidence,
         Self::History,
     ];
 }
@@ -105,6 +108,10 @@ impl Round<'_> {
                 erased.map_err(|error| format!("{}: {error}", UsageStore::FILE))
             }
             Store::UnusedUsage => self.on_thread(erase_unused_usage).await,
+            Store::Evidence => match &state.evidence {
+                Some(evidence) => evidence.recorder.erase().await.map_err(|error| error.to_string()),
+                None => self.on_thread(erase_unused_evidence).await,
+            },
             Store::History => control.history.order(self.thread).await,
         }
     }
@@ -173,6 +180,12 @@ fn erase_unused_certificates(state: &AdminState) -> Result<(), String> {
         &state.shared,
     );
     erased.map_err(|error| format!("acme: {error}"))
+}
+
+fn erase_unused_evidence(state: &AdminState) -> Result<(), String> {
+    let disk = Arc::clone(&state.world.disk);
+    let erased = graticule_node_evidence::erase_unused(disk, &state.symptom_file.data, &state.shared.erased_lives());
+    erased.map_err(|error| error.to_string())
 }
 
 fn erase_unused_usage(state: &AdminState) -> Result<(), String> {

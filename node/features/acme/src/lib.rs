@@ -44,7 +44,7 @@ pub use calls::Responder;
 pub use dns01::ChallengeZone;
 pub use erasure::erase_unused;
 pub use handle::{Acme, AcmeSetup};
-pub use report::report;
+pub use report::{hosts_with_keys, report};
 pub use upload_copying::copy_uploads;
 pub use uploads::{Saved, UploadError, Uploads, UploadsSetup};
 

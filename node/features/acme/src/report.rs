@@ -78,6 +78,14 @@ pub(super) fn count(acme: &Acme, state: &State, now: u64) {
     acme.counts.is_disk_failing.store(state.is_disk_failing, Ordering::Relaxed);
 }
 
+/// Returns the hosts and wildcards for whose certificates this node has the keys. Call this on a background thread.
+pub fn hosts_with_keys(acme: &Acme) -> BTreeSet<String> {
+    acme.with_blocking(|state, _| {
+        let with_keys = state.inventory.records().filter(|record| record.key.is_some());
+        with_keys.map(|record| record.host.clone()).collect()
+    })
+}
+
 /// Describes the hosts of the selected tenants. Call this on a background thread.
 pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
     acme.with_blocking(|state, now| {

@@ -48,6 +48,9 @@ pub fn part_of_stopped_node(
 /// Erases tenants from the evidence that a node has recorded before `[evidence]` was removed.
 pub fn erase_unused(disk: Arc<dyn Disk>, data: &Path, erased: &ErasedLives) -> Result<(), StoreError> {
     let directory = Directory::new(disk, data);
+    if directory.list(&directory.path)?.is_empty() {
+        return Ok(());
+    }
     directory.remove_leftovers()?;
     // Its time becomes a gap, as it would after the crash that has left it.
     let journal = Journal::new(Arc::clone(&directory.disk), &directory.path);

@@ -121,6 +121,7 @@ pub(super) fn admin_state(
         watchers: admin::watchers(),
         background,
         usage: setup.usage.clone(),
+        evidence: setup.evidence.clone().map(admin::Evidence::new),
         webhooks: admin::Webhooks::new(
             Some(config.webhooks.clone()),
             &config.data,

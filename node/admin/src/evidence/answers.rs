@@ -1,0 +1,154 @@
+//! This node's contribution to a checkpoint or a report. Other nodes fetch it in pages, because it can be large and slow.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use graticule_node_api::Problem;
+use graticule_node_config::config::AdminRole;
+use graticule_node_evidence_core::{Period, Subject};
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_policy::policy::{Life, TenantId};
+use graticule_node_runtime::task;
+use serde::Serialize;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::inquiry::{Inquiry, MORE, PENDING, PageCall};
+use super::{busy, enabled, not_provided, refuse_erased, unavailable};
+use crate::AdminState;
+use crate::confirmation::ANSWER_DELAY_MAX;
+use crate::problems::{bad_query, for_peer};
+
+/// The answers that other nodes have not fetched completely.
+#[derive(Debug, Default)]
+pub(super) struct Transfers(Mutex<BTreeMap<TransferId, PendingAnswer>>);
+
+type TransferId = (u64, Inquiry);
+type PendingAnswer = watch::Receiver<Option<Result<Bytes, Problem>>>;
+
+/// Responds to a call for which [`is_peer_call`](super::is_peer_call) holds.
+pub(crate) async fn answer_peer(state: &Arc<AdminState>, call: &AdminCall) -> AdminAnswer {
+    page(state, call).await.unwrap_or_else(|problem| for_peer(&problem))
+}
+
+/// Returns this node's answer in JSON. It is empty if the node has begun to record only after the period.
+pub(super) async fn here(state: &AdminState, inquiry: &Inquiry) -> Result<Bytes, Problem> {
+    let recorder = &enabled(state)?.recorder;
+    let (Inquiry::Head { to_s } | Inquiry::Part { to_s, .. }) = *inquiry;
+    if let Inquiry::Part { tenant, life, .. } = inquiry {
+        refuse_erased(state, tenant, life)?;
+        refuse_other_name(state, tenant, life)?;
+    }
+    // After a failure, which is logged, the earlier records still count. The rest is a gap.
+    drop(recorder.sign_until(to_s).await);
+    let encoded = match inquiry {
+        Inquiry::Head { .. } => recorder.head().await.map(encode),
+        Inquiry::Part { tenant, life, from_s, .. } => {
+            recorder.read_part(Subject::new(tenant, life), Period { from: *from_s, to: to_s }, encode).await
+        }
+    };
+    match encoded.map_err(|error| unavailable(&error))? {
+        Some(bytes) => Ok(bytes),
+        None if recorder.started_s() >= to_s => Ok(Bytes::new()),
+        None => Err(not_provided("it has no signed record; see its log")),
+    }
+}
+
+async fn page(state: &Arc<AdminState>, call: &AdminCall) -> Result<AdminAnswer, Problem> {
+    let PageCall { transfer, offset, inquiry } =
+        PageCall::parse(&call.path).ok_or_else(|| bad_query("invalid call for evidence"))?;
+    authorize(state, call.token.as_deref(), &inquiry)?;
+    let transfers = &enabled(state)?.transfers;
+    let id = (transfer, inquiry);
+    let mut pending = transfers.find_or_begin(state, &id, offset)?;
+    let waiting = async { pending.wait_for(Option::is_some).await.ok().and_then(|answer| answer.clone()) };
+    let Ok(answer) = timeout(ANSWER_DELAY_MAX, waiting).await else {
+        return Ok(AdminAnswer { status: PENDING, body: Bytes::new() });
+    };
+    let answer = answer.unwrap_or_else(|| Err(not_provided(EXPIRED)));
+    let end = offset.saturating_add(PAGE_BYTES_MAX);
+    if let Ok(bytes) = &answer
+        && end < bytes.len()
+    {
+        return Ok(AdminAnswer { status: MORE, body: bytes.slice(offset..end) });
+    }
+    transfers.table().remove(&id);
+    answer.map(|bytes| AdminAnswer { status: 200, body: bytes.slice(offset.min(bytes.len())..) })
+}
+
+/// The node that serves a portal has no token, and has checked that one of the tenant's admins asks.
+fn authorize(state: &AdminState, token: Option<&str>, inquiry: &Inquiry) -> Result<(), Problem> {
+    let Inquiry::Part { tenant, life, .. } = inquiry else { return state.access.check(token, AdminRole::Viewer) };
+    let policy = &state.shared.snapshot().policy;
+    let current = policy.tenant_in_life(tenant, life).and_then(|index| policy.tenant(index));
+    if token.is_none() && current.is_some_and(|tenant| tenant.portal.is_some()) {
+        return Ok(());
+    }
+    state.access.check_reader(token, tenant)
+}
+
+/// Nodes can have different names for a life that no document names. Under the other's, this one would prove that it has
+/// seen nothing.
+fn refuse_other_name(state: &AdminState, id: &TenantId, life: &Life) -> Result<(), Problem> {
+    let policy = &state.shared.snapshot().policy;
+    match policy.tenant_by_id(id).and_then(|index| policy.tenant(index)) {
+        Some(tenant) if !tenant.is_life_written && tenant.life != *life => Err(not_provided(
+            "it knows a tenant with this id by another life, and cannot tell whether it is the same; name the life in the \
+             tenant's document",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn encode(value: Option<impl Serialize>) -> Option<Bytes> {
+    Some(serde_json::to_vec(&value?).ok()?.into())
+}
+
+impl Transfers {
+    fn find_or_begin(
+        self: &Arc<Self>,
+        state: &Arc<AdminState>,
+        id: &TransferId,
+        offset: usize,
+    ) -> Result<PendingAnswer, Problem> {
+        let mut table = self.table();
+        if let Some(pending) = table.get(id) {
+            return Ok(pending.clone());
+        }
+        if offset > 0 {
+            return Err(not_provided(EXPIRED));
+        }
+        if table.len() >= TRANSFERS_MAX {
+            return Err(busy("it is busy with other reports; try again"));
+        }
+        let (sender, pending) = watch::channel(None);
+        table.insert(id.clone(), pending.clone());
+        let transfers = Arc::clone(self);
+        let state = Arc::clone(state);
+        let id = id.clone();
+        task::spawn_detached("evidence transfer", async move {
+            let providing = async {
+                sender.send_replace(Some(here(&state, &id.1).await));
+                sender.closed().await;
+            };
+            if timeout(TRANSFER_TIME_MAX, providing).await.is_err() {
+                transfers.table().remove(&id);
+            }
+        });
+        Ok(pending)
+    }
+
+    fn table(&self) -> MutexGuard<'_, BTreeMap<TransferId, PendingAnswer>> {
+        // Every change of the table is complete.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+const EXPIRED: &str = "its answer was not fetched in time; try again";
+/// Small enough not to delay the probes on the same tunnel.
+const PAGE_BYTES_MAX: usize = 256 * 1024;
+const TRANSFERS_MAX: usize = 16;
+/// How long an answer may take, and is then kept.
+pub(super) const TRANSFER_TIME_MAX: Duration = Duration::from_secs(50);

@@ -1,0 +1,83 @@
+//! What one node asks another for, as the path of a call.
+
+use std::fmt;
+
+use graticule_node_policy::policy::{Life, TenantId};
+
+/// Times are seconds since 1970. A node first signs a record if its chain ends before `to_s`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Inquiry {
+    /// The newest record.
+    Head { to_s: u64 },
+    /// The records of a period, with what they say about a tenant.
+    Part { tenant: TenantId, life: Life, from_s: u64, to_s: u64 },
+}
+
+/// A call for the next bytes of an answer.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct PageCall {
+    /// The asking node has chosen it, so that all pages are from one answer.
+    pub(super) transfer: u64,
+    pub(super) offset: usize,
+    pub(super) inquiry: Inquiry,
+}
+
+/// Returns whether the call of another node is one for evidence. The node that answers it checks its token.
+pub(crate) fn is_peer_call(path: &str) -> bool {
+    path.starts_with(PATH)
+}
+
+impl PageCall {
+    pub(super) fn parse(path: &str) -> Option<Self> {
+        let segments: Vec<_> = path.strip_prefix(PATH)?.splitn(7, '/').collect();
+        let ([transfer, offset, to_s], rest) = segments.split_first_chunk()?;
+        let to_s = to_s.parse().ok()?;
+        let inquiry = match rest {
+            [] => Inquiry::Head { to_s },
+            [from_s, tenant, life] => {
+                let from_s = from_s.parse().ok().filter(|from_s| *from_s < to_s && to_s - from_s <= PERIOD_S_MAX)?;
+                Inquiry::Part { tenant: tenant.parse().ok()?, life: life.parse().ok()?, from_s, to_s }
+            }
+            _ => return None,
+        };
+        Some(Self { transfer: transfer.parse().ok()?, offset: offset.parse().ok()?, inquiry })
+    }
+}
+
+impl fmt::Display for PageCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PATH}{}/{}/", self.transfer, self.offset)?;
+        match &self.inquiry {
+            Inquiry::Head { to_s } => write!(f, "{to_s}"),
+            Inquiry::Part { tenant, life, from_s, to_s } => write!(f, "{to_s}/{from_s}/{tenant}/{life}"),
+        }
+    }
+}
+
+/// The status of a page that others follow. The last one has 200, and is empty if the node has nothing to contribute.
+pub(super) const MORE: u16 = 206;
+/// The status of an answer that is not ready. The call is repeated.
+pub(super) const PENDING: u16 = 202;
+const PATH: &str = "/v1/node-evidence/";
+const PERIOD_S_MAX: u64 = 31 * 86_400;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_are_read_as_they_are_written() {
+        let part = |life| Inquiry::Part { tenant: "acme".parse().unwrap(), life, from_s: 5, to_s: 9 };
+        for inquiry in [Inquiry::Head { to_s: 9 }, part(Life::UNNAMED), part("second".parse().unwrap())] {
+            let call = PageCall { transfer: u64::MAX, offset: 7, inquiry };
+            assert_eq!(PageCall::parse(&call.to_string()), Some(call));
+        }
+    }
+
+    #[test]
+    fn malformed_calls_and_periods_beyond_a_month_are_refused() {
+        for rest in ["", "1/0", "1/-1/9", "1/0/9/5/acme", "1/0/9/5/acme/first/x", "1/0/5/9/acme/first", "1/0/2678401/0/acme/first"] {
+            assert_eq!(PageCall::parse(&format!("{PATH}{rest}")), None, "{rest}");
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! Lists the TLS keys that this node has for the hosts of tenants.
+
+use std::sync::Arc;
+
+use graticule_node_acme::Acme;
+use graticule_node_evidence::{KeyNames, KeySource};
+use graticule_node_tls::certificates::Certificates;
+
+use crate::OwnCertificates;
+
+/// Returns the source of all keys in files, in uploads and from ACME.
+pub fn key_source(certificates: OwnCertificates, acme: Option<Arc<Acme>>) -> KeySource {
+    Box::new(move || {
+        let supplied = certificates.ingress.iter().chain(&certificates.admin).flat_map(Certificates::supplied);
+        KeyNames {
+            supplied: supplied.flat_map(|certificate| certificate.names).collect(),
+            automatic: acme.as_deref().map(graticule_node_acme::hosts_with_keys).unwrap_or_default(),
+        }
+    })
+}
