@@ -82,11 +82,17 @@ pub(super) async fn report(
         let life = match life {
             Some(life) => life.parse().map_err(bad_query)?,
             None => current_life(&state, &tenant).ok_or_else(|| {
-                unknown(format!("there is no tenant `{tenant}`; for one that was removed, also name its life"))
+                unknown(format!(
+                    "there is no tenant `{tenant}`; for one that was removed, also name its life"
+                ))
             })?,
         };
         let token = bearer(&headers);
-        assemble(&state, Wanted { tenant: &tenant, life: &life, month: month.as_deref(), asker: Asker::Operator, token }).await
+        assemble(
+            &state,
+            Wanted { tenant: &tenant, life: &life, month: month.as_deref(), asker: Asker::Operator, token },
+        )
+        .await
     };
     assembling.await.map_or_else(problems::problem, json)
 }
@@ -99,7 +105,8 @@ pub(super) async fn report_for_tenant_api(
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     enabled(state)?;
-    let life = current_life(state, tenant).ok_or_else(|| unknown(format!("there is no tenant `{tenant}`")))?;
+    let life =
+        current_life(state, tenant).ok_or_else(|| unknown(format!("there is no tenant `{tenant}`")))?;
     let wanted = Wanted { tenant, life: &life, month, asker: Asker::Tenant, token: bearer(headers) };
     assemble(state, wanted).await.map(json)
 }
@@ -111,18 +118,24 @@ pub(super) async fn report_for_portal(
     month: &str,
 ) -> Result<Vec<u8>, Problem> {
     let month = Some(month);
-    assemble(state, Wanted { tenant: &tenant.id, life: &tenant.life, month, asker: Asker::Tenant, token: None }).await
+    assemble(
+        state,
+        Wanted { tenant: &tenant.id, life: &tenant.life, month, asker: Asker::Tenant, token: None },
+    )
+    .await
 }
 
 async fn assemble(state: &Arc<AdminState>, wanted: Wanted<'_>) -> Result<Vec<u8>, Problem> {
     let Wanted { tenant, life, month, asker, token } = wanted;
     let Evidence { recorder, turns, .. } = enabled(state)?;
-    let whole = month.map_or_else(|| Ok(Period::month_of(recorder.now_s())), Period::month).map_err(bad_query)?;
+    let whole =
+        month.map_or_else(|| Ok(Period::month_of(recorder.now_s())), Period::month).map_err(bad_query)?;
     refuse_erased(state, tenant, life)?;
     let _turn = turns.take(asker, tenant).await?;
     let period = whole.until(recorder.horizon_s(asker));
     let period = period.ok_or_else(|| bad_query("this month has no records yet; ask for an earlier one"))?;
-    let inquiry = Inquiry::Part { tenant: tenant.clone(), life: life.clone(), from_s: period.from, to_s: period.to };
+    let inquiry =
+        Inquiry::Part { tenant: tenant.clone(), life: life.clone(), from_s: period.from, to_s: period.to };
     let collected = collect(state, &inquiry, token).await;
     let subject = Subject::new(tenant, life);
     let is_trimmed = month.is_none();
@@ -151,7 +164,10 @@ fn refuse_erased(state: &AdminState, id: &TenantId, life: &Life) -> Result<(), P
 
 fn enabled(state: &AdminState) -> Result<&Evidence, Problem> {
     state.evidence.as_ref().ok_or_else(|| {
-        let detail = format!("`{}` does not record evidence; add `[evidence]` to its node.toml and restart it", state.node);
+        let detail = format!(
+            "`{}` does not record evidence; add `[evidence]` to its node.toml and restart it",
+            state.node
+        );
         problem(409, "no-evidence", "No evidence", detail)
     })
 }

@@ -13,9 +13,9 @@ use super::problems::for_peer;
 use super::purge::{self, Order};
 use super::remote::send;
 use super::{
-    AdminState, applications, backend_probes, cordon, current_rules, demand, disconnect, drain, evidence, forget,
-    history_position, history_use, key_uses, lists, missing_endpoints, problem, survey, tenants, waf_blocks,
-    webhooks, why,
+    AdminState, applications, backend_probes, cordon, current_rules, demand, disconnect, drain, evidence,
+    forget, history_position, history_use, key_uses, lists, missing_endpoints, problem, survey, tenants,
+    waf_blocks, webhooks, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.

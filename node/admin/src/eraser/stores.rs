@@ -184,7 +184,8 @@ fn erase_unused_certificates(state: &AdminState) -> Result<(), String> {
 
 fn erase_unused_evidence(state: &AdminState) -> Result<(), String> {
     let disk = Arc::clone(&state.world.disk);
-    let erased = graticule_node_evidence::erase_unused(disk, &state.symptom_file.data, &state.shared.erased_lives());
+    let erased =
+        graticule_node_evidence::erase_unused(disk, &state.symptom_file.data, &state.shared.erased_lives());
     erased.map_err(|error| error.to_string())
 }
 

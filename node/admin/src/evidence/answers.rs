@@ -80,7 +80,9 @@ async fn page(state: &Arc<AdminState>, call: &AdminCall) -> Result<AdminAnswer, 
 
 /// The node that serves a portal has no token, and has checked that one of the tenant's admins asks.
 fn authorize(state: &AdminState, token: Option<&str>, inquiry: &Inquiry) -> Result<(), Problem> {
-    let Inquiry::Part { tenant, life, .. } = inquiry else { return state.access.check(token, AdminRole::Viewer) };
+    let Inquiry::Part { tenant, life, .. } = inquiry else {
+        return state.access.check(token, AdminRole::Viewer);
+    };
     let policy = &state.shared.snapshot().policy;
     let current = policy.tenant_in_life(tenant, life).and_then(|index| policy.tenant(index));
     if token.is_none() && current.is_some_and(|tenant| tenant.portal.is_some()) {

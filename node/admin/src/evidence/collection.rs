@@ -32,7 +32,8 @@ struct Collection<'a> {
 
 pub(super) async fn collect(state: &AdminState, inquiry: &Inquiry, token: Option<&str>) -> Collected {
     let view = Arc::clone(&state.view.borrow());
-    let live: BTreeSet<_> = view.live().map(|member| member.node.clone()).chain([state.node.clone()]).collect();
+    let live: BTreeSet<_> =
+        view.live().map(|member| member.node.clone()).chain([state.node.clone()]).collect();
     let dead = confirmation::dead_nodes(state).into_iter().map(|dead| (dead.node, Err(DEAD.to_owned())));
     let left = confirmation::left_nodes(state).into_iter().map(|node| (node, Err(LEFT.to_owned())));
     let mut answers: Vec<_> = dead.chain(left).collect();
@@ -44,7 +45,8 @@ pub(super) async fn collect(state: &AdminState, inquiry: &Inquiry, token: Option
         let answer = timeout_at(deadline, collection.ask(&node)).await;
         (node, answer.unwrap_or_else(|_| Err("it has not answered in time".to_owned())))
     };
-    answers.extend(stream::iter(live).map(ask).buffer_unordered(CONCURRENT_NODES_MAX).collect::<Vec<_>>().await);
+    answers
+        .extend(stream::iter(live).map(ask).buffer_unordered(CONCURRENT_NODES_MAX).collect::<Vec<_>>().await);
     answers.sort_by(|(one, _), (other, _)| one.cmp(other));
     Collected(answers)
 }

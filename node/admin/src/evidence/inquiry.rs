@@ -35,7 +35,8 @@ impl PageCall {
         let inquiry = match rest {
             [] => Inquiry::Head { to_s },
             [from_s, tenant, life] => {
-                let from_s = from_s.parse().ok().filter(|from_s| *from_s < to_s && to_s - from_s <= PERIOD_S_MAX)?;
+                let from_s =
+                    from_s.parse().ok().filter(|from_s| *from_s < to_s && to_s - from_s <= PERIOD_S_MAX)?;
                 Inquiry::Part { tenant: tenant.parse().ok()?, life: life.parse().ok()?, from_s, to_s }
             }
             _ => return None,
@@ -76,7 +77,15 @@ mod tests {
 
     #[test]
     fn malformed_calls_and_periods_beyond_a_month_are_refused() {
-        for rest in ["", "1/0", "1/-1/9", "1/0/9/5/acme", "1/0/9/5/acme/first/x", "1/0/5/9/acme/first", "1/0/2678401/0/acme/first"] {
+        for rest in [
+            "",
+            "1/0",
+            "1/-1/9",
+            "1/0/9/5/acme",
+            "1/0/9/5/acme/first/x",
+            "1/0/5/9/acme/first",
+            "1/0/2678401/0/acme/first",
+        ] {
             assert_eq!(PageCall::parse(&format!("{PATH}{rest}")), None, "{rest}");
         }
     }

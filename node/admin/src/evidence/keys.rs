@@ -11,7 +11,8 @@ use crate::OwnCertificates;
 /// Returns the source of all keys in files, in uploads and from ACME.
 pub fn key_source(certificates: OwnCertificates, acme: Option<Arc<Acme>>) -> KeySource {
     Box::new(move || {
-        let supplied = certificates.ingress.iter().chain(&certificates.admin).flat_map(Certificates::supplied);
+        let supplied =
+            certificates.ingress.iter().chain(&certificates.admin).flat_map(Certificates::supplied);
         KeyNames {
             supplied: supplied.flat_map(|certificate| certificate.names).collect(),
             automatic: acme.as_deref().map(graticule_node_acme::hosts_with_keys).unwrap_or_default(),

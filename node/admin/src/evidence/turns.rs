@@ -32,7 +32,11 @@ struct Place<'t> {
 }
 
 impl ReportTurns {
-    pub(super) async fn take<'t>(&'t self, asker: Asker, tenant: &'t TenantId) -> Result<ReportTurn<'t>, Problem> {
+    pub(super) async fn take<'t>(
+        &'t self,
+        asker: Asker,
+        tenant: &'t TenantId,
+    ) -> Result<ReportTurn<'t>, Problem> {
         let (lane, place) = match asker {
             Asker::Operator => (&self.operators, None),
             Asker::Tenant => (&self.tenants, Some(self.enqueue(tenant)?)),
@@ -77,7 +81,8 @@ mod tests {
     async fn tenant_has_one_place_and_does_not_delay_operators() {
         let turns = ReportTurns::default();
         let [acme, beta] = ["acme", "beta"].map(|id| id.parse::<TenantId>().unwrap());
-        let refusal = async |asker, tenant| turns.take(asker, tenant).await.err().map(|problem| problem.detail);
+        let refusal =
+            async |asker, tenant| turns.take(asker, tenant).await.err().map(|problem| problem.detail);
         let running = turns.take(Asker::Tenant, &acme).await.unwrap();
         assert!(refusal(Asker::Tenant, &acme).await.unwrap().contains("of this tenant"));
         assert_eq!(refusal(Asker::Tenant, &beta).await.as_deref(), Some(OTHERS));

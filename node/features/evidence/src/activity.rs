@@ -93,7 +93,7 @@ fn provider(fleet: &Fleet, target: &ModelTarget) -> Provider {
     let labels = known.iter().flat_map(|provider| &provider.labels);
     Provider {
         countries: countries.into_iter().flatten().map(ToString::to_string).collect(),
-        labels: labels.map(|label| String::from(label.clone())).collect(),
+        labels: labels.map(|label| label.as_str().to_owned()).collect(),
         model: target.model.to_string(),
         name: target.provider.to_string(),
     }

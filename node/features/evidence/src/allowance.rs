@@ -31,7 +31,11 @@ impl Allowance {
             Asker::Operator => RECORDS_MAX - MARGIN_RECORDS,
             Asker::Tenant => RECORDS_MAX / 2,
         };
-        if self.has_less_than(records_max, now) { now_s + 1 } else { self.granted_s.max(now_s - now_s % HOUR_S) }
+        if self.has_less_than(records_max, now) {
+            now_s + 1
+        } else {
+            self.granted_s.max(now_s - now_s % HOUR_S)
+        }
     }
 
     /// Returns whether a record up to `to_s` may be signed, and counts it if so.

@@ -67,9 +67,13 @@ impl Journal {
         let mut reader = Reader(bytes.strip_prefix(FORMAT).unwrap_or_default());
         let mut saved = None;
         let mut dictionaries = BTreeMap::new();
-        while let Some((progress, activities)) = reader.frame().and_then(|frame| read_frame(frame, &mut dictionaries)) {
+        while let Some((progress, activities)) =
+            reader.frame().and_then(|frame| read_frame(frame, &mut dictionaries))
+        {
             let Progress { follows, heading, seen } = progress;
-            let period = &mut saved.get_or_insert_with(|| SavedPeriod { follows, period: OpenPeriod::default() }).period;
+            let period = &mut saved
+                .get_or_insert_with(|| SavedPeriod { follows, period: OpenPeriod::default() })
+                .period;
             period.heading = heading;
             period.seen.extend(seen);
             for (tenant, activity) in activities {
@@ -97,8 +101,14 @@ impl Journal {
         self.dictionaries.clear();
     }
 
-    fn append(&mut self, mut tail: Tail, follows: Option<u64>, period: &OpenPeriod) -> Result<Tail, StoreError> {
-        let progress = Progress { follows, heading: period.heading.clone(), seen: period.unsaved_seen.clone() };
+    fn append(
+        &mut self,
+        mut tail: Tail,
+        follows: Option<u64>,
+        period: &OpenPeriod,
+    ) -> Result<Tail, StoreError> {
+        let progress =
+            Progress { follows, heading: period.heading.clone(), seen: period.unsaved_seen.clone() };
         let mut frame = Vec::new();
         put_frame(&mut frame, &self.frame(&progress, period.unsaved.iter()));
         let written = tail.file.write_all_at(&frame, tail.bytes).and_then(|()| tail.file.sync());
@@ -112,7 +122,8 @@ impl Journal {
         let progress = Progress { follows, heading: period.heading.clone(), seen: period.seen.clone() };
         let journaled = std::mem::take(&mut self.dictionaries);
         let sums = period.tenants.iter();
-        let sums = sums.filter(|(tenant, _)| journaled.contains_key(tenant) || period.unsaved.contains_key(tenant));
+        let sums =
+            sums.filter(|(tenant, _)| journaled.contains_key(tenant) || period.unsaved.contains_key(tenant));
         let mut contents = FORMAT.to_vec();
         put_frame(&mut contents, &self.frame(&progress, sums));
         let opened = self.disk.replace(&self.path, &contents).and_then(|()| self.disk.open(&self.path));
@@ -131,7 +142,8 @@ impl Journal {
         put_field(&mut body, &serde_json::to_vec(progress).unwrap_or_default());
         for (tenant, activity) in activities {
             // A dictionary makes no leaves, so it needs no secret.
-            let dictionary = self.dictionaries.entry(tenant.clone()).or_insert_with(|| TenantFile::new([0; 32]));
+            let dictionary =
+                self.dictionaries.entry(tenant.clone()).or_insert_with(|| TenantFile::new([0; 32]));
             let packed = dictionary.pack(activity, progress.heading.start_s);
             let grown = if dictionary.is_unsaved() { dictionary.encode() } else { Vec::new() };
             dictionary.mark_saved();

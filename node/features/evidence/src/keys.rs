@@ -51,7 +51,13 @@ impl KeyWatch {
     }
 
     /// Adds the changes since the last scan to the period, and all keys once in each month and process.
-    pub(crate) fn scan(&mut self, policy: &Policy, names: &KeyNames, texts: &mut RuleTexts, period: &mut OpenPeriod) {
+    pub(crate) fn scan(
+        &mut self,
+        policy: &Policy,
+        names: &KeyNames,
+        texts: &mut RuleTexts,
+        period: &mut OpenPeriod,
+    ) {
         let is_first = self.listed_month_s.is_none();
         let is_listing = self.is_listing_due(period);
         self.listed_month_s = Some(Period::month_of(period.heading.start_s).from);
@@ -71,7 +77,10 @@ impl KeyWatch {
             period.add(life.clone(), holder.rows(holder.keys.difference(&keys), KeyChange::Deleted));
             period.add(life.clone(), holder.rows(keys.difference(&holder.keys), KeyChange::Arrived));
             if is_listing || has_new_rules {
-                period.add_unjournaled(life.clone(), holder.rows(keys.intersection(&holder.keys), KeyChange::Held));
+                period.add_unjournaled(
+                    life.clone(),
+                    holder.rows(keys.intersection(&holder.keys), KeyChange::Held),
+                );
             }
             holder.keys = keys;
             self.holders.insert(life, holder);
@@ -134,8 +143,10 @@ impl KeyNames {
             HostPattern::Exact(name) => name.split_once('.').map(|(_, parent)| format!("*.{parent}")),
             HostPattern::Wildcard(_) => None,
         };
-        let has_wildcard = |names: &BTreeSet<String>| wildcard.as_ref().is_some_and(|name| names.contains(name));
-        let has_own = self.supplied.contains(&host) || self.automatic.contains(&host) || has_wildcard(&self.supplied);
+        let has_wildcard =
+            |names: &BTreeSet<String>| wildcard.as_ref().is_some_and(|name| names.contains(name));
+        let has_own =
+            self.supplied.contains(&host) || self.automatic.contains(&host) || has_wildcard(&self.supplied);
         let shared = has_wildcard(&self.automatic).then(|| HeldKey { host: host.clone(), is_shared: true });
         has_own.then_some(HeldKey { host, is_shared: false }).into_iter().chain(shared)
     }

@@ -83,7 +83,14 @@ impl Recorder {
         let writer = Writer {
             shared: Arc::clone(shared),
             queue: Arc::clone(queue),
-            ledger: Ledger::new(world, directory.clone(), identity, Arc::clone(queue), retention_s, previous_run),
+            ledger: Ledger::new(
+                world,
+                directory.clone(),
+                identity,
+                Arc::clone(queue),
+                retention_s,
+                previous_run,
+            ),
             collector: activity::collector(setup.otlp),
             key_source: setup.keys,
             period: OpenPeriod { heading, ..OpenPeriod::default() },
@@ -193,7 +200,11 @@ impl Recorder {
         self.step_in_turn(order, self.turn.lock().await).await
     }
 
-    async fn step_in_turn(&self, order: Order, _turn: tokio::sync::MutexGuard<'_, ()>) -> Result<(), StoreError> {
+    async fn step_in_turn(
+        &self,
+        order: Order,
+        _turn: tokio::sync::MutexGuard<'_, ()>,
+    ) -> Result<(), StoreError> {
         let asked_s = self.now_s();
         let is_complete = timeout(WORKER_TIMEOUT, self.queue.collect()).await.is_ok();
         let mut round = Round { complete_s: is_complete.then_some(asked_s), ..Round::default() };

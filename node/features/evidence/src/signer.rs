@@ -42,7 +42,8 @@ impl Signer {
 
     /// Returns the key, and the time of a signature. That is not before the certificate's, even if the clock has stepped back.
     pub(crate) fn key(&self) -> Result<(&CertifiedKey, u64), StoreError> {
-        let loaded = self.loaded.as_ref().ok_or_else(|| StoreError::Signing("it has not been read".to_owned()))?;
+        let loaded =
+            self.loaded.as_ref().ok_or_else(|| StoreError::Signing("it has not been read".to_owned()))?;
         Ok((&loaded.key, loaded.loaded_s.max(self.world.clock.wall_s())))
     }
 
@@ -55,10 +56,15 @@ impl Signer {
             .map_err(|error| StoreError::Signing(error.to_string()))?;
         let name = own.to_string();
         let leaf = key.cert.first().and_then(|der| LeafCertificate::parse(der));
-        if leaf.is_some_and(|leaf| leaf.not_after() == own.not_after && leaf.subjects().any(|subject| subject == name)) {
+        if leaf.is_some_and(|leaf| {
+            leaf.not_after() == own.not_after && leaf.subjects().any(|subject| subject == name)
+        }) {
             return Ok(key);
         }
-        Err(StoreError::Signing(format!("{} is not the certificate in use; {RESTORE}", files.certificate.display())))
+        Err(StoreError::Signing(format!(
+            "{} is not the certificate in use; {RESTORE}",
+            files.certificate.display()
+        )))
     }
 }
 

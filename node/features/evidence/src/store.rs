@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use graticule_node_evidence_core::{ChainKey, Part, PartBuilder, Period, Subject};
+use graticule_node_evidence_core::{ChainKey, Ending, Part, PartBuilder, Period, Record, Subject};
 use graticule_node_runtime::world::{Chance, Disk};
 use graticule_node_state::ErasedLives;
 
@@ -54,7 +54,8 @@ pub fn erase_unused(disk: Arc<dyn Disk>, data: &Path, erased: &ErasedLives) -> R
     directory.remove_leftovers()?;
     // Its time becomes a gap, as it would after the crash that has left it.
     let journal = Journal::new(Arc::clone(&directory.disk), &directory.path);
-    if journal.read()?.is_some_and(|saved| saved.period.tenants.keys().any(|tenant| tenant.is_among(erased))) {
+    if journal.read()?.is_some_and(|saved| saved.period.tenants.keys().any(|tenant| tenant.is_among(erased)))
+    {
         directory.remove(journal.path())?;
     }
     directory.tenants().erase(erased)
@@ -73,6 +74,10 @@ impl Directory {
         TenantFiles { directory: self, path: self.path.join("tenants") }
     }
 
+    pub(crate) fn stopped_path(&self) -> PathBuf {
+        self.path.join("stopped")
+    }
+
     pub(crate) fn create(&self) -> Result<(), StoreError> {
         let paths = [self.records().path, self.tenants().path];
         paths.iter().try_for_each(|path| self.disk.create_directory(path).map_err(StoreError::at(path)))
@@ -83,8 +88,12 @@ impl Directory {
         let path = self.path.join(CHAIN_FILE);
         match self.read_chain()? {
             Some((owner, key)) if owner == node => Ok(key),
-            Some((owner, _)) => Err(StoreError::unusable(&path, format!("the chain is that of the node `{owner}`"))),
-            None if !self.records().list()?.is_empty() => Err(StoreError::unusable(&path, "the file is missing")),
+            Some((owner, _)) => {
+                Err(StoreError::unusable(&path, format!("the chain is that of the node `{owner}`")))
+            }
+            None if !self.records().list()?.is_empty() => {
+                Err(StoreError::unusable(&path, "the file is missing"))
+            }
             None => {
                 let secret = new_secret(random)?;
                 let mut body = Vec::new();
@@ -106,8 +115,17 @@ impl Directory {
         let listed = records.list()?;
         let mut builder = PartBuilder::new(key, tenant.clone(), self.tenants().find(tenant)?, period);
         let first = listed.iter().rposition(|file| file.start_s < period.from).unwrap_or(0);
-        for file in &listed[first..] {
+        let has_stopped = self.disk.stamp(&self.stopped_path()).is_ok();
+        for (at, file) in listed.iter().enumerate().skip(first) {
+            // A process that could not sign has run since, so this record must not vouch for the time after it.
+            let is_outdated_stop = |record: &Record| {
+                record.ending == Ending::Stop
+                    && record.end < period.to
+                    && at + 1 == listed.len()
+                    && !has_stopped
+            };
             match records.read(file) {
+                Ok(entry) if is_outdated_stop(entry.record()) => {}
                 Ok(entry) => {
                     if !builder.push(entry) {
                         break;

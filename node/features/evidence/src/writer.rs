@@ -37,6 +37,7 @@ pub(crate) struct Memory {
     failing_since_s: Option<u64>,
     /// Whether the open period names an erased tenant.
     has_erased: bool,
+    has_signed: bool,
     is_finished: bool,
 }
 
@@ -64,10 +65,12 @@ pub(crate) enum Order {
 }
 
 impl Writer {
-    /// Signs what the previous process has left, and notes on disk that this one is running. The workers start afterwards.
+    /// Signs what the previous process has left, and a first record without length. The workers start afterwards, so a chain
+    /// that ends with a stop proves that nothing was served since.
     pub(crate) fn open(&mut self) -> Result<(), StoreError> {
         self.describe_documents();
         let opened = self.ledger.save(&mut self.period, &self.shared.erased_lives());
+        let opened = opened.and_then(|()| self.sign(self.period.heading.start_s, &Round::default(), &[]));
         self.note_result(opened)
     }
 
@@ -97,11 +100,13 @@ impl Writer {
         if order == Order::Finish {
             return self.finish(round);
         }
-        let is_wanted = matches!(order, Order::SignUntil(to_s) if self.ledger.end_s().is_none_or(|end_s| end_s < to_s));
+        let is_wanted =
+            matches!(order, Order::SignUntil(to_s) if self.ledger.end_s().is_none_or(|end_s| end_s < to_s));
         let has_new_run = round.run.is_some_and(|run| run > self.period.heading.run);
         // Keys that are only listed are not in the journal, and signing many would delay a shutdown.
-        let has_listing = self.period.tenants.len() > self.ledger.journaled_tenants() + UNJOURNALED_TENANTS_MAX;
-        if is_wanted || has_new_run || has_listing || self.memory.has_erased {
+        let has_listing =
+            self.period.tenants.len() > self.ledger.journaled_tenants() + UNJOURNALED_TENANTS_MAX;
+        if is_wanted || has_new_run || has_listing || self.memory.has_erased || !self.memory.has_signed {
             self.sign(complete_s, round, &tallies)?;
         }
         if order == Order::Erase {
@@ -170,6 +175,7 @@ impl Writer {
         let erased = self.shared.erased_lives();
         self.ledger.sign(&self.period, end_s, Ending::Continued, &erased)?;
         self.memory.has_erased = false;
+        self.memory.has_signed = true;
         self.period = self.period.next(end_s.max(self.period.heading.start_s));
         self.period.heading.run = self.period.heading.run.max(round.run.unwrap_or(0));
         for sighting in &round.seen {

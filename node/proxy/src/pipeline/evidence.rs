@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use graticule_node_http::headers;
 use graticule_node_mesh::framing::RequestHead;
-use graticule_node_policy::policy::{ClientCountry, Tenant, TenantIndex};
+use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{Decision, Rationale, Snapshot};
 use graticule_node_state::{AppliedRule, Handling};
 
@@ -29,7 +29,8 @@ pub(super) fn routed(
     // A request that no claim matches has still been read, and its host may be that of a tenant.
     let Some(index) = rationale.tenant.or_else(|| owner(snapshot, facts)) else { return };
     let rule = match policy.tenant(index) {
-        Some(tenant) if rationale.tenant.is_some() => rule(tenant, facts.host(), facts.path(), rationale.client),
+        _ if rationale.is_portal => AppliedRule::Portal,
+        Some(tenant) if rationale.tenant.is_some() => AppliedRule::of(tenant, facts.path(), rationale.client),
         _ => AppliedRule::Unmatched,
     };
     record.witness_rule(witness, policy, index, rule, Some(arrival));
@@ -42,11 +43,8 @@ pub(super) fn admitted(
     record: &mut RequestRecord,
     snapshot: &Snapshot,
     index: TenantIndex,
-    head: &RequestHead,
-    path: &str,
+    rule: AppliedRule,
 ) {
-    let Some(tenant) = snapshot.policy.tenant(index) else { return };
-    let rule = rule(tenant, head.authority.host(), path, head.client);
     record.witness_rule(witness, &snapshot.policy, index, rule, Some(Handling::Received));
     record.witness(|| Some(Handling::Served));
 }
@@ -112,11 +110,6 @@ pub(super) fn of_attempt(decision: Decision) -> Option<Handling> {
         Decision::Redirect { .. } | Decision::Respond { .. } => Some(Handling::Answered),
         Decision::Refuse(_) => None,
     }
-}
-
-#[inline]
-fn rule(tenant: &Tenant, host: &str, path: &str, client: ClientCountry) -> AppliedRule {
-    if tenant.is_portal_host(host) { AppliedRule::Portal } else { AppliedRule::of(tenant, path, client) }
 }
 
 #[cold]

@@ -31,7 +31,8 @@ impl Records<'_> {
     }
 
     pub(crate) fn read(&self, file: &RecordFile) -> Result<Entry, StoreError> {
-        let bytes = self.directory.disk.read(&file.path, FILE_BYTES_MAX).map_err(StoreError::at(&file.path))?;
+        let bytes =
+            self.directory.disk.read(&file.path, FILE_BYTES_MAX).map_err(StoreError::at(&file.path))?;
         Entry::decode(&bytes).map_err(|error| StoreError::unusable(&file.path, error.to_string()))
     }
 
@@ -45,7 +46,8 @@ impl Records<'_> {
     pub(crate) fn expire(&self, before_s: u64) -> Result<u64, StoreError> {
         let files = self.list()?;
         // A record has ended when the next one begins, so the last one always stays.
-        let expired = files.iter().skip(1).take(EXPIRED_MAX).take_while(|next| next.start_s < before_s).count();
+        let expired =
+            files.iter().skip(1).take(EXPIRED_MAX).take_while(|next| next.start_s < before_s).count();
         for file in &files[..expired] {
             self.directory.remove(&file.path)?;
         }

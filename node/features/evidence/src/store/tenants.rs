@@ -138,7 +138,9 @@ impl Shard {
 fn without_format<'c>(path: &Path, contents: &'c [u8]) -> Result<&'c [u8], StoreError> {
     match contents.strip_prefix(FORMAT) {
         Some(frames) => Ok(frames),
-        None if contents.starts_with(FORMAT_NAME) => Err(StoreError::unusable(path, "it is of a later release")),
+        None if contents.starts_with(FORMAT_NAME) => {
+            Err(StoreError::unusable(path, "it is of a later release"))
+        }
         None => Ok(contents),
     }
 }

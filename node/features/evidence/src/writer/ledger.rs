@@ -102,7 +102,8 @@ impl Ledger {
         erased: &ErasedLives,
     ) -> Result<(), StoreError> {
         let mut tip = self.tip(&period.heading, erased)?;
-        let signed = tip.confirm(&self.directory).and_then(|()| self.sign_at(&mut tip, period, end_s, ending, erased));
+        let signed =
+            tip.confirm(&self.directory).and_then(|()| self.sign_at(&mut tip, period, end_s, ending, erased));
         self.tip = Some(tip);
         signed.inspect(|()| self.journal.restart())
     }
@@ -120,7 +121,7 @@ impl Ledger {
             tip.confirm(&self.directory)?;
         }
         self.directory.remove(self.journal.path())?;
-        self.directory.replace(&self.directory.path.join(STOPPED_FILE), b"")?;
+        self.directory.replace(&self.directory.stopped_path(), b"")?;
         self.lock = None;
         Ok(())
     }
@@ -166,7 +167,7 @@ impl Ledger {
         let lock = path.join(LOCK_FILE);
         let lock = disk.open(&lock).map_err(StoreError::at(&lock))?;
         // A file can be removed from a full disk, so even there the next process finds out that this one has run.
-        let has_stopped = self.directory.remove(&path.join(STOPPED_FILE))?;
+        let has_stopped = self.directory.remove(&self.directory.stopped_path())?;
         self.lock = Some((lock, has_stopped));
         Ok(has_stopped)
     }
@@ -229,7 +230,8 @@ impl Tip {
             return Ok(Self { chain: Chain::new(key), last: None, unconfirmed: None });
         };
         let entry = records.read(&file)?;
-        let chain = Chain::resume(key, &entry).map_err(|error| StoreError::unusable(&directory.path, error.to_string()))?;
+        let chain = Chain::resume(key, &entry)
+            .map_err(|error| StoreError::unusable(&directory.path, error.to_string()))?;
         Ok(Self { chain, last: Some(LastRecord::of(&entry)), unconfirmed: None })
     }
 
@@ -256,4 +258,3 @@ impl LastRecord {
 }
 
 const LOCK_FILE: &str = "lock";
-const STOPPED_FILE: &str = "stopped";

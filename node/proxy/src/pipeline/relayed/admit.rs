@@ -11,6 +11,7 @@ use graticule_node_http::{headers, path};
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{Content, PoolIndex, Tenant, TenantIndex};
 use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve, serve_portal};
+use graticule_node_state::AppliedRule;
 
 use super::gate::RelayedGate;
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot, Slot};
@@ -117,7 +118,8 @@ pub(super) fn relayed(
     let mut record = RequestRecord::begin(&gateway.recorder, Protocol::Tunnel, slot);
     record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
     if let Some(witness) = &gateway.witness {
-        evidence::admitted(witness, &mut record, &snapshot, tenant, head, &path.path);
+        let rule = AppliedRule::of(document, &path.path, head.client);
+        evidence::admitted(witness, &mut record, &snapshot, tenant, rule);
     }
     Ok(AdmittedRelay {
         snapshot,
@@ -154,6 +156,9 @@ fn for_portal(
     let mut record = RequestRecord::begin(&gateway.recorder, Protocol::Tunnel, slot);
     let summary = DecisionSummary::served(tenant, snapshot.here.region, head.client);
     record.begin_attempt(&snapshot, summary.for_portal());
+    if let Some(witness) = &gateway.witness {
+        evidence::admitted(witness, &mut record, &snapshot, tenant, AppliedRule::Portal);
+    }
     Ok(AdmittedRelay {
         snapshot,
         tenant,
