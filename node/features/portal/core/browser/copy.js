@@ -1,0 +1,22 @@
+// Adds conveniences to the page of a new key, which also works without them.
+"use strict";
+
+for (const button of document.querySelectorAll("[data-copies]")) {
+  const source = document.getElementById(button.dataset.copies);
+  const label = button.textContent;
+  button.hidden = false;
+  button.addEventListener("click", async () => {
+    try {
+      await navigator.clipboard.writeText(source.textContent);
+      button.textContent = "Copied";
+    } catch {
+      getSelection().selectAllChildren(source);
+      button.textContent = "Selected";
+    }
+    setTimeout(() => (button.textContent = label), 2000);
+  });
+}
+
+// Otherwise, reloading the page would send its form again, and issue another key.
+const reloads = document.querySelector("[data-reloads]");
+if (reloads) history.replaceState(null, "", reloads.dataset.reloads);

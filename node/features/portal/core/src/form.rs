@@ -1,0 +1,315 @@
+//! What the forms of the portal send, and what is wrong with it.
+
+use crate::applications::{Command, Field, NAME_CHARS_MAX, TEXT_CHARS_MAX};
+use crate::route::{Action, Route, Verb};
+
+/// The fields of a form or a query, as they were typed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Fields(Vec<(String, String)>);
+
+/// What is wrong with a form.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mistake {
+    /// `None` if it concerns the whole form.
+    pub field: Option<Field>,
+    /// Full sentences for the user.
+    pub message: String,
+}
+
+/// A form that was refused. Its page shows it again as it was typed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Attempt {
+    pub action: Action,
+    pub fields: Fields,
+    pub mistake: Mistake,
+}
+
+/// The result of a form, which the page after the redirect reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Done {
+    pub(crate) message: &'static str,
+    /// Whether all nodes have confirmed the change.
+    pub(crate) is_confirmed: bool,
+}
+
+impl Fields {
+    /// Further fields are ignored.
+    pub const COUNT_MAX: usize = 256;
+
+    /// Reads `application/x-www-form-urlencoded`. Bytes that are no UTF-8 become U+FFFD.
+    pub fn parse(encoded: &[u8]) -> Self {
+        Self(form_urlencoded::parse(encoded).into_owned().take(Self::COUNT_MAX).collect())
+    }
+
+    /// Returns the first value of a field, or the empty string.
+    pub fn get(&self, name: &str) -> &str {
+        self.0.iter().find(|(other, _)| other == name).map_or("", |(_, value)| value)
+    }
+
+    /// Returns all values of a field.
+    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns a text without surrounding white space, and with `\n` for the line breaks that browsers send.
+    fn text(&self, field: Field, chars_max: usize) -> Result<String, Mistake> {
+        let name = field_name(field);
+        let text = self.get(name).trim().replace("\r\n", "\n");
+        let chars = text.chars().count();
+        if chars > chars_max {
+            let message = format!("The {name} has {chars} characters. Shorten it to at most {chars_max}.");
+            return Err(Mistake::of(field, message));
+        }
+        let is_multiline = matches!(field, Field::Description | Field::Reason);
+        let is_permitted =
+            |found: char| !found.is_control() || (is_multiline && matches!(found, '\n' | '\t'));
+        if !text.chars().all(is_permitted) {
+            return Err(Mistake::of(field, format!("The {name} contains a control character. Remove it.")));
+        }
+        Ok(text)
+    }
+
+    fn required(&self, field: Field, chars_max: usize, missing: &str) -> Result<String, Mistake> {
+        let text = self.text(field, chars_max)?;
+        if text.is_empty() { Err(Mistake::of(field, missing)) } else { Ok(text) }
+    }
+
+    fn name(&self) -> Result<String, Mistake> {
+        self.required(Field::Name, NAME_CHARS_MAX, "Enter a name for the application.")
+    }
+
+    /// Returns the team unchanged, because it must equal one of the session.
+    fn team(&self) -> Result<String, Mistake> {
+        match self.get("team") {
+            team if team.trim().is_empty() => {
+                Err(Mistake::of(Field::Team, "Name the team that owns the application."))
+            }
+            team => Ok(team.to_owned()),
+        }
+    }
+
+    fn scope(&self) -> Result<String, Mistake> {
+        match self.get("scope") {
+            "" => Err(Mistake::of(Field::Scopes, "Select at least one scope.")),
+            scope => Ok(scope.to_owned()),
+        }
+    }
+
+    fn scopes(&self) -> Result<Vec<String>, Mistake> {
+        self.scope()?;
+        let mut scopes: Vec<_> = self.all("scope").map(str::to_owned).collect();
+        scopes.sort();
+        scopes.dedup();
+        Ok(scopes)
+    }
+
+    /// Returns the time that is `days` from now.
+    fn expiry_s(&self, days_min: u64, now_s: u64) -> Result<u64, Mistake> {
+        match self.get("days").trim().parse::<u64>() {
+            Ok(days) if (days_min..=EXPIRY_DAYS_MAX).contains(&days) => {
+                Ok(now_s.saturating_add(days * 86_400))
+            }
+            _ => Err(Mistake::of(
+                Field::Expiry,
+                format!("Select an expiry of {days_min} to {EXPIRY_DAYS_MAX} days."),
+            )),
+        }
+    }
+}
+
+impl Mistake {
+    fn of(field: Field, message: impl Into<String>) -> Self {
+        Self { field: Some(field), message: message.into() }
+    }
+}
+
+impl Action {
+    /// Returns what the form asks for. Whether the session may do that is not checked here.
+    pub fn command(&self, fields: &Fields, now_s: u64) -> Result<Command, Mistake> {
+        let description = || fields.text(Field::Description, TEXT_CHARS_MAX);
+        let reason = || fields.text(Field::Reason, TEXT_CHARS_MAX);
+        let Self::Edit { application, verb } = self else {
+            return Ok(Command::Create {
+                name: fields.name()?,
+                team: fields.team()?,
+                description: description()?,
+            });
+        };
+        let application = application.clone();
+        Ok(match verb {
+            Verb::Rename => {
+                Command::Rename { application, name: fields.name()?, description: description()? }
+            }
+            Verb::Delete if fields.get("confirm").is_empty() => {
+                let message = "Confirm that the application and its keys are to be deleted.".to_owned();
+                return Err(Mistake { field: None, message });
+            }
+            Verb::Delete => Command::Delete { application },
+            Verb::Request => Command::Request {
+                application,
+                scopes: fields.scopes()?,
+                reason: fields.required(
+                    Field::Reason,
+                    TEXT_CHARS_MAX,
+                    "Say why the application needs access.",
+                )?,
+            },
+            Verb::Cancel => Command::Cancel { application, scope: fields.scope()? },
+            Verb::Approve => Command::Approve { application, scope: fields.scope()?, reason: reason()? },
+            Verb::Reject => Command::Reject { application, scope: fields.scope()?, reason: reason()? },
+            Verb::Withdraw => Command::Withdraw { application, scope: fields.scope()?, reason: reason()? },
+            Verb::IssueKey => Command::IssueKey {
+                application,
+                label: fields.text(Field::Label, NAME_CHARS_MAX)?,
+                expires_s: if fields.get("days").is_empty() {
+                    None
+                } else {
+                    Some(fields.expiry_s(1, now_s)?)
+                },
+            },
+            Verb::ExpireKey(key) => {
+                Command::ExpireKey { application, key: key.clone(), expires_s: fields.expiry_s(0, now_s)? }
+            }
+            Verb::RevokeKey(key) => Command::RevokeKey { application, key: key.clone() },
+        })
+    }
+
+    /// Returns the page that has the form.
+    pub fn origin(&self, fields: &Fields) -> Route {
+        match (self, fields.get("from")) {
+            (Self::Create, _) => Route::Applications,
+            (Self::Edit { .. }, "access") => Route::Access,
+            (Self::Edit { .. }, "keys") => Route::Keys,
+            (Self::Edit { application, .. }, _) => Route::Application(application.clone()),
+        }
+    }
+
+    /// Returns the path and query of the page that reports the form's success for the application with this id.
+    pub fn next(&self, fields: &Fields, application: &str, is_granted: bool, is_confirmed: bool) -> String {
+        let code = match self {
+            Self::Create => "created",
+            Self::Edit { verb, .. } => match verb {
+                Verb::Rename => "saved",
+                Verb::Delete => "deleted",
+                Verb::Request if !is_granted => "requested",
+                Verb::Request | Verb::Approve => "granted",
+                Verb::Cancel => "cancelled",
+                Verb::Reject => "rejected",
+                Verb::Withdraw => "withdrawn",
+                Verb::IssueKey => "issued",
+                Verb::ExpireKey(_) => "expiring",
+                Verb::RevokeKey(_) => "revoked",
+            },
+        };
+        let route = match self {
+            Self::Create => Route::Application(application.to_owned()),
+            Self::Edit { verb: Verb::Delete, .. } => Route::Applications,
+            Self::Edit { .. } => self.origin(fields),
+        };
+        format!("{}?done={code}{}", route.path(), if is_confirmed { "" } else { "&unconfirmed=1" })
+    }
+}
+
+impl Done {
+    /// Reads the query that [`Action::next`] has made. It selects one of a few fixed messages.
+    pub fn read(query: &Fields) -> Option<Self> {
+        let message = match query.get("done") {
+            "created" => "The application is created. Next, request access to an API.",
+            "saved" => "The changes are saved.",
+            "deleted" => "The application and its keys are deleted.",
+            "requested" => "Access is requested. The decision of an admin will appear on this page.",
+            "granted" => "Access is granted.",
+            "cancelled" => "The request is cancelled.",
+            "rejected" => "The request is rejected.",
+            "withdrawn" => "Access is withdrawn.",
+            "issued" => "The key is issued.",
+            "expiring" => "The expiry of the key is set.",
+            "revoked" => "The key is revoked.",
+            _ => return None,
+        };
+        Some(Self { message, is_confirmed: query.get("unconfirmed").is_empty() })
+    }
+}
+
+/// Returns the name of a field in forms.
+pub(crate) fn field_name(field: Field) -> &'static str {
+    match field {
+        Field::Name => "name",
+        Field::Description => "description",
+        Field::Team => "team",
+        Field::Scopes => "scope",
+        Field::Reason => "reason",
+        Field::Label => "label",
+        Field::Expiry => "days",
+    }
+}
+
+const EXPIRY_DAYS_MAX: u64 = 3_650;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn edit(verb: Verb) -> Action {
+        Action::Edit { application: "app-1".to_owned(), verb }
+    }
+
+    fn command(action: &Action, body: &str) -> Result<Command, Mistake> {
+        action.command(&Fields::parse(body.as_bytes()), 1_000)
+    }
+
+    #[test]
+    fn texts_are_trimmed_and_limited_in_characters() {
+        let name = "ä".repeat(NAME_CHARS_MAX);
+        let created = command(&Action::Create, &format!("name=+{name}+&team=red&description=a%0D%0Ab"));
+        let Ok(Command::Create { name: found, team, description }) = created else { panic!("refused") };
+        assert_eq!((found.as_str(), team.as_str(), description.as_str()), (name.as_str(), "red", "a\nb"));
+        let mistake = command(&Action::Create, &format!("name={name}x&team=red")).unwrap_err();
+        assert_eq!(mistake.message, "The name has 81 characters. Shorten it to at most 80.");
+    }
+
+    #[test]
+    fn mistakes_name_their_field() {
+        let expire = || edit(Verb::ExpireKey("key-1".to_owned()));
+        for (action, body, field) in [
+            (Action::Create, "name=+&team=red", Some(Field::Name)),
+            (Action::Create, "name=a%0Ab&team=red", Some(Field::Name)),
+            (Action::Create, "name=a", Some(Field::Team)),
+            (edit(Verb::Rename), "name=a&description=%00", Some(Field::Description)),
+            (edit(Verb::Request), "reason=why", Some(Field::Scopes)),
+            (edit(Verb::Request), "scope=orders", Some(Field::Reason)),
+            (edit(Verb::IssueKey), "days=0", Some(Field::Expiry)),
+            (edit(Verb::IssueKey), "days=18446744073709551615", Some(Field::Expiry)),
+            (expire(), "", Some(Field::Expiry)),
+            (expire(), "days=-1", Some(Field::Expiry)),
+            (edit(Verb::Delete), "", None),
+        ] {
+            assert_eq!(command(&action, body).unwrap_err().field, field, "{body}");
+        }
+    }
+
+    #[test]
+    fn keys_expire_after_whole_days_or_never() {
+        let issue = |body| command(&edit(Verb::IssueKey), body);
+        assert!(matches!(issue("days="), Ok(Command::IssueKey { expires_s: None, .. })));
+        assert!(matches!(issue("days=2"), Ok(Command::IssueKey { expires_s: Some(173_800), .. })));
+        let expired = command(&edit(Verb::ExpireKey("key-1".to_owned())), "days=0");
+        assert!(matches!(expired, Ok(Command::ExpireKey { expires_s: 1_000, .. })));
+    }
+
+    #[test]
+    fn a_form_leads_only_to_pages_of_the_portal() {
+        let next = |verb, body: &str| edit(verb).next(&Fields::parse(body.as_bytes()), "app-1", false, true);
+        assert_eq!(next(Verb::Reject, "from=access"), "/access?done=rejected");
+        assert_eq!(next(Verb::Request, "from=//other.example"), "/applications/app-1?done=requested");
+        assert_eq!(next(Verb::Delete, ""), "/applications?done=deleted");
+    }
+
+    #[test]
+    fn the_next_page_knows_of_unconfirmed_changes() {
+        let next = edit(Verb::Withdraw).next(&Fields::default(), "app-1", false, false);
+        let done = Done::read(&Fields::parse(next.split_once('?').unwrap().1.as_bytes()));
+        assert_eq!(done, Some(Done { message: "Access is withdrawn.", is_confirmed: false }));
+        assert_eq!(Done::read(&Fields::parse(b"done=anything")), None);
+    }
+}

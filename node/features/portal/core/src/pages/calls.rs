@@ -1,0 +1,117 @@
+//! The page of the call log.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+use graticule_node_api::tenants::{CallPlace, LoggedCall};
+
+use super::controls::{Choice, Input};
+use super::parts::{Cell, Column, Empty, Table, Tone};
+use super::{Shell, format};
+use crate::query::CallsQuery;
+use crate::route::Route;
+use crate::view::{CallsPage, Frame};
+
+#[derive(Template)]
+#[template(path = "calls.html")]
+struct CallsHtml {
+    filters: [Input; 5],
+    table: Table,
+    empty: Empty,
+    newest: Option<String>,
+    older: Option<String>,
+}
+
+impl HtmlSafe for CallsHtml {}
+
+impl CallsPage<'_> {
+    pub fn render(&self, frame: &Frame) -> String {
+        let Some(retention_days) = self.retention_days else {
+            let empty = Empty::new("This portal keeps no call log", "It keeps daily totals of all requests.");
+            let shell = Shell::new(frame, Some(Route::Calls), "Calls", "");
+            return shell.render(&empty.leading_to(&Route::Usage, "Go to usage"));
+        };
+        let link = |cursor| CallsQuery { cursor, ..self.query.clone() }.link();
+        let html = CallsHtml {
+            filters: self.filters(),
+            table: Table::new("Calls", COLUMNS, self.page.calls.iter().map(|call| self.cells(call))),
+            empty: self.empty(),
+            newest: self.query.cursor.is_some().then(|| link(None)),
+            older: self.page.next.is_some().then(|| link(self.page.next.clone())),
+        };
+        let lead =
+            format!("Every call of the last {}, the newest first.", format::counted(retention_days, "day"));
+        Shell::new(frame, Some(Route::Calls), "Calls", &lead).with_coverage(&self.page.coverage).render(&html)
+    }
+
+    fn filters(&self) -> [Input; 5] {
+        let query = self.query;
+        let classes = [
+            ("", "All"),
+            ("2xx", "Success (2xx)"),
+            ("3xx", "Redirect (3xx)"),
+            ("4xx", "Client error (4xx)"),
+            ("5xx", "Server error (5xx)"),
+        ];
+        let status = query.status_class.map(|class| format!("{class}xx")).unwrap_or_default();
+        [
+            Input::consumer(self.names, query.consumer.as_deref()),
+            Input::line("api", "API").filled(query.api.as_deref().unwrap_or_default()),
+            Input::line("operation", "Operation").filled(query.operation.as_deref().unwrap_or_default()),
+            Input::select("status", "Status", classes.map(|(value, label)| Choice::new(value, label)))
+                .filled(&status),
+            Input::line("request_id", "Request ID").filled(query.request_id.as_deref().unwrap_or_default()),
+        ]
+    }
+
+    fn empty(&self) -> Empty {
+        if self.page.next.is_some() {
+            Empty::new(
+                "Nothing found so far",
+                "Only a part of the log is searched at once. Continue with older calls.",
+            )
+        } else if *self.query == CallsQuery::default() {
+            Empty::new("No calls yet", "Call an API with a key, and reload this page.")
+                .leading_to(&Route::Apis, "Try an API")
+        } else {
+            Empty::new("No calls match", "Names and IDs must match exactly.")
+                .leading_to(&Route::Calls, "Show all calls")
+        }
+    }
+
+    fn cells(&self, call: &LoggedCall) -> Vec<Cell> {
+        let time_s = call.time_us / 1_000_000;
+        let status = match call.status {
+            Some(status @ ..400) => Cell::badge(Tone::Good, status.to_string()),
+            Some(status @ 400..500) => Cell::badge(Tone::Warning, status.to_string()),
+            Some(status) => Cell::badge(Tone::Bad, status.to_string()),
+            None => Cell::badge(Tone::Neutral, "Client left"),
+        };
+        let place = |place: &CallPlace| format!("{} ({})", place.region, place.country);
+        let entry = call.receiving.as_ref().filter(|receiving| Some(*receiving) != call.serving.as_ref());
+        let method_and_api = format!("{} {}", call.method, call.api.as_deref().unwrap_or_default());
+        vec![
+            Cell::text(format::clock(time_s)).detailed(format::day(time_s)),
+            Cell::optional(call.operation.as_deref()).detailed(method_and_api.trim_end()),
+            Cell::text(format::consumer(self.names, call.consumer.as_deref())),
+            status.detailed(call.reason.as_deref().unwrap_or(if call.cached {
+                "from the cache"
+            } else {
+                ""
+            })),
+            Cell::text(format::duration(call.duration_us)),
+            Cell::optional(call.serving.as_ref().map(place).as_deref())
+                .detailed(entry.map(|entry| format!("received in {}", place(entry))).unwrap_or_default()),
+            Cell::text(&call.request_id),
+        ]
+    }
+}
+
+const COLUMNS: &[Column] = &[
+    Column::Text("Time (UTC)"),
+    Column::Text("Operation"),
+    Column::Text("Application"),
+    Column::Text("Status"),
+    Column::Number("Duration"),
+    Column::Text("Served in"),
+    Column::Code("Request ID"),
+];

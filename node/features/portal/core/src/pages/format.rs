@@ -1,0 +1,92 @@
+//! Numbers, durations and times as people read them.
+
+use time::UtcDateTime;
+
+use crate::view::Names;
+
+/// Returns a number such as `12,345`.
+pub(super) fn number(value: u64) -> String {
+    let digits = value.to_string();
+    let mut grouped = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            grouped.push(',');
+        }
+        grouped.push(digit);
+    }
+    grouped
+}
+
+/// Returns a number with a noun whose plural ends in `s`.
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
+}
+
+/// Returns a share such as `2.5%`. One that is not zero never looks like zero.
+pub(super) fn percent(part: u64, whole: u64) -> String {
+    let share = part as f64 * 100.0 / whole.max(1) as f64;
+    if part > 0 && share < 0.1 { "<0.1%".to_owned() } else { format!("{}%", one_decimal(share)) }
+}
+
+pub(super) fn duration(duration_us: u64) -> String {
+    match duration_us {
+        0 => "0 ms".to_owned(),
+        1..100 => "<0.1 ms".to_owned(),
+        100..10_000 => format!("{} ms", one_decimal(duration_us as f64 / 1e3)),
+        10_000..999_500 => format!("{} ms", (duration_us + 500) / 1_000),
+        _ => format!("{} s", one_decimal(duration_us as f64 / 1e6)),
+    }
+}
+
+fn one_decimal(value: f64) -> String {
+    format!("{value:.1}").trim_end_matches(".0").to_owned()
+}
+
+/// Returns a day such as `2027-01-31`.
+pub(super) fn day(time_s: u64) -> String {
+    utc(time_s).date().to_string()
+}
+
+/// Returns a time such as `2027-01-31 12:00 UTC`.
+pub(super) fn minute(time_s: u64) -> String {
+    let time = utc(time_s);
+    format!("{} {:02}:{:02} UTC", time.date(), time.hour(), time.minute())
+}
+
+/// Returns a time of day such as `12:00:59`.
+pub(super) fn clock(time_s: u64) -> String {
+    let time = utc(time_s);
+    format!("{:02}:{:02}:{:02}", time.hour(), time.minute(), time.second())
+}
+
+fn utc(time_s: u64) -> UtcDateTime {
+    let time = i64::try_from(time_s).ok().and_then(|time_s| UtcDateTime::from_unix_timestamp(time_s).ok());
+    time.unwrap_or(UtcDateTime::MAX)
+}
+
+/// Returns the name of an application, or that of another consumer.
+pub(super) fn consumer<'a>(names: &'a Names, consumer: Option<&'a str>) -> &'a str {
+    consumer.map_or("Not identified", |id| names.get(id).map_or(id, String::as_str))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_grouped_and_rounded() {
+        assert_eq!([0, 999, 1_000, 1_234_567].map(number), ["0", "999", "1,000", "1,234,567"]);
+        assert_eq!(
+            [percent(0, 0), percent(1, 40), percent(1, 5_000), percent(3, 3)],
+            ["0%", "2.5%", "<0.1%", "100%"]
+        );
+        let durations = [40, 1_240, 10_000, 999_499, 999_500, 61_200_000].map(duration);
+        assert_eq!(durations, ["<0.1 ms", "1.2 ms", "10 ms", "999 ms", "1 s", "61.2 s"]);
+    }
+
+    #[test]
+    fn times_beyond_the_calendar_are_its_end() {
+        assert_eq!(minute(86_400 + 3_660), "1970-01-02 01:01 UTC");
+        assert_eq!(day(u64::MAX), "9999-12-31");
+    }
+}
