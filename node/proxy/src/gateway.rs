@@ -165,14 +165,17 @@ impl Gateway {
         }
     }
 
-    /// Returns whether requests are written to an access log.
+    /// Returns whether requests are written to an access log or a call log.
     pub fn is_logging(&self) -> bool {
-        self.recorder.access_log().is_some()
+        self.recorder.access_log().is_some() || self.recorder.calls().is_some()
     }
 
-    /// Flushes the buffer of the access log.
+    /// Flushes the buffers of the access log and the call log.
     pub fn flush(&self) {
         if let Some(buffer) = self.recorder.access_log() {
+            buffer.flush();
+        }
+        if let Some(buffer) = self.recorder.calls() {
             buffer.flush();
         }
     }

@@ -188,7 +188,7 @@ impl Recording {
     /// Returns the recorders of one worker.
     fn recorders(&self) -> Recorders {
         let ExportSenders { traces, logs } = self.senders.clone();
-        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces, logs }
+        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces, logs, calls: None }
     }
 }
 

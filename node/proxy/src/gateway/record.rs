@@ -7,22 +7,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
 
+use graticule_gossip_core::RegionName;
 use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
 use graticule_node_base::outcome::{Outcome, Protocol};
 use graticule_node_base::waf_outcome::WafOutcome;
 use graticule_node_base::{Reason, RegionIndex, Revocation};
-use graticule_node_http::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
+use graticule_node_http::headers::TraceContext;
 use graticule_node_http::path;
 use graticule_node_policy::gate::Denial;
-use graticule_node_policy::policy::{
-    AddressMask, ClientCountry, ConsumerName, Gate, PoolIndex, PoolName, Region, Tenant,
-};
+use graticule_node_policy::policy::{AddressMask, ClientCountry, ConsumerName, Gate, Region, Tenant};
 use graticule_node_routing::budget::Permits;
 use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
-use graticule_node_telemetry::access_log::{ApiCall, LastBackend, ModelCalls, PersonalData};
 use graticule_node_telemetry::usage::Amounts;
 
 use super::api_record::ApiRecord;
@@ -37,9 +35,11 @@ use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
 
 mod call_log;
+mod calls;
 mod evidence;
 mod export;
 mod fetches;
+mod logging;
 mod summary;
 
 pub(crate) use call_log::CallLog;
@@ -78,6 +78,8 @@ pub(crate) struct RequestRecord {
     /// Whether the request gets a span; `None` until this is decided.
     has_span: Option<bool>,
     scope: Scope,
+    /// Whether a serving node has the request in its call log.
+    is_answered_by_peer: bool,
     evidence: evidence::Witnessed,
 }
 
@@ -102,6 +104,7 @@ pub(crate) struct Attempts {
     count: u8,
     last: Option<BackendAttempt>,
     is_refused: bool,
+    is_answered_by_peer: bool,
     waf: Option<Rc<RefCell<WafOutcome>>>,
 }
 
@@ -116,6 +119,8 @@ impl Attempts {
 pub(crate) struct LoggedHead {
     pub(crate) request: Rc<UpstreamRequest>,
     pub(crate) client: Option<IpAddr>,
+    /// The region of the edge, if that is another node.
+    pub(crate) edge: Option<Rc<RegionName>>,
     pub(crate) trace: Option<TraceContext>,
     /// The random ID of this node's span.
     pub(crate) span: u64,
@@ -160,13 +165,17 @@ impl RequestRecord {
             head: None,
             has_span: None,
             scope: Scope::Everything,
+            is_answered_by_peer: false,
             evidence: evidence::Witnessed::default(),
         })
     }
 
     /// Stores the head of the request, if it is logged, traced or watched.
     pub(crate) fn describe(&mut self, head: impl FnOnce() -> LoggedHead) {
-        if self.recorder.traces().is_some() || self.recorder.is_recording(self.started_at) {
+        if self.recorder.traces().is_some()
+            || self.recorder.is_recording(self.started_at)
+            || self.may_be_call()
+        {
             self.head = Some(head());
         }
     }
@@ -299,6 +308,7 @@ impl RequestRecord {
             count: self.outcome.attempts,
             last: self.last_attempt.get(),
             is_refused: self.outcome.reason.is_some(),
+            is_answered_by_peer: self.is_answered_by_peer,
             waf: self.waf.get().cloned(),
         }
     }
@@ -310,6 +320,7 @@ impl RequestRecord {
         if is_relayed && !attempts.is_refused {
             self.scope = Scope::CountedByPeer;
         }
+        self.is_answered_by_peer |= attempts.is_answered_by_peer;
         self.decision = attempts.decision;
         self.outcome.attempts = attempts.count;
         self.last_attempt.set(attempts.last);
@@ -320,6 +331,7 @@ impl RequestRecord {
 
     /// Counts the request as usage here, because the serving node of the [adopted](Self::adopt) fetch was told not to.
     pub(crate) fn count_in_place_of_peer(&mut self) {
+        self.is_answered_by_peer = false;
         if self.scope == Scope::CountedByPeer {
             self.scope = Scope::InPlaceOfPeer;
         }
@@ -453,76 +465,6 @@ impl RequestRecord {
         }
         self.count_consumer(outcome);
     }
-
-    fn last_backend<'a>(&self, tenant: &'a Tenant) -> Option<LastBackend<'a>> {
-        let BackendAttempt { pool, backend: address, attempts, .. } = self.last_attempt.get()?;
-        let unnamed = if pool == PoolIndex::MODELS { "(models)" } else { "default" };
-        let pool = tenant.pool_name(pool).map_or(unnamed, PoolName::as_str);
-        Some(LastBackend { pool, address, attempts })
-    }
-
-    fn personal_data<'a>(
-        &'a self,
-        addresses: AddressMask,
-        model_calls: Option<&'a ModelCalls>,
-    ) -> Option<PersonalData<'a>> {
-        let head = self.head.as_ref()?;
-        let UpstreamRequest { method, target, authority, headers, .. } = &*head.request;
-        Some(PersonalData {
-            client: head.client,
-            addresses,
-            method: method.as_str(),
-            host: without_port(authority),
-            path: target.path(),
-            request_id: headers.get(X_REQUEST_ID.as_str()),
-            trace_id: head.trace.map(TraceId::of),
-            consumer: self.consumer.as_ref().map(ConsumerName::as_str),
-            consumer_fault: self.consumer_fault,
-            model_calls,
-        })
-    }
-
-    fn log(&self, outcome: &Outcome, now: Moment) {
-        if !self.recorder.is_recording(now) {
-            return;
-        }
-        let Some((active, summary)) = &self.decision else {
-            let active = self.recorder.snapshots.active(&self.recorder.snapshots.newest());
-            return self
-                .recorder
-                .write_anonymous(&self.recorder.anonymous_entry(&active, self.protocol, outcome), now);
-        };
-        let recorded = self.recorded();
-        // Where a tenant's requests must not be recorded, they are only counted.
-        if recorded.is_none() && summary.tenant.is_some() {
-            return;
-        }
-        let waf = self.waf.get().map(|outcome| outcome.borrow());
-        let model_calls = self.model_calls();
-        let api = self.api.get().map(|call| (call, call.validation.borrow()));
-        let api = api.as_ref().map(|(call, validation)| ApiCall {
-            api: &call.api.table.name,
-            operation: call.operation_name().map(|name| &**name),
-            validation: validation.as_ref(),
-        });
-        let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
-        entry.regions[1] = self.region().map(|region| region.name.as_str());
-        entry.decision = summary.label;
-        entry.accepted = self.accepted.map(|accepted| accepted.since(self.started_at));
-        entry.first_byte = outcome.head;
-        // Without a tenant, there are no rules that allow the rest.
-        let Some((tenant, mask)) = recorded else { return self.recorder.write_anonymous(&entry, now) };
-        entry.tenant = Some(tenant.id.as_str());
-        entry.backend = self.last_backend(tenant);
-        entry.waf = waf.as_deref();
-        entry.api = api.as_ref();
-        entry.personal = self.personal_data(mask, model_calls.as_deref());
-        self.recorder.write(&entry, now);
-        self.witness_log_line();
-        if let Some(logs) = self.recorder.logs() {
-            self.export_line(logs, &entry, tenant, mask);
-        }
-    }
 }
 
 impl BodyObserver for RequestRecord {
@@ -571,6 +513,9 @@ impl Drop for RequestRecord {
         let outcome = self.final_outcome(now);
         self.count(&outcome);
         self.witness_outcome();
+        if let Some(calls) = self.recorder.calls() {
+            self.hand_over_call(calls, &outcome, now);
+        }
         self.log(&outcome, now);
         self.trace(outcome);
     }

@@ -11,7 +11,7 @@ use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
-use graticule_node_state::{AccessLogBuffer, LogSender, NodeState, SpanSender};
+use graticule_node_state::{AccessLogBuffer, CallBuffer, LogSender, NodeState, SpanSender};
 use graticule_node_telemetry::access_log::Entry;
 
 use super::GatewaySettings;
@@ -27,6 +27,8 @@ pub struct Recorders {
     pub traces: Option<SpanSender>,
     /// The exported lines of the access log, if their export is enabled.
     pub logs: Option<LogSender>,
+    /// The call log, if it is enabled.
+    pub calls: Option<CallBuffer>,
 }
 
 /// What the records of all requests of a worker share.
@@ -63,6 +65,10 @@ impl RequestRecorder {
 
     pub(super) fn access_log(&self) -> Option<&AccessLogBuffer> {
         self.outputs.access_log.as_ref()
+    }
+
+    pub(super) fn calls(&self) -> Option<&CallBuffer> {
+        self.outputs.calls.as_ref()
     }
 
     pub(crate) fn traces(&self) -> Option<&SpanSender> {

@@ -88,7 +88,14 @@ impl RequestFacts {
     pub(super) fn logged_head(&self) -> LoggedHead {
         let trace = Some(self.trace);
         let request = Rc::clone(&self.request);
-        LoggedHead { request, client: self.client, trace, span: self.span, calls: OnceCell::new() }
+        LoggedHead {
+            request,
+            client: self.client,
+            edge: None,
+            trace,
+            span: self.span,
+            calls: OnceCell::new(),
+        }
     }
 
     /// Returns what a review needs of a request that this node has received from its client.

@@ -198,6 +198,7 @@ impl RelayHandler for Gateway {
         record.describe(|| LoggedHead {
             request: Rc::clone(&request),
             client,
+            edge: Some(Rc::clone(&edge)),
             trace: headers::read_trace_context(&request.headers),
             span: self.random.next_u128() as u64,
             calls: OnceCell::new(),

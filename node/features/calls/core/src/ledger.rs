@@ -53,6 +53,10 @@ impl Ledger {
         self.owners.keys()
     }
 
+    pub fn has_files(&self, owner: &Owner) -> bool {
+        self.owners.contains_key(owner)
+    }
+
     /// Returns the files of one tenant, oldest first.
     pub fn files(&self, owner: &Owner) -> Vec<FileName> {
         let files = self.owners.get(owner).into_iter().flat_map(|holding| holding.files.keys());

@@ -3,6 +3,7 @@
 //! A crash can tear the last frames. Everything from the first one with a wrong checksum is ignored.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use crate::codec::{FormatError, Magic, Reader, after_header, begin_frame, end_frame, header, put_number};
 use crate::index::{Block, class_bit};
@@ -89,6 +90,13 @@ impl SegmentWriter {
     #[inline]
     pub fn unwritten_bytes(&self) -> usize {
         self.unwritten.len()
+    }
+
+    /// Returns the times of the first and the last call.
+    pub fn times_us(&self) -> Option<RangeInclusive<u64>> {
+        let mut blocks = self.blocks.iter().chain([&self.block]).filter(|block| block.calls > 0);
+        let first = blocks.next()?;
+        Some(first.first_us..=blocks.next_back().unwrap_or(first).last_us)
     }
 
     /// Returns whether another series may be [defined](Self::define).

@@ -34,7 +34,7 @@ impl LoggingNode {
         let (sender, lines) = mpsc::channel(100);
         let (traces, spans) = SpanSender::new(0.0, SPANS_PER_SECOND_MAX, CollectorLocation::Local);
         let access_log = Some(AccessLogBuffer::new(sender, Arc::default()));
-        let recorders = Recorders { access_log, traces: Some(traces), logs: None };
+        let recorders = Recorders { access_log, traces: Some(traces), ..Recorders::default() };
         Self { site: TestNode::with(snapshot, requests_max, recorders), lines: RefCell::new(lines), spans }
     }
 

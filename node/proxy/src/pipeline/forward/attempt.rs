@@ -67,10 +67,12 @@ pub(super) async fn attempt(
                 caching,
             };
             // Boxed, because it would enlarge the future of every request.
-            pinned_in_place(move || {
+            let response = pinned_in_place(move || {
                 attempt.send(snapshot, &routed.explained.rationale, region, informational)
             })
-            .await?
+            .await?;
+            edge.record.answered_by_peer();
+            response
         }
     };
     let status = response.status().as_u16();

@@ -1,0 +1,166 @@
+//! The handle through which the rest of a node uses the thread of the call log.
+
+use std::hash::BuildHasher;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use graticule_node_calls_core::{Found, Owner, Report, ReportBuilder, Search, UsageQuery};
+use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::{Clock, World};
+use graticule_node_state::{CallBatch, CallBuffer, NodeState};
+use rustc_hash::FxBuildHasher;
+use tokio::sync::mpsc::{self, Sender};
+use tokio::time::{sleep, timeout};
+
+use crate::context::Context;
+use crate::directory::Directory;
+use crate::metrics::Counts;
+use crate::store::{EXPIRY_INTERVAL, Store};
+
+#[derive(Debug)]
+pub struct CallLog {
+    shared: Arc<NodeState>,
+    clock: Arc<dyn Clock>,
+    thread: Background,
+    /// Only the thread locks it.
+    store: Arc<Mutex<Store>>,
+    /// `None` if the node no longer records calls.
+    batches: Option<Sender<CallBatch>>,
+    /// A query holds the one of its tenant while it waits for the thread, so that tenants take turns there.
+    turns: Box<[tokio::sync::Mutex<()>]>,
+    counts: Arc<Counts>,
+}
+
+impl CallLog {
+    /// The name of the directory below the node's `data`.
+    pub const DIRECTORY: &str = "calls";
+
+    /// Starts the thread, which changes no file before its first job.
+    ///
+    /// Without `bytes_max`, nothing is recorded. There is a log only if files are left then, which still have to expire,
+    /// follow the rules, and be erased.
+    pub fn start(
+        world: &World,
+        shared: &Arc<NodeState>,
+        data: &Path,
+        bytes_max: Option<u64>,
+        threads: Threads,
+    ) -> io::Result<Option<Arc<Self>>> {
+        let path = data.join(Self::DIRECTORY);
+        if bytes_max.is_none() && world.disk.list(&path).unwrap_or_default().is_empty() {
+            return Ok(None);
+        }
+        let (sender, batches) = mpsc::channel(BATCHES_MAX);
+        let directory = Directory::new(Arc::clone(&world.disk), path, bytes_max.unwrap_or(u64::MAX));
+        Ok(Some(Arc::new(Self {
+            shared: Arc::clone(shared),
+            clock: Arc::clone(&world.clock),
+            // With a lower priority, it would lose calls whenever the workers are busy.
+            thread: Background::start_urgent("calls", threads)?,
+            counts: Arc::clone(&directory.counts),
+            store: Arc::new(Mutex::new(Store::new(directory, batches))),
+            batches: bytes_max.is_some().then_some(sender),
+            turns: std::iter::repeat_with(tokio::sync::Mutex::default).take(TURNS).collect(),
+        })))
+    }
+
+    pub fn is_recording(&self) -> bool {
+        self.batches.is_some()
+    }
+
+    /// Returns the buffer for one worker.
+    pub fn buffer(&self) -> Option<CallBuffer> {
+        self.batches.clone().map(CallBuffer::new)
+    }
+
+    /// Gives the thread its periodic work, until the future is dropped.
+    pub async fn run(self: Arc<Self>) {
+        loop {
+            let policy: Weak<_> = Arc::downgrade(&self.shared.snapshot().policy);
+            let is_busy = self.on_thread(|store, context| Ok(store.maintain(context))).await.unwrap_or(true);
+            let idle_until = self.clock.now() + EXPIRY_INTERVAL;
+            loop {
+                sleep(TICK).await;
+                let has_calls = self.batches.as_ref().is_some_and(|batches| batches.capacity() < BATCHES_MAX);
+                let has_news = policy.as_ptr() != Arc::as_ptr(&self.shared.snapshot().policy);
+                if is_busy || has_calls || has_news || self.clock.now() >= idle_until {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Writes the last calls, after the workers have stopped.
+    pub async fn finish(&self) {
+        let finishing = self.on_thread(|store, context| {
+            store.finish(context);
+            Ok(())
+        });
+        if timeout(FINISH_TIMEOUT, finishing).await.is_err() {
+            tracing::warn!("the call log was not saved in time; the next start completes its totals");
+        }
+    }
+
+    /// Deletes everything of the tenants that are erased by now.
+    pub async fn erase(&self) -> io::Result<()> {
+        let shared = Arc::clone(&self.shared);
+        let erasing = self.on_thread(move |store, context| {
+            let erased = shared.erased_lives();
+            store.erase(|owner| erased.covers(owner.id.as_str(), &owner.life), context)
+        });
+        erasing.await
+    }
+
+    /// Returns this node's calls. The caller checks where they may go.
+    pub async fn search(&self, owner: Owner, search: Search) -> io::Result<Found> {
+        let _turn = self.turn(&owner).await;
+        self.on_thread(move |store, context| store.search(&owner, &search, context)).await
+    }
+
+    /// Returns this node's totals. Many of them take several jobs, so that others get their turns.
+    pub async fn report(&self, owner: Owner, query: UsageQuery) -> io::Result<Report> {
+        let _turn = self.turn(&owner).await;
+        let mut days: Vec<_> = query.days.each().collect();
+        let mut builder = ReportBuilder::new(query);
+        while !days.is_empty() {
+            let owner = owner.clone();
+            let reading = self.on_thread(move |store, context| {
+                store.report(&owner, &mut days, &mut builder, context).map(|()| (days, builder))
+            });
+            (days, builder) = reading.await?;
+        }
+        self.on_thread(move |_, _| Ok(builder.finish())).await
+    }
+
+    pub(crate) fn counts(&self) -> &Counts {
+        &self.counts
+    }
+
+    async fn turn(&self, owner: &Owner) -> tokio::sync::MutexGuard<'_, ()> {
+        self.turns[FxBuildHasher.hash_one(owner.id.as_str()) as usize % TURNS].lock().await
+    }
+
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Store, &Context) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let store = Arc::clone(&self.store);
+        let shared = Arc::clone(&self.shared);
+        let clock = Arc::clone(&self.clock);
+        let running = self.thread.run(move || {
+            // After a panic, erasing and deleting matter more than exact counts.
+            let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+            job(&mut store, &Context::new(&shared, &*clock))
+        });
+        running.await.unwrap_or_else(|| Err(io::Error::other("the thread of the call log has panicked")))
+    }
+}
+
+/// Each has up to 512 calls in 64 KiB.
+const BATCHES_MAX: usize = 1_024;
+const TICK: Duration = Duration::from_millis(250);
+/// The number of locks that all tenants share.
+const TURNS: usize = 256;
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
