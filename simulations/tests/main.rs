@@ -7,6 +7,7 @@ mod clients;
 mod collector;
 mod console;
 mod dns;
+mod evidence;
 mod fair;
 mod forty_nodes;
 mod history;

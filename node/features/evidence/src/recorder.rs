@@ -262,3 +262,6 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How far the clock of a node that asks may be ahead.
 const EARLINESS_S_MAX: u64 = 10;
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests;

@@ -90,6 +90,8 @@ impl Ledger {
         let tip = self.tip(&period.heading, erased)?;
         let tip = self.tip.insert(tip);
         tip.confirm(&self.directory)?;
+        // Now the files are still those of a certificate that the node has just accepted.
+        self.signer.refresh()?;
         self.journal.save(tip.sequence(), period)
     }
 
@@ -199,7 +201,6 @@ impl Ledger {
         ending: Ending,
         erased: &ErasedLives,
     ) -> Result<(), StoreError> {
-        self.signer.refresh()?;
         let (key, signed_s) = self.signer.key()?;
         let Heading { start_s, run, is_lossy, release, documents, country, .. } = period.heading.clone();
         let mut draft = tip.chain.begin(Facts {
