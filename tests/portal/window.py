@@ -175,7 +175,7 @@ class Window(Tab):
         file.write_bytes(base64.b64decode(picture["data"]))
 
     def origins(self) -> set[str]:
-        """Returns the origins of all requests so far, including those that were blocked."""
+        """Returns the origins of all requests so far."""
         urls = [event["request"]["url"] for event in self.events("Network.requestWillBeSent")]
         return {"/".join(url.split("/")[:3]) for url in urls if not url.startswith(("data:", "blob:"))}
 
