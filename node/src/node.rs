@@ -9,6 +9,7 @@ use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
 use graticule_node_admin::StartLog;
 use graticule_node_admin::telemetry::{AccessLog, Exporter};
+use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_evidence::Recorder;
@@ -69,6 +70,8 @@ pub struct Node {
     exporter: Option<Exporter>,
     /// Saved after the workers have handed over their last counts.
     usage: Option<UsageLog>,
+    /// Saved at the same time.
+    calls: Option<Arc<CallLog>>,
     /// Signs its last record after the workers have stopped.
     evidence: Option<Arc<Recorder>>,
     /// Written after the last request.
@@ -221,6 +224,9 @@ impl Node {
         }
         if let Some(recorder) = self.evidence.take() {
             recorder.finish().await;
+        }
+        if let Some(calls) = self.calls.take() {
+            calls.finish().await;
         }
         if let Some(log) = self.access_log.take() {
             log.finish().await;

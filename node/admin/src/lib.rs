@@ -10,6 +10,7 @@ use axum::routing::{MethodRouter, get, post};
 use graticule_gossip_core::{NodeName, RegionName, View};
 use graticule_node_acme::{Acme, Uploads};
 use graticule_node_api::{Problem, Route};
+use graticule_node_calls::CallLog;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::members::MemberStore;
@@ -30,6 +31,7 @@ mod applications;
 mod backend_probes;
 mod budget_states;
 mod budgets;
+mod calls;
 mod confirmation;
 mod connection_slots;
 mod cordon;
@@ -159,6 +161,8 @@ pub struct AdminState {
     pub tenant_publisher: Option<TenantPublisher>,
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
+    /// The call log, if it is enabled or has left files.
+    pub calls: Option<Arc<CallLog>>,
     /// The evidence of residency, if it is enabled.
     pub evidence: Option<Evidence>,
     pub webhooks: Webhooks,

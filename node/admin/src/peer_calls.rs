@@ -34,6 +34,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         if evidence::is_peer_call(&call.path) {
             return evidence::answer_peer(state, &call).await;
         }
+        if let Some(answer) = super::calls::answer_peer(state, &call.path).await {
+            return answer;
+        }
         if purge::is_peer_call(&call.path) {
             return purge::answer_peer(state, &call).await;
         }

@@ -21,6 +21,7 @@ mod amendment;
 mod apis;
 mod batches;
 mod call;
+mod call_log;
 mod certificate;
 mod domains;
 mod draft;
@@ -155,9 +156,8 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
             let report = super::evidence::report_for_tenant_api(&state, call.tenant()?, month, &head.headers);
             return Ok(Box::pin(report).await?);
         }
-        TenantRoute::ListCalls | TenantRoute::GetLocations => {
-            return Err(Refusal::not_found(call.tenant()?, &Target::Tenant));
-        }
+        TenantRoute::ListCalls => return Box::pin(call_log::list(&state, &call)).await,
+        TenantRoute::GetLocations => return Box::pin(call_log::locations(&state, &call)).await,
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,

@@ -137,6 +137,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         history: None,
         tenant_publisher: None,
         usage: None,
+        calls: None,
         evidence: None,
         webhooks: Webhooks::new(None, "/nonexistent".as_ref(), Threads::Own, Arc::default()),
     };

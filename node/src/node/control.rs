@@ -8,6 +8,7 @@ use graticule_gossip_core::{Announcement, View};
 use graticule_node_acme as acme;
 use graticule_node_admin::telemetry::{Export, Exporter, LogCounts};
 use graticule_node_admin::{self as admin, AdminState, RemoteCall, StartLog};
+use graticule_node_calls::CallLog;
 use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::usage::UsageLog;
@@ -54,6 +55,7 @@ pub(super) struct ControlSetup {
     pub(super) export: Option<Export>,
     /// The usage records, if they are enabled.
     pub(super) usage: Option<UsageLog>,
+    pub(super) calls: Option<Arc<CallLog>>,
     /// The evidence of residency, if it is enabled.
     pub(super) evidence: Option<Arc<Recorder>>,
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use graticule_node_admin::telemetry::{AccessLog, Export, ExportSenders};
 use graticule_node_admin::{OwnCertificates, StartLog, key_source};
+use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::usage::UsageLog;
@@ -78,7 +79,7 @@ impl Started {
         self.resources.net.set_listeners(addresses, &others);
         let codec = codec.open(config.mesh.advertise.ip(), addresses.mesh.port());
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
-        let Recording { access_log, usage, evidence, export, .. } = recording;
+        let Recording { access_log, usage, calls, evidence, export, .. } = recording;
         let shared = Arc::clone(&resources.shared);
         let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
         // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
@@ -97,6 +98,7 @@ impl Started {
             access_log: access_log.as_ref().map(AccessLog::counts),
             export,
             usage: usage.clone(),
+            calls: calls.clone(),
             evidence: evidence.clone(),
         };
         let Control { tasks: control, view, history, exporter } = control::start(setup, codec).await?;
@@ -115,6 +117,7 @@ impl Started {
             access_log,
             exporter,
             usage,
+            calls,
             evidence,
             bucket_file,
             starts,
@@ -151,6 +154,7 @@ impl Node {
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
         let saving = self.usage.clone().map(|usage| usage.run(Arc::clone(&self.shared)));
         self.control.extend(saving.map(|saving| task::spawn("usage", saving)));
+        self.control.extend(self.calls.clone().map(|calls| task::spawn("calls", calls.run())));
         let recording = self.evidence.clone().map(|recorder| recorder.run(self.view.clone()));
         self.control.extend(recording.map(|recording| task::spawn("evidence", recording)));
     }
@@ -167,6 +171,7 @@ fn reload_channels() -> ([mpsc::Sender<oneshot::Sender<()>>; 2], ReloadRequests)
 struct Recording {
     access_log: Option<AccessLog>,
     usage: Option<UsageLog>,
+    calls: Option<Arc<CallLog>>,
     evidence: Option<Arc<Recorder>>,
     export: Option<Export>,
     senders: ExportSenders,
@@ -179,6 +184,7 @@ impl Recording {
         Ok(Self {
             access_log: open_access_log(resources)?,
             usage: start_accounting(resources)?,
+            calls: start_call_log(resources)?,
             evidence: Box::pin(start_evidence(resources)).await?,
             export,
             senders: senders.unwrap_or_default(),
@@ -188,7 +194,8 @@ impl Recording {
     /// Returns the recorders of one worker.
     fn recorders(&self) -> Recorders {
         let ExportSenders { traces, logs } = self.senders.clone();
-        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces, logs, calls: None }
+        let calls = self.calls.as_deref().and_then(CallLog::buffer);
+        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces, logs, calls }
     }
 }
 
@@ -196,6 +203,12 @@ fn open_access_log(resources: &Resources) -> Result<Option<AccessLog>, StartErro
     let Some(path) = &resources.config.access_log else { return Ok(None) };
     let log = AccessLog::start(&resources.world, path.clone(), resources.threads);
     log.map(Some).map_err(|error| StartError::AccessLog(path.clone(), error))
+}
+
+fn start_call_log(resources: &Resources) -> Result<Option<Arc<CallLog>>, StartError> {
+    let Resources { world, config, shared, threads, .. } = resources;
+    let bytes_max = config.calls.map(|calls| calls.bytes_max);
+    CallLog::start(world, shared, &config.data, bytes_max, *threads).map_err(StartError::thread)
 }
 
 /// Prepares the metrics of consumers, and the usage records if they are enabled.

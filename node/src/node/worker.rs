@@ -2,7 +2,7 @@
 
 use std::cell::OnceCell;
 use std::net::SocketAddr;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ pub(super) async fn run(
 ) {
     let shared = Arc::clone(&setup.shared);
     let index = setup.settings.worker;
-    let Started { tasks, endpoint_guard, address, meter, witness } = match start(setup, &phase) {
+    let Started { tasks, endpoint_guard, address, meter, witness, gateway } = match start(setup, &phase) {
         Ok(started) => started,
         Err(error) => {
             let _ = ready.send(Err(error));
@@ -86,6 +86,9 @@ pub(super) async fn run(
     endpoint_guard.close_and_wait(shutdown_reason, tasks).await;
     // Before `phase` is dropped, which tells the node that this worker has stopped.
     meter.flush();
+    if let Some(gateway) = gateway.upgrade() {
+        gateway.flush();
+    }
     if let Some(witness) = witness {
         witness.finish();
     }
@@ -106,6 +109,8 @@ struct Started {
     address: ClientAddresses,
     meter: Rc<Meter>,
     witness: Option<Rc<Witness>>,
+    /// The tasks of connections can outlast the others, and keep its buffers from being dropped.
+    gateway: Weak<Gateway>,
 }
 
 /// The addresses of the HTTP listener and, if it is configured, of the HTTPS listener.
@@ -221,13 +226,13 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         task::spawn("snapshots", refreshing),
         task::spawn("review", Reviewer::new(Rc::clone(&gateway)).run()),
         task::spawn("ingress", after_waiting(waiting, serving)),
-        task::spawn("tunnel acceptor", Rc::clone(&endpoint).accept(gateway, backlog)),
+        task::spawn("tunnel acceptor", Rc::clone(&endpoint).accept(Rc::clone(&gateway), backlog)),
         task::spawn("tunnel targets", endpoint.retarget(tunnels)),
     ];
     tasks.extend(flushing);
     tasks.extend(witness.clone().map(|witness| task::spawn("evidence", witness.run())));
     tasks.extend(name_server.into_iter().flatten());
-    Ok(Started { tasks, endpoint_guard, address, meter, witness })
+    Ok(Started { tasks, endpoint_guard, address, meter, witness, gateway: Rc::downgrade(&gateway) })
 }
 
 fn gauge(gauges: &Arc<InFlightGauges>, worker: usize) -> Result<InFlight, StartError> {
@@ -253,7 +258,7 @@ async fn after_cordons(shared: Arc<NodeState>, serving: impl Future<Output = ()>
     serving.await;
 }
 
-/// Periodically sends buffered lines of the access log to its writer.
+/// Periodically sends buffered lines of the access log, and calls, to their writers.
 async fn flush(gateway: Rc<Gateway>) {
     loop {
         tokio::time::sleep(FLUSH_INTERVAL).await;

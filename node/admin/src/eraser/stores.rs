@@ -22,6 +22,7 @@ pub(super) enum Store {
     Memory,
     Certificates,
     Uploads,
+    Calls,
     Symptoms,
     Webhooks,
     KeyUses,
@@ -46,6 +47,7 @@ impl Store {
         Self::Certificates,
         Self::Uploads,
         Self::PortalNames,
+        Self::Calls,
         Self::Symptoms,
         Self::Webhooks,
         Self::KeyUses,
@@ -92,6 +94,10 @@ impl Round<'_> {
                 None => self.on_thread(erase_unused_certificates).await,
             },
             Store::Uploads => state.uploads.erase(Arc::clone(&self.tenants)).await.map_err(in_acme),
+            Store::Calls => match &state.calls {
+                Some(calls) => calls.erase().await.map_err(|error| format!("calls: {error}")),
+                None => Ok(()),
+            },
             Store::Symptoms => control.symptoms.order(self.thread).await,
             Store::Webhooks => {
                 state.webhooks.erase(state).await.map_err(|error| format!("webhooks: {error}"))

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use graticule_gossip_core::View;
 use graticule_node_acme::Acme;
 use graticule_node_base::outcome::Role;
+use graticule_node_calls::CallLog;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_dns::NameServer;
 use graticule_node_mesh::mesh::TunnelStatus;
@@ -57,6 +58,7 @@ pub struct MetricsSources {
     pub history: Option<HistoryHandle>,
     /// The counters of the access log, if there is one.
     pub access_log: Option<Arc<LogCounts>>,
+    pub calls: Option<Arc<CallLog>>,
     pub export: ExportCounters,
     /// How long tasks block the control runtime.
     pub polls: Arc<Polls>,
@@ -178,6 +180,7 @@ impl Metrics {
         certificates::write(self.sources.certificates.as_ref(), page);
         graticule_node_acme::metrics::write(self.sources.acme.as_deref(), page);
         graticule_node_dns::metrics::write(&self.sources.name_server, page);
+        graticule_node_calls::metrics::write(self.sources.calls.as_deref(), page);
         self.webhooks.write(page);
         reloads::write(&shared.reloads, page);
         feeds::write(&shared.feeds.load(), clock.wall_s(), page);

@@ -9,7 +9,7 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_api::tenants::TenantUsage;
+use graticule_node_api::tenants::{DailyUsage, TenantUsage};
 use graticule_node_api::{Problem, UnconfirmedNode, UsageTotals};
 use graticule_node_editing::Target;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use super::call::Call;
 use super::refusal::Refusal;
 use crate::access::bearer;
+use crate::calls::{self, Days, Filter};
 use crate::problems::{bad_query, for_peer, panicked};
 use crate::{AdminState, confirmation, problem, remote};
 
@@ -64,12 +65,20 @@ pub(super) async fn respond(
         let answer = timeout(ANSWER_TIME_MAX, ask(state, &node, inquiry, token)).await;
         (node, answer.unwrap_or_else(|_| Err("it has not responded in time".to_owned())))
     };
-    let answers: Vec<_> = stream::iter(nodes).map(ask).buffered(CONCURRENT_NODES_MAX).collect().await;
+    let answers = stream::iter(nodes).map(ask).buffered(CONCURRENT_NODES_MAX).collect::<Vec<_>>();
+    let (answers, daily) = tokio::join!(answers, Box::pin(daily(state, tenant, &inquiry.month)));
     let mut missing_nodes = confirmation::dead_nodes(state);
     missing_nodes.extend(confirmation::left_nodes(state).into_iter().map(UnconfirmedNode::left));
     let month = inquiry.month.clone();
-    let adding = state.background.run(move || Json(sum(month, answers, missing_nodes)).into_response());
+    let adding = state
+        .background
+        .run(move || Json(TenantUsage { daily, ..sum(month, answers, missing_nodes) }).into_response());
     Ok(adding.await.ok_or_else(panicked)?)
+}
+
+/// Returns the totals of the call log, if the tenant has one that this node may read.
+async fn daily(state: &AdminState, tenant: &Tenant, month: &str) -> Option<DailyUsage> {
+    calls::usage(state, tenant, Filter::default(), Days::of_month(month)?).await.ok()
 }
 
 /// Returns whether a call of another node is one for [`answer_about_usage`], which checks its token.

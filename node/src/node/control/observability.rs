@@ -34,6 +34,7 @@ pub(super) fn metrics(setup: &ControlSetup, fleet: &FleetState, polls: Arc<Polls
         certificates: resources.certificates.clone(),
         history: fleet.history.clone(),
         access_log: setup.access_log.clone(),
+        calls: setup.calls.clone(),
         export: setup.export.as_ref().map(Export::counters).unwrap_or_default(),
         polls,
         clock: Arc::clone(&resources.world.clock),
@@ -121,6 +122,7 @@ pub(super) fn admin_state(
         watchers: admin::watchers(),
         background,
         usage: setup.usage.clone(),
+        calls: setup.calls.clone(),
         evidence: setup.evidence.clone().map(admin::Evidence::new),
         webhooks: admin::Webhooks::new(
             Some(config.webhooks.clone()),

@@ -28,6 +28,7 @@ async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
     snapshot.request_counters = Arc::new(RequestCounters::new(&snapshot.policy, 1));
     let (shared, _) = NodeState::new(snapshot, 1);
     Metrics::new(MetricsSources {
+        calls: None,
         acme: None,
         name_server: Arc::default(),
         shared: Arc::new(shared),

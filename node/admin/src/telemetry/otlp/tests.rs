@@ -64,6 +64,7 @@ impl TestNode {
         (0..spans).for_each(|_| traces.push(span()));
         let counts = export.counters().spans.unwrap();
         let metrics = Arc::new(Metrics::new(MetricsSources {
+            calls: None,
             acme: None,
             name_server: Arc::default(),
             shared: Arc::clone(&shared),

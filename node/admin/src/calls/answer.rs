@@ -1,0 +1,200 @@
+//! Answers a question about a tenant's calls from this node's files, if its own documents permit the region that asks.
+
+use std::io;
+use std::time::Duration;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_api::Problem;
+use graticule_node_calls::CallLog;
+use graticule_node_calls_core::{Found, Owner, Report, Search, UsageQuery};
+use graticule_node_mesh::framing::{ADMIN_BODY_BYTES_MAX, AdminAnswer};
+use graticule_node_policy::policy::{Policy, Tenant, TenantId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::peer_calls::{regional_path, split_regional};
+use crate::problems::{bad_query, for_peer, panicked};
+use crate::{AdminState, problem};
+
+/// What a node can be asked for.
+pub(super) trait Question: Serialize + DeserializeOwned + Send + 'static {
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// What follows the tenant's id in the path between nodes, before the [`Inquiry`] in JSON.
+    const PATH: &'static str;
+
+    fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Self::Answer>> + Send;
+}
+
+/// A question, and for whom it is asked.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Inquiry<Q> {
+    /// The life, if the tenant's document names it.
+    life: Option<String>,
+    /// Documents before this version are those of a predecessor.
+    since_version: u64,
+    /// The version at the node that asks.
+    version: u64,
+    /// Where the answer goes.
+    region: RegionName,
+    question: Q,
+}
+
+impl Question for Search {
+    type Answer = Found;
+
+    const PATH: &'static str = "calls/search/";
+
+    fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Found>> + Send {
+        log.search(owner, self)
+    }
+}
+
+impl Question for UsageQuery {
+    type Answer = Report;
+
+    const PATH: &'static str = "calls/totals/";
+
+    fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Report>> + Send {
+        log.report(owner, self)
+    }
+}
+
+/// Responds if the call of another node is an [`Inquiry`].
+pub(crate) async fn answer_peer(state: &AdminState, path: &str) -> Option<AdminAnswer> {
+    let (id, rest) = split_regional(path)?;
+    let body = if let Some(json) = rest.strip_prefix(Search::PATH) {
+        Box::pin(answer_in_json::<Search>(state, &id, json)).await
+    } else {
+        Box::pin(answer_in_json::<UsageQuery>(state, &id, rest.strip_prefix(UsageQuery::PATH)?)).await
+    };
+    Some(
+        body.map_or_else(|problem| for_peer(&problem), |body| AdminAnswer { status: 200, body: body.into() }),
+    )
+}
+
+async fn answer_in_json<Q: Question>(
+    state: &AdminState,
+    id: &TenantId,
+    json: &str,
+) -> Result<Vec<u8>, Problem> {
+    let inquiry: Inquiry<Q> =
+        serde_json::from_str(json).map_err(|_| bad_query("it cannot read the question"))?;
+    let answer = inquiry.answer(state, id).await?;
+    let encoding = state.background.run(move || serde_json::to_vec(&answer).unwrap_or_default());
+    let body = encoding.await.ok_or_else(panicked)?;
+    if body.len() > ADMIN_BODY_BYTES_MAX {
+        return Err(unavailable("it has more totals than it can report; select fewer days"));
+    }
+    Ok(body)
+}
+
+impl<Q: Question> Inquiry<Q> {
+    pub(super) fn new(state: &AdminState, tenant: &Tenant, question: Q) -> Self {
+        Self {
+            life: tenant.is_life_written.then(|| tenant.life.to_string()),
+            since_version: tenant.succession.map_or(0, |succession| succession.since_version.0),
+            version: tenant.version.0,
+            region: state.region.clone(),
+            question,
+        }
+    }
+
+    pub(super) fn path(&self, id: &TenantId) -> String {
+        regional_path(id, &format!("{}{}", Q::PATH, serde_json::to_string(self).unwrap_or_default()))
+    }
+
+    /// The detail of an error continues a sentence about this node.
+    pub(super) async fn answer(self, state: &AdminState, id: &TenantId) -> Result<Q::Answer, Problem> {
+        let owner = self.owner(&state.shared.snapshot().policy, id)?;
+        let log = state.calls.as_ref().filter(|log| log.is_recording());
+        let log =
+            log.ok_or_else(|| unavailable("it does not record calls; add `[calls]` to its node.toml"))?;
+        match timeout(ANSWER_TIME_MAX, self.question.put(log, owner)).await {
+            Ok(answer) => answer.map_err(|error| unavailable(&format!("it cannot read its calls: {error}"))),
+            Err(_) => Err(unavailable("it is too busy to read its calls; try again")),
+        }
+    }
+
+    /// Returns the tenant as this node knows it, if that is the one that is meant, and its data may go to the region.
+    fn owner(&self, policy: &Policy, id: &TenantId) -> Result<Owner, Problem> {
+        let tenant = policy.tenant_by_id(id).and_then(|index| policy.tenant(index)).filter(|tenant| {
+            match &self.life {
+                Some(life) => *life == tenant.life.to_string(),
+                None => tenant.version.0 >= self.since_version && !tenant.follows_version(self.version),
+            }
+        });
+        let tenant = tenant.ok_or_else(|| unavailable("it does not have this tenant"))?;
+        if !may_have_calls(policy, tenant, &self.region) {
+            return Err(unavailable(&format!("its documents do not permit the portal in {}", self.region)));
+        }
+        Ok(Owner::of(tenant))
+    }
+}
+
+/// Returns whether a region may have all calls of a tenant. No region may have those of one without a portal.
+pub(super) fn may_have_calls(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
+    policy.fleet.region_by_name(region).is_some_and(|region| tenant.portal_regions().contains(region))
+}
+
+fn unavailable(detail: &str) -> Problem {
+    problem(503, "calls-unavailable", "Calls are unavailable", detail.to_owned())
+}
+
+/// Shorter than the time for which a node waits for another.
+const ANSWER_TIME_MAX: Duration = Duration::from_millis(2_800);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use graticule_node_policy::document::testing::{loaded, tenant};
+    use graticule_node_policy::policy::{DocumentVersion, Succession};
+
+    use super::*;
+    use crate::calls::{Days, Filter};
+
+    fn policy(rules: &str) -> Policy {
+        loaded(&[tenant("a", &format!("allow = ['any']\n{rules}"))]).policy
+    }
+
+    fn inquiry(region: &str) -> Inquiry<UsageQuery> {
+        let question =
+            UsageQuery { filter: Filter::default(), days: Days::last(1, 0), groupings: Vec::new() };
+        Inquiry { life: None, since_version: 0, version: 1, region: region.parse().unwrap(), question }
+    }
+
+    fn is_answered(inquiry: &Inquiry<UsageQuery>, policy: &Policy) -> bool {
+        inquiry.owner(policy, &"a".parse().unwrap()).is_ok()
+    }
+
+    #[test]
+    fn calls_go_only_to_regions_that_every_route_permits() {
+        let strict =
+            policy(&format!("{PORTAL}\n[[route]]\npath_prefix = '/eu'\nresidency.allow = ['set:EU']"));
+        assert_eq!(
+            ["de", "us", "unknown"].map(|region| is_answered(&inquiry(region), &strict)),
+            [true, false, false]
+        );
+        assert!(!is_answered(&inquiry("de"), &policy("")));
+    }
+
+    #[test]
+    fn nodes_with_different_lives_of_an_id_share_no_calls() {
+        let first = policy(PORTAL);
+        let mut second = first.clone();
+        let successor = Arc::make_mut(&mut second.tenants[0]);
+        successor.life = "second".parse().unwrap();
+        successor.version = DocumentVersion(5);
+        successor.succession =
+            Some(Succession { since_s: 0, since_version: DocumentVersion(5), owns_files: false });
+        let answers =
+            |inquiry: &Inquiry<UsageQuery>| [&first, &second].map(|policy| is_answered(inquiry, policy));
+        assert_eq!(answers(&inquiry("de")), [true, false]);
+        assert_eq!(answers(&Inquiry { since_version: 5, version: 5, ..inquiry("de") }), [false, true]);
+        assert_eq!(answers(&Inquiry { life: Some("second".to_owned()), ..inquiry("de") }), [false, true]);
+    }
+
+    const PORTAL: &str = "[portal]\nhost = 'portal.example'";
+}
