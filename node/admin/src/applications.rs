@@ -54,7 +54,6 @@ pub(crate) struct Applied {
 
 /// A new API key. No node keeps its secret.
 pub(crate) struct IssuedKey {
-    pub(crate) id: String,
     pub(crate) secret: String,
 }
 

@@ -56,15 +56,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         None => state.access.check(call.token.as_deref(), role),
     };
     // Membership in the mesh does not give a node the permissions of an operator.
-    if !is_about_history(&call.path)
-        && !tenants::is_about_usage(&call.path)
-        && !webhooks::is_peer_call(&call.path)
-        && !evidence::is_peer_call(&call.path)
-        && !purge::is_peer_call(&call.path)
-        && !applications::is_offer(&call.path)
-        && split_regional(&call.path).is_none()
-        && !lists::is_for_metrics(&call.path)
-        && !missing_endpoints::is_remote_call(&call.path)
+    if !is_exempt_from_roles(&call.path)
         && let Err(problem) = checked
     {
         return for_peer(&problem);
@@ -174,6 +166,19 @@ pub(super) fn refusal_by_region(
 pub(super) fn permits_all_data(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
     let region = policy.fleet.region_by_name(region);
     region.is_some_and(|region| tenant.permissions().all(|permission| permission.all.contains(region)))
+}
+
+/// Returns whether a call needs no token, or has its token checked by the module that responds.
+fn is_exempt_from_roles(path: &str) -> bool {
+    is_about_history(path)
+        || tenants::is_about_usage(path)
+        || webhooks::is_peer_call(path)
+        || evidence::is_peer_call(path)
+        || purge::is_peer_call(path)
+        || applications::is_offer(path)
+        || split_regional(path).is_some()
+        || lists::is_for_metrics(path)
+        || missing_endpoints::is_remote_call(path)
 }
 
 fn is_about_history(path: &str) -> bool {

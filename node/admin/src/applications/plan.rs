@@ -170,9 +170,8 @@ impl Planner<'_> {
         let expires = expires_s.map(written_time).transpose()?;
         let secret = new_api_key().ok_or_else(Error::internal)?;
         let digest = ApiKeyDigest::of(secret.as_bytes());
-        let id = key_id(&digest);
-        self.names.push((Topic::Key(id.clone()), Record { name: label, ..self.signed(String::new()) }));
-        self.key = Some(IssuedKey { id, secret });
+        self.names.push((Topic::Key(key_id(&digest)), Record { name: label, ..self.signed(String::new()) }));
+        self.key = Some(IssuedKey { secret });
         Ok(Operation::AddKey { digest, expires, keys_max: KEYS_PER_APPLICATION_MAX })
     }
 

@@ -161,5 +161,5 @@ const PRECONDITION_FAILED: u16 = 412;
 const SERVICE_UNAVAILABLE: u16 = 503;
 /// How long an edit is repeated while other nodes come first.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(20);
-/// The rest of a document is reserved, so that developers cannot keep the SaaS from changing their tenant.
+/// The rest of a document is reserved, so that developers cannot keep operators from changing their tenant.
 const DOCUMENT_BYTES_MAX: usize = Source::BYTES_MAX / 4 * 3;
