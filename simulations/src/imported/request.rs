@@ -59,7 +59,7 @@ impl TenantRequest {
     /// Returns the plainest request for each `[[match]]` of a tenant.
     pub(crate) fn for_matches(directory: &Directory, position: usize) -> impl Iterator<Item = Self> {
         let tenant = directory.tenant(position);
-        tenant.claims.iter().enumerate().map(move |(matched, claim)| {
+        tenant.claims.iter().enumerate().filter(|(_, claim)| !claim.is_portal).map(move |(matched, claim)| {
             let host = match &claim.host {
                 Some(HostPattern::Exact(host)) => host.clone(),
                 Some(HostPattern::Wildcard(suffix)) => format!("simulated.{suffix}"),

@@ -135,6 +135,10 @@ impl Rewriter<'_> {
     fn tenant(self, mut tenant: Table) -> String {
         set(&mut tenant, "version", FIRST_VERSION as u32);
         replace(&mut tenant, "expose_region", true);
+        if let Some(portal) = table(&mut tenant, "portal") {
+            // No simulated client visits it, but its host keeps other tenants away.
+            portal.retain(|key, _| !["logo", "sign_in"].contains(&key));
+        }
         if let Some(by_region) = table(&mut tenant, "pools") {
             self.pools(by_region);
         }

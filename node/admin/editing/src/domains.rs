@@ -33,6 +33,16 @@ pub(crate) fn remove(document: &mut Object, id: &str, host: &HostPattern) {
 /// Returns whether both documents have the same keys that decide about their hosts.
 pub fn has_same_hosts(old: &Object, new: &Object) -> bool {
     ["plan", MATCH, DOMAINS].into_iter().all(|key| old.get(key) == new.get(key))
+        && portal_host(old) == portal_host(new)
+}
+
+/// Returns whether a document has a key that can give it a host which its plan lacks.
+pub fn has_own_hosts(document: &Object) -> bool {
+    document.contains_key(MATCH) || document.contains_key(DOMAINS) || portal_host(document).is_some()
+}
+
+fn portal_host(document: &Object) -> Option<&Value> {
+    document.get("portal")?.get(HOST)
 }
 
 /// Writes the state and the token of a host's proof, or removes them.

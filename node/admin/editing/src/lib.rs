@@ -16,7 +16,7 @@ mod values;
 
 pub use apis::{DEFAULT_PREFIX, PATH_PREFIX, apis};
 pub use applications::{ApplicationEdit, ApplicationError, Operation, key_id};
-pub use domains::{PROOFS, has_same_hosts, set_proof};
+pub use domains::{PROOFS, has_own_hosts, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;

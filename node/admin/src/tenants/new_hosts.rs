@@ -3,7 +3,7 @@
 //! A host without a mark is served. So a plan that begins to demand proof takes no host from its tenants.
 
 use graticule_node_consensus::history::{Catalogue, DocumentPath, SignedDocument};
-use graticule_node_editing::{Object, PROOFS, Target, has_same_hosts, set_proof, to_toml};
+use graticule_node_editing::{Object, PROOFS, Target, has_own_hosts, has_same_hosts, set_proof, to_toml};
 use graticule_node_ownership::new_token;
 use graticule_node_policy::document::{check_plan, check_tenant};
 use graticule_node_policy::policy::{DnsZone, HostPattern, ProofState, TenantId};
@@ -21,14 +21,21 @@ pub(super) struct NewHosts<'n> {
 }
 
 impl NewHosts<'_> {
-    /// Refuses to add or remove a host of the tenant's plan, and to add a name of the fleet's zone other than its own.
+    /// Refuses to add or remove a host of the tenant's plan or portal, and to add a name of the fleet's zone other than its own.
     pub(super) fn check_target(&self, target: &Target, is_added: bool) -> Result<(), Refusal> {
         let Target::Domain { host, .. } = target else { return Ok(()) };
-        let hosts = self.latest.checked(self.tenant, &self.catalogue.plans())?.hosts();
-        if hosts.iter().any(|claimed| claimed.is_inherited && claimed.host == *host) {
+        let document = self.latest.checked(self.tenant, &self.catalogue.plans())?;
+        if document.hosts().iter().any(|claimed| claimed.is_inherited && claimed.host == *host) {
             let detail =
                 format!("`{}` has `{host}` from its plan, and keeps it as long as that", self.tenant);
             return Err(Refusal::new(409, "domain-of-plan", "Domain of the plan", detail));
+        }
+        if document.portal_host() == Some(host) {
+            let detail = format!(
+                "`{host}` is the host of the portal of `{}`; change `portal.host` instead",
+                self.tenant
+            );
+            return Err(Refusal::new(409, "domain-of-portal", "Domain of the portal", detail));
         }
         let Some(zone) = self.zone else { return Ok(()) };
         let is_in_zone = host.name() == zone.name || host.name().ends_with(&format!(".{}", zone.name));
@@ -43,11 +50,10 @@ impl NewHosts<'_> {
 
     /// Gives `new` the proofs that its hosts have had, and a pending one for each host that needs it.
     pub(super) fn require_proofs(&self, old: Option<&Object>, new: &mut Object, seed: &[u8; 16]) {
-        let has_own_hosts = ["match", "domains"].iter().any(|key| new.contains_key(*key));
         if old.is_some_and(|old| has_same_hosts(old, new)) {
             return;
         }
-        let is_demanded = has_own_hosts && self.is_demanded(new);
+        let is_demanded = has_own_hosts(new) && self.is_demanded(new);
         if !is_demanded && !new.contains_key(PROOFS) {
             return;
         }

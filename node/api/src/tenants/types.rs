@@ -269,6 +269,8 @@ schemas! {
             "metadata": { "type": "object", "additionalProperties": { "type": "string" } },
             "suspended": { "type": "boolean" },
             "unconfirmed_max": { "type": "string", "examples": ["5m"] },
+            "portal": { "type": ["object", "boolean"], "additionalProperties": true },
+            "portal_epoch": { "type": "integer", "minimum": 0 },
             "residency": {
                 "type": "object",
                 "properties": { "allow": { "type": "array", "items": { "type": "string" } } },

@@ -57,6 +57,7 @@ schemas! {
             "owner": { "type": ["string", "null"], "pattern": NAME_PATTERN },
             "suspended": { "type": ["boolean", "null"] },
             "unconfirmed_max": { "type": ["string", "null"], "examples": ["5m"] },
+            "portal": { "type": ["object", "boolean", "null"], "additionalProperties": true },
             "residency": {
                 "type": ["object", "null"],
                 "properties": { "allow": strings() },

@@ -117,14 +117,14 @@ impl PortalQueue {
         let is_safe = request.method.is_safe();
         let (sender, mut receiver) = oneshot::channel();
         let ticket = self.push(Waiting { request, client, sender }).ok_or(OVERLOADED)?;
-        let received = match timeout(WAIT_MAX, &mut receiver).await {
-            Ok(received) => received,
+        let outcome = match timeout(WAIT_MAX, &mut receiver).await {
+            Ok(outcome) => outcome,
             Err(_) if ticket.withdraw() => return Err(OVERLOADED),
             Err(_) => timeout(Self::RESPONSE_TIMEOUT.saturating_sub(WAIT_MAX), receiver)
                 .await
                 .map_err(|_| Failure::sent(Reason::DeadlineExceeded))?,
         };
-        let response = received.map_err(|_| FAILED)?;
+        let response = outcome.map_err(|_| FAILED)?;
         match response.body().len() {
             0..=PAGE_BYTES_MAX => Ok(response),
             bytes if bytes > Self::RESPONSE_BYTES_MAX => Err(FAILED),

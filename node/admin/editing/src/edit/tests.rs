@@ -125,6 +125,23 @@ fn pointers_are_relative_to_the_target() {
 }
 
 #[test]
+fn portal_epoch_never_decreases_and_changes_without_stages() {
+    let old = json!({"plan": "pro", "portal_epoch": 5});
+    for action in [
+        Action::Put(object(json!({"plan": "pro"}))),
+        Action::Put(object(json!({"plan": "pro", "portal_epoch": 4}))),
+        Action::Patch(object(json!({"portal_epoch": null}))),
+    ] {
+        assert_eq!(apply(&old, Target::Tenant, action).unwrap()["portal_epoch"], 5);
+    }
+    let new = apply(&old, Target::Tenant, Action::Patch(object(json!({"portal_epoch": 6})))).unwrap();
+    assert_eq!(new["portal_epoch"], 6);
+    assert!(!Edit::changes_only_access(&object(json!({})), &object(json!({"portal": {}}))));
+    let later = object(json!({"plan": "pro", "portal_epoch": 6}));
+    assert!(Edit::changes_only_access(&object(old), &later));
+}
+
+#[test]
 fn only_consumers_and_suspension_are_access() {
     let old = object(json!({"plan": "pro"}));
     assert!(Edit::changes_only_access(

@@ -18,6 +18,7 @@ mod changes;
 mod cordons;
 
 mod paths;
+mod portals;
 
 const TENANT: TenantIndex = TenantIndex(0);
 const LOCAL: Decision = Decision::Local { tenant: TENANT, pool: PoolIndex::UNNAMED };

@@ -23,7 +23,7 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
     match after.portal_epoch.cmp(&before.portal_epoch) {
         Ordering::Greater => found.add(Effect::Narrows, "sessions", "of the portal ended"),
         Ordering::Less => {
-            found.add(Effect::Widens, "sessions", "of the portal that were ended may be valid again")
+            found.add(Effect::Widens, "sessions", "of the portal that were ended may be valid again");
         }
         Ordering::Equal => {}
     }
@@ -35,10 +35,10 @@ fn settings(before: &PortalDocument, after: &PortalDocument) -> Differences {
     let mut found = appearance(old).differences(&appearance(new));
     match (old.approval, new.approval) {
         (Approval::Admin, Approval::Automatic) => {
-            found.add(Effect::Widens, "approval", "automatic instead of admin")
+            found.add(Effect::Widens, "approval", "automatic instead of admin");
         }
         (Approval::Automatic, Approval::Admin) => {
-            found.add(Effect::Narrows, "approval", "admin instead of automatic")
+            found.add(Effect::Narrows, "approval", "admin instead of automatic");
         }
         _ => {}
     }

@@ -39,6 +39,11 @@ impl TenantDocument {
         hosts.into_iter().map(claimed).collect()
     }
 
+    /// Returns the host of its portal, whether that claim is in force or not.
+    pub fn portal_host(&self) -> Option<&HostPattern> {
+        self.all_claims().find(|claim| claim.value.is_portal)?.value.host.as_ref()
+    }
+
     pub fn proof(&self, host: &HostPattern) -> Option<&HostProof> {
         HostProof::find(&self.proofs, host)
     }

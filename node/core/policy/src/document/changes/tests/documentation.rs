@@ -63,6 +63,8 @@ fn cases() -> impl Iterator<Item = (&'static str, &'static Case)> {
 const PROVIDER: &str =
     "[providers.p]\napi = 'openai'\nurl = 'http://p.example'\ncountries = ['country:JP']\n";
 
+const SIGN_IN_CHANGED: &[&str] = &["+ portal.sign_in changed"];
+
 const DNS: &str = "[dns]\nzone = 'edge.net'\nname_servers = ['ns1.net']";
 
 const SIGNERS: &str = r#"
@@ -127,6 +129,9 @@ backends = ["consul:api"]
 balance = "maglev"
 hash = "address"
 check = { kind = "grpc", service = "a.B" }
+[portal]
+host = "dev.test"
+sign_in = { issuer = "https://login.test", client_id = "dev" }
 "#;
 
 #[rustfmt::skip]
@@ -209,6 +214,7 @@ const CASES: &[(&str, &[Case])] = &[
             &["redirect_http true instead of false"]),
         Case("limits", "limits = { body_bytes_max = 1000, request_timeout = \"30s\" }", "",
             &["limits.body_bytes_max, request_timeout removed"]),
+        Case("portal", "[portal]\nhost = \"dev.test\"\nsign_in", "#", &["host dev.test of the portal removed", "- portal removed"]),
         Case("record", "\"network\"", "\"full\"", &["+ record.address full instead of network"]),
     ]),
     ("Matching requests", &[
@@ -352,6 +358,26 @@ const CASES: &[(&str, &[Case])] = &[
             &["rule for GET /api?v=2 with x-beta: 1: pool default instead of canary"]),
         Case("split", "canary = 1 }", "canary = 2 }",
             &["rule for /part: pool canary = 2, default = 9 instead of canary = 1, default = 9"]),
+    ]),
+    ("Developer portal", &[
+        Case("host", "dev.test", "docs.test", &["host docs.test of the portal added", "host dev.test of the portal removed"]),
+        Case("approval", "[portal]", "[portal]\napproval = 'automatic'", &["+ portal.approval automatic instead of admin"]),
+        Case("calls", "[portal]", "[portal]\ncalls = '8d'", &["+ portal.calls 192h instead of 168h"]),
+        Case("calls", "[portal]", "[portal]\ncalls = false", &["- portal.calls false instead of 168h"]),
+        Case("title", "[portal]", "[portal]\ntitle = 'Acme'", &["portal.title Acme added"]),
+        Case("logo", "[portal]", "[portal]\nlogo = 'logo.png'", &["portal.logo changed"]),
+        Case("colour", "[portal]", "[portal]\ncolour = '#0B6BCB'", &["portal.colour #0b6bcb added"]),
+        Case("sign_in", "sign_in =", "#", &["- portal.sign_in removed"]),
+    ]),
+    ("Sign-in to the portal", &[
+        Case("issuer", "login.test", "other.test", SIGN_IN_CHANGED),
+        Case("client_id", "\"dev\"", "'other'", SIGN_IN_CHANGED),
+        Case("secret", "client_id", "secret = 'oidc', client_id", SIGN_IN_CHANGED),
+        Case("issuer_ca", "client_id", "issuer_ca = 'ca.pem', client_id", SIGN_IN_CHANGED),
+        Case("scopes", "client_id", "scopes = ['groups'], client_id", SIGN_IN_CHANGED),
+        Case("claims", "client_id", "claims.org = 'a', client_id", SIGN_IN_CHANGED),
+        Case("admins", "client_id", "admins.claims.role = 'a', client_id", SIGN_IN_CHANGED),
+        Case("teams_claim", "client_id", "teams_claim = 'groups', client_id", SIGN_IN_CHANGED),
     ]),
     ("Other settings", &[
         Case("body_bytes_max", "1000", "2000", &["limits.body_bytes_max 2000 instead of 1000"]),

@@ -1,1 +1,241 @@
-//! Tests of `[portal]`.
+//! Tests of `[portal]`: its keys, its host, its regions, plans, signers and comparisons.
+
+use std::sync::Arc;
+
+use graticule_node_base::network_set::NetworkSet;
+use graticule_node_reader::source::Source;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::document::changes::{Effect, changes, is_routine};
+use crate::document::testing::{Example, assert_rejected, errors, loaded, shown, tenant, tenant_known_by};
+use crate::document::{DocumentFormat, check_tenant, exceeded_plan_limits};
+use crate::policy::{Receive, SecretId, Tenant};
+
+const HOST: &str = "portal.host = 'dev.example'";
+const ANY: &str = "allow = ['any']";
+const PLAN: &str = "match = [{ host = '{id}.api.example' }]
+residency.allow = ['country:DE']
+pools.de.backends = ['10.0.0.1:80']
+[portal]
+host = '{id}.portal.example'
+title = 'APIs of {id}'
+calls = '2d'
+[portal.sign_in]
+issuer = 'https://login.example'
+client_id = 'portal'
+secret = 'fleet/portal-oidc'
+claims.org = '{id}'
+admins.claims.roles = '{id}:admin'";
+
+fn with_keys(keys: &str, mut source: Source) -> Source {
+    source.text = format!("{keys}\n{}", String::from_utf8_lossy(&source.text)).into();
+    source
+}
+
+fn planned(plan: &str, tenants: &[(&str, &str)]) -> Vec<Source> {
+    let tenants = tenants.iter().map(|(id, keys)| {
+        Source::new(format!("tenants/{id}.toml"), format!("version = 1\nid = '{id}'\nplan = 'pro'\n{keys}"))
+    });
+    tenants.chain([Source::new("plans/pro.toml", plan)]).collect()
+}
+
+fn only(sources: &[Source]) -> Arc<Tenant> {
+    Arc::clone(&loaded(sources).policy.tenants[0])
+}
+
+fn sign_in(keys: &str) -> String {
+    format!("{HOST}\nportal.sign_in = {{ issuer = 'https://login.example', client_id = 'a', {keys} }}")
+}
+
+#[test]
+fn tenants_of_a_plan_share_one_portal_with_their_own_hosts_titles_and_claims() {
+    let loaded = loaded(&planned(PLAN, &[("a", ""), ("b", "portal_epoch = 7")]));
+    assert_eq!(shown(&loaded.warnings), "");
+    let [first, second] = [0, 1].map(|at| &loaded.policy.tenants[at]);
+    assert!(Arc::ptr_eq(&first.settings, &second.settings));
+    assert_eq!((second.portal_host.as_deref(), second.portal_epoch), (Some("b.portal.example"), 7));
+    assert_eq!(loaded.policy.plan_domains, ["api.example", "portal.example"]);
+    let portal = second.portal.as_ref().unwrap();
+    assert_eq!(portal.title(&second.id).as_deref(), Some("APIs of b"));
+    let sign_in = portal.sign_in.as_ref().unwrap();
+    assert_eq!(sign_in.secret(&second.id), SecretId::new(None, "portal-oidc"));
+    let roles = |claims: Value| {
+        let claims = claims.as_object().unwrap();
+        [sign_in.admits(&second.id, claims), sign_in.is_admin(&second.id, claims)]
+    };
+    assert_eq!(roles(json!({ "org": "b", "roles": ["b:admin"] })), [true, true]);
+    assert_eq!(roles(json!({ "org": "b", "roles": ["a:admin"] })), [true, false]);
+    assert_eq!(roles(json!({ "org": "a", "roles": ["b:admin"] })), [false, false]);
+    assert_eq!(roles(json!({ "org": "{id}" })), [false, false]);
+}
+
+#[test]
+fn tenant_replaces_single_keys_of_its_plan_or_turns_the_portal_off() {
+    let own = only(&planned(PLAN, &[("a", "portal = { colour = '#0B6bcb', sign_in = false }")]));
+    let portal = own.portal.as_ref().unwrap();
+    assert_eq!((portal.colour, portal.calls), (Some([11, 107, 203]), Some(Duration::from_hours(48))));
+    assert!(portal.sign_in.is_none() && own.is_portal_host("A.portal.example."));
+    let off = only(&planned(PLAN, &[("a", "portal = false")]));
+    assert!(off.portal.is_none() && off.claims.len() == 1 && off.portal_regions().is_empty());
+}
+
+#[test]
+fn tenant_within_its_plan_changes_only_host_and_appearance() {
+    let within = |keys: &str| planned(PLAN, &[("a", &format!("within_plan = true\n{keys}"))]);
+    assert_eq!(only(&within("portal.title = 'A'\nportal.calls = '2d'\nportal_epoch = 1")).portal_epoch, 1);
+    for keys in ["portal.approval = 'automatic'", "portal.calls = '3d'", "portal.sign_in = false"] {
+        assert!(errors(&within(keys)).contains("cannot replace `portal."), "{keys}");
+    }
+}
+
+#[test]
+fn mistakes_are_explained() {
+    for (keys, expected) in [
+        ("portal = true".to_owned(), "expected false, or a table"),
+        ("portal.title = 'A'".to_owned(), "missing key `host`"),
+        ("portal.host = '*.dev.example'".to_owned(), "a portal has one host"),
+        ("portal.host = 'https://dev.example'".to_owned(), "without scheme or path"),
+        (format!("{HOST}\nportal.colour = 'red;'"), "six hexadecimal digits"),
+        (format!("{HOST}\nportal.title = '{}'", "a".repeat(81)), "1 to 80 characters"),
+        (format!("{HOST}\nportal.calls = '91d'"), "expected"),
+        (format!("{HOST}\nmode = 'tls'"), "`portal` needs HTTP"),
+        (sign_in("admins.claims = {}"), "everybody would be an admin"),
+        (sign_in("secret = '../other'"), "not a path or a value"),
+        (sign_in("secret = 'fleet/portal-oidc'"), "only a plan can name"),
+        (sign_in("scopes = []").replace("https:", "http:"), "beginning with `https://`"),
+    ] {
+        assert_rejected(&keys, expected);
+    }
+    assert!(errors(&planned(&PLAN.replace("portal-oidc", "portal"), &[])).contains("begin with `portal-`"));
+    assert!(errors(&planned(&format!("portal_epoch = 1\n{PLAN}"), &[])).contains("a plan cannot have"));
+    let unbound = loaded(&planned(&PLAN.replace("org = '{id}'", "org = ['{id}', 'all']"), &[]));
+    assert!(shown(&unbound.warnings).contains("can sign in to all"));
+}
+
+#[test]
+fn logo_is_a_small_image_whatever_its_name_and_is_part_of_the_digest() {
+    let with =
+        |contents: &[u8]| Example::new(&format!("{HOST}\nportal.logo = 'logo'")).file("logo", contents);
+    let mut digests = std::collections::BTreeSet::new();
+    for (contents, expected) in [
+        (&b"\x89PNG\r\n\x1a\n."[..], "image/png"),
+        (b"\xff\xd8\xff\xe0", "image/jpeg"),
+        (b"RIFF1234WEBPVP8", "image/webp"),
+        (b"<?xml version='1.0'?>\n<svg/>", "image/svg+xml"),
+    ] {
+        let policy = with(contents).loaded().policy;
+        assert_eq!(policy.tenants[0].portal.as_ref().unwrap().logo.as_ref().unwrap().content_type, expected);
+        assert!(digests.insert(policy.digest));
+    }
+    assert!(with(b"version = 1 # <svg").messages().contains("is not an image"));
+    assert!(
+        with(format!("<svg>{}", " ".repeat(LOGO_BYTES_MAX)).as_bytes())
+            .messages()
+            .contains("more than 256 KiB")
+    );
+}
+
+#[test]
+fn host_is_shared_with_no_match_of_any_tenant() {
+    let portal = |id: &str| with_keys(HOST, tenant(id, ANY));
+    for own in ["host = 'dev.example'\npath_prefix = '/a'", "host = '*.example'"] {
+        assert!(
+            errors(&[with_keys(HOST, tenant_known_by("a", own, ANY))]).contains("also belongs to the match")
+        );
+    }
+    for other in ["", "path_prefix = '/a'", "header = { name = 'a', value = 'b' }", "api_key = true"] {
+        for id in ["a", "z"] {
+            let found =
+                errors(&[portal("m"), tenant_known_by(id, &format!("host = 'dev.example'\n{other}"), ANY)]);
+            assert_eq!(found.matches("a portal shares its host with nothing").count(), 1, "{found}");
+        }
+    }
+    let policy = loaded(&[portal("a"), tenant_known_by("fallback", "host = '*.example'", ANY)]).policy;
+    assert_eq!(policy.claims.owner_of_host("dev.example"), policy.tenant_by_id(&"a".parse().unwrap()));
+}
+
+#[test]
+fn own_host_is_served_only_once_it_is_proven() {
+    let host = |state: &str| {
+        let keys =
+            format!("{HOST}\nproofs.'dev.example' = {{ state = '{state}', token = '{}' }}", "a".repeat(32));
+        only(&planned(PLAN, &[("a", &keys)])).portal_host.clone()
+    };
+    assert_eq!(["pending", "txt"].map(host), [None, Some("dev.example".into())]);
+}
+
+#[test]
+fn portal_is_only_where_the_calls_of_all_paths_and_clients_may_be() {
+    let route = |rules: &str| format!("{ANY}\n[[route]]\npath_prefix = '/a'\nresidency = {{ {rules} }}");
+    let client = |unknown: &str, allow: &str| {
+        format!("allow = ['set:EU']\n{unknown}\nclient = [{{ when = ['country:US'], allow = {allow} }}]")
+    };
+    for (rules, expected, receive) in [
+        ("allow = ['country:DE']\nfallback = [['country:US']]".to_owned(), "de us", Receive::Any),
+        (route("allow = ['set:EU']"), "de fr", Receive::Any),
+        (route("allow = ['set:EU'], receive = 'allowed'"), "de fr", Receive::Allowed),
+        (client("unknown = 'refuse'", "['country:FR', 'country:US']"), "fr", Receive::Any),
+        (client("unknown = 'refuse'", "[]"), "de fr", Receive::Any),
+        (client("unknown = 'home'\nhome = 'de'", "[]"), "de", Receive::Any),
+        (client("unknown = 'refuse'", "['country:US']"), "", Receive::Any),
+    ] {
+        let loaded = loaded(&[with_keys(HOST, tenant("a", &rules))]);
+        let regions = loaded.policy.tenants[0].portal_regions();
+        let names: Vec<_> =
+            regions.iter().map(|at| loaded.policy.fleet.region(at).unwrap().name.as_str()).collect();
+        assert_eq!(names.join(" "), expected, "{rules}");
+        let residency = &loaded.policy.tenants[0].portal.as_ref().unwrap().residency;
+        assert_eq!((residency.reach(), residency.receive), (regions, receive), "{rules}");
+        assert_eq!(shown(&loaded.warnings).contains("served nowhere"), expected.is_empty());
+    }
+}
+
+#[test]
+fn apis_are_listed_by_name_with_the_hosts_that_reach_them() {
+    let keys = "portal.host = 'dev.test'
+        match = [{ host = 'b.test', path_prefix = '/v2' }, { host = '*.c.test' }, { host = 'd.test', header = { name = 'a', value = 'b' } }]
+        route = [{ path_prefix = '/v1', openapi.file = 'old.json', deprecated.since = '2020-01-01' }, { path_prefix = '/v2', openapi.file = 'new.json' }]";
+    let listed = |more: &str| {
+        let tenant = only(&planned(PLAN, &[("a", &format!("{keys}\n{more}"))]));
+        let apis = tenant.listed_apis();
+        let lines = apis.iter().map(|listed| {
+            format!(
+                "{} {} {} {}",
+                listed.api.name,
+                listed.path_prefix,
+                listed.deprecation.is_some(),
+                listed.hosts.join(",")
+            )
+        });
+        lines.collect::<Vec<_>>()
+    };
+    assert_eq!(listed(""), ["new /v2 false a.api.example,b.test", "old /v1 true a.api.example"]);
+    assert_eq!(listed("redirect_host = 'a.api.example'")[0], "new /v2 false a.api.example");
+}
+
+#[test]
+fn ending_sessions_is_routine_and_open_to_limited_signers() {
+    let [before, after] = ["", "portal_epoch = 1"].map(|keys| loaded(&planned(PLAN, &[("a", keys)])));
+    assert_ne!(before.policy.digest, after.policy.digest);
+    assert!(is_routine(&before, &after) && !is_routine(&after, &before));
+    assert_eq!(changes(&after, &before)[0].effect, Effect::Widens);
+    let automatic = loaded(&planned(PLAN, &[("a", "portal.approval = 'automatic'")]));
+    assert!(!is_routine(&before, &automatic));
+    let exceeds = |keys| {
+        !exceeded_plan_limits(&planned(PLAN, &[("a", keys)])[0], &["pro".parse().unwrap()].into(), true)
+            .is_empty()
+    };
+    assert_eq!(["portal_epoch = 1", "portal.title = 'A'"].map(exceeds), [false, true]);
+}
+
+#[test]
+fn issuer_counts_as_a_destination_and_earlier_releases_read_no_portal() {
+    let keys = sign_in("secret = 'oidc'").replace("login.example", "192.0.2.1");
+    let source = with_keys(&keys, tenant("a", ANY));
+    let networks = NetworkSet::of("10.0.0.0/8");
+    let outside = check_tenant(&source, None).0.unwrap().destination_outside(&networks);
+    assert_eq!(outside, "192.0.2.1:443".parse().ok());
+    assert_eq!(DocumentFormat(5).unknown_key(&source).as_deref(), Some("portal"));
+    assert!(only(&[source]).names_secret_files());
+}
