@@ -62,6 +62,7 @@ mod name_servers;
 mod paced;
 mod peer_calls;
 mod pools;
+mod portal;
 mod problem_metrics;
 mod problems;
 mod purge;
@@ -94,6 +95,7 @@ pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 pub use name_servers::DelegationCheck;
+pub use portal::{PortalServer, serve_portals};
 pub use problem_metrics::ProblemMetrics;
 pub use purge::{MissedPurgeStore, PurgeRetries};
 use server::{LIMITS, Server};
@@ -166,6 +168,7 @@ pub struct AdminState {
     /// The evidence of residency, if it is enabled.
     pub evidence: Option<Evidence>,
     pub webhooks: Webhooks,
+    pub portal: PortalServer,
     /// The automatic certificates, if they are enabled.
     pub acme: Option<Arc<Acme>>,
     /// The certificates that tenants have uploaded.

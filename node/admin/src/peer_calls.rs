@@ -37,6 +37,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         if let Some(answer) = super::calls::answer_peer(state, &call.path).await {
             return answer;
         }
+        if let Some(answer) = Box::pin(super::portal::answer_peer(state, &call.path)).await {
+            return answer;
+        }
         if purge::is_peer_call(&call.path) {
             return purge::answer_peer(state, &call).await;
         }

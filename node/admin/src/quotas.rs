@@ -1,5 +1,6 @@
 //! Shows and resets what a tenant has used of its quotas.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use graticule_node_api::{Problem, QuotaCost, QuotaQuery, QuotaResetQuery, QuotaU
 use graticule_node_base::cost::Cost;
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::quota::Call;
-use graticule_node_policy::policy::BudgetUnit;
+use graticule_node_policy::policy::{Budget, BudgetLimit, BudgetUnit, Tenant};
 use graticule_node_routing::quota::Tally;
 use tokio::time::timeout;
 
@@ -53,6 +54,27 @@ pub(super) async fn read(
     consumer: Option<&str>,
 ) -> Result<Vec<QuotaUsage>, Problem> {
     inquire(state, tenant, &select(state, tenant, None, consumer)?, Call::Read).await
+}
+
+/// Returns the counts that limit these consumers, including those that they share with others; for `None`, all counts.
+pub(super) async fn read_limiting(
+    state: &AdminState,
+    tenant: &Tenant,
+    consumers: Option<&[String]>,
+) -> Result<Vec<QuotaUsage>, Problem> {
+    let mut tallies = select(state, tenant.id.as_str(), None, None)?;
+    if let Some(consumers) = consumers {
+        let consumers: BTreeSet<_> = consumers.iter().map(String::as_str).collect();
+        let is_shared = |budget: &Budget| {
+            matches!(budget.limit, BudgetLimit::Calendar { is_per_consumer: false, .. })
+                && budget.consumer.as_ref().is_none_or(|only| consumers.contains(only.as_str()))
+        };
+        tallies.retain(|(name, _, tally)| match tally.name.consumer() {
+            Some(consumer) => consumers.contains(consumer),
+            None => tenant.budgets.iter().any(|budget| budget.name == *name && is_shared(budget)),
+        });
+    }
+    inquire(state, tenant.id.as_str(), &tallies, Call::Read).await
 }
 
 /// Sets the counts of a quota to 0: all, or that of one consumer.

@@ -29,6 +29,7 @@ pub(super) mod erasure;
 mod lookups;
 mod new_hosts;
 mod owners;
+pub(super) mod portal;
 mod portal_edits;
 mod proof_draft;
 mod proofs;
@@ -124,6 +125,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
     if certificate::ROUTES.contains(&route) {
         return Box::pin(respond_about_certificate(&state, call, body)).await;
     }
+    if route == TenantRoute::CreatePortalLink {
+        return Box::pin(portal::create_link(&state, &call, body)).await;
+    }
     let history = state.history.as_ref().ok_or_else(super::problems::no_history)?;
     let read = |respond: reads::Read| reads::in_background(&state, history, call.clone(), respond);
     let action = match route {
@@ -158,6 +162,8 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         }
         TenantRoute::ListCalls => return Box::pin(call_log::list(&state, &call)).await,
         TenantRoute::GetLocations => return Box::pin(call_log::locations(&state, &call)).await,
+        TenantRoute::CreatePortalLink => return Box::pin(portal::create_link(&state, &call, body)).await,
+        TenantRoute::DeletePortalSessions => return Box::pin(portal::end_sessions(&state, history, call)).await,
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,

@@ -90,6 +90,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
             threads: Threads::Own,
         }),
         name_server: Arc::default(),
+        portal: PortalServer::new(None, Threads::Own),
         world: World::system(),
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
         cordons: graticule_node_control::cordons::CordonStore::open(

@@ -183,6 +183,8 @@ impl LocalTasks {
             let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
             tasks.push(task::spawn("feeds", Box::pin(feeds.run(dialer))));
         }
+        let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
+        tasks.push(task::spawn("portals", admin::serve_portals(Arc::clone(&self.admin), dialer)));
         let dialer = issuers::Dialer::new(world, net.unguarded(), net);
         tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
         tasks.extend(

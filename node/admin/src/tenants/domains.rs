@@ -103,6 +103,19 @@ pub(crate) async fn statuses(
     Some(listing.describe(all, found).await.ok()?.domains)
 }
 
+/// Returns all hosts of a tenant's `latest` document, as the API would show them now.
+pub(super) async fn of_document(
+    state: &AdminState,
+    history: &HistoryHandle,
+    tenant: &TenantId,
+    latest: Latest,
+) -> Option<Vec<Domain>> {
+    let listing = Listing::of(state, history, tenant, Some(latest)).await.ok()?;
+    let found = listing.look_up().await;
+    let all = collect(state, Some(tenant.to_string())).await.ok()?;
+    Some(listing.describe(all, found).await.ok()?.domains)
+}
+
 /// Records the proof of one domain if DNS has it, and responds with the result.
 async fn prove(listing: Listing<'_>, call: &Call, rollout: Option<Rollout>) -> Result<Response, Refusal> {
     let Listing { state, history, tenant, version, .. } = listing;

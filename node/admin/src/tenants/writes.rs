@@ -42,6 +42,18 @@ pub(super) async fn change(
     Write::new(state, history, call, edit, identity)?.respond(None).await
 }
 
+/// Applies a patch that stands for a `DELETE`. The node chooses it, so it does not count for `Idempotency-Key`.
+pub(super) async fn remove_by_patch(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: Call,
+    patch: Object,
+) -> Result<Response, Refusal> {
+    let identity = identity(state, &call, &Object::new()).await?;
+    let edit = Edit { target: call.target.clone(), action: Action::Patch(patch) };
+    Write::new(state, history, call, edit, identity)?.respond(None).await
+}
+
 /// Publishes an edit, and returns without waiting for the nodes.
 pub(super) async fn publish(
     state: &AdminState,
@@ -203,7 +215,7 @@ impl<'w> Write<'w> {
         let location = if status == StatusCode::ACCEPTED { rollout.change } else { None };
         let location =
             location.map(|change| [(header::LOCATION, format!("/v1/tenants/{tenant}/changes/{change}"))]);
-        let body = match result {
+        let body = match result.filter(|_| call.route != TenantRoute::DeletePortalSessions) {
             None => Json(Removal { existed, rollout }).into_response(),
             Some(_) if matches!(self.edit.target, Target::Domain { .. }) => {
                 domains::added(self.state, self.history, &self.call, change.as_ref(), rollout).await?

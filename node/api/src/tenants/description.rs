@@ -147,7 +147,7 @@ fn responses(route: TenantRoute, schemas: &mut SchemaGenerator) -> Map<String, V
         "ETag": { "description": "The version of the tenant's document", "schema": { "type": "string" } },
     });
     let successes = [
-        Some(("200", route.summary())),
+        Some((if route == TenantRoute::CreatePortalLink { "201" } else { "200" }, route.summary())),
         (is_change && (method == Method::PUT || method == Method::POST))
             .then_some(("201", "Created, and served by all live nodes; `rollout` names the others")),
         is_change.then_some(("202", "Published, but not served by all live nodes yet; see `rollout`")),

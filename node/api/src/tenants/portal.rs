@@ -17,7 +17,7 @@ pub struct NewPortalLink {
     pub role: PortalRole,
     /// The teams whose applications the user shares. Without any, the user is a team of one.
     #[serde(default)]
-    #[schemars(length(max = 20))]
+    #[schemars(length(max = 64))]
     pub teams: Vec<String>,
     /// The page that opens first, such as `/usage`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

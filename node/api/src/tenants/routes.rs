@@ -7,6 +7,7 @@ use super::apis::{ApiDescription, ApiList, ApiResource};
 use super::call_log::{CallPage, Locations};
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
 use super::erasure::ErasureResource;
+use super::portal::{NewPortalLink, PortalLink};
 use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
     NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
@@ -115,6 +116,10 @@ routes! {
         CALL_SEARCH, => CallPage;
     GetLocations: GET "/v1/tenants/{id}/locations", "In which countries the calls of a tenant with a portal were received and served, by day",
         &[Parameter::Month], => Locations;
+    CreatePortalLink: POST "/v1/tenants/{id}/portal-links", "Makes a link that signs a user in to the tenant's portal within 60 s; the called node must be in its regions",
+        &[], NewPortalLink => PortalLink;
+    DeletePortalSessions: DELETE "/v1/tenants/{id}/portal-sessions", "Ends all sessions and links of the tenant's portal",
+        CHANGE, => Removal;
     GetTopUp: GET "/v1/tenants/{id}/top-ups/{top_up}", "A top-up",
         &[], => TopUpResource;
     PutTopUp: PUT "/v1/tenants/{id}/top-ups/{top_up}", "Adds an amount to a quota until its period ends, once for each id",

@@ -130,6 +130,7 @@ pub(super) fn admin_state(
             setup.resources.threads,
             reports,
         ),
+        portal: admin::PortalServer::new(config.backends.secrets.clone(), setup.resources.threads),
         history: fleet.history.clone(),
         tenant_publisher,
         acme: setup.resources.acme.clone(),

@@ -152,6 +152,11 @@ impl LocalPath {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// Returns it as the value of a parameter.
+    pub fn encoded(&self) -> String {
+        form_urlencoded::byte_serialize(self.0.as_bytes()).collect()
+    }
 }
 
 impl Default for LocalPath {

@@ -1,0 +1,177 @@
+//! The server of the developer portals: takes the requests that workers have admitted, and finds their handlers.
+//!
+//! Whatever shows or changes a tenant's data takes a [`Member`], which only a valid cookie yields.
+
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+
+use graticule_gossip_core::RegionName;
+use graticule_node_control::issuers::Dialer;
+use graticule_node_policy::policy::{Policy, Tenant, TenantId};
+use graticule_node_portal::Providers;
+use graticule_node_portal_core::route::{Route, Unrouted};
+use graticule_node_portal_core::seal::Keys;
+use graticule_node_portal_core::session::CookieName;
+use graticule_node_runtime::task::{self, Background, Threads};
+use graticule_node_state::{PortalRequest, PortalResponse};
+use http::{Method, header};
+
+use crate::AdminState;
+
+mod apis;
+mod files;
+mod forms;
+mod listings;
+mod relay;
+mod reply;
+mod secrets;
+mod sign_in;
+mod tenant_pages;
+mod traffic;
+mod visit;
+
+pub(crate) use relay::answer_peer;
+use reply::{Failure, Reply};
+pub(crate) use secrets::keys_of;
+pub(crate) use visit::Origin;
+use visit::{Member, Visit};
+
+/// What a node needs to serve portals.
+#[derive(Debug)]
+pub struct PortalServer {
+    secrets: secrets::Directory,
+    threads: Threads,
+    /// It starts with the first request, and keeps visitors from delaying the admin API.
+    background: OnceLock<Option<Background>>,
+    relay: relay::Relay,
+}
+
+impl PortalServer {
+    /// Creates a server. `secrets` is the directory of `backends.secrets`.
+    pub fn new(secrets: Option<PathBuf>, threads: Threads) -> Self {
+        Self {
+            secrets: secrets::Directory::new(secrets),
+            threads,
+            background: OnceLock::new(),
+            relay: relay::Relay::default(),
+        }
+    }
+}
+
+/// Responds to the requests for portals, until the future is dropped. `dialer` connects to the providers of OIDC.
+pub async fn serve_portals(state: Arc<AdminState>, dialer: Dialer) {
+    let providers = Rc::new(Providers::new(state.world.clone(), dialer));
+    loop {
+        let (request, responder) = state.shared.portal.next().await;
+        let state = Arc::clone(&state);
+        let providers = Rc::clone(&providers);
+        // The queue limits the number of these tasks. They outlast their clients, so that no change stops halfway.
+        task::spawn_detached("portal request", async move {
+            responder.respond(Box::pin(respond(state, &providers, request)).await);
+        });
+    }
+}
+
+async fn respond(state: Arc<AdminState>, providers: &Providers, request: PortalRequest) -> PortalResponse {
+    let visit = Visit::of(state, &request);
+    let route = Route::parse(request.method.as_str(), request.target.path());
+    let mut member = None;
+    let result = match &route {
+        Ok(Route::Asset(name)) => files::asset(&visit, name, &request).await,
+        Ok(Route::Logo) => files::logo(&visit, &request),
+        _ => match keys_of(&visit.state, &visit.tenant).await {
+            Err(missing) => Err(missing.into()),
+            Ok(keys) => {
+                member = visit::cookie(&request, CookieName::SESSION)
+                    .and_then(|cookie| Member::of(&visit, &keys, cookie));
+                dispatch(&visit, &keys, member.as_ref(), route, providers, &request).await
+            }
+        },
+    };
+    // Some data is looked up by id, which another tenant may have got meanwhile.
+    let is_in_force = find_tenant(&visit.state, &visit.tenant.id).is_some_and(|(_, now)| now.is_same_life(&visit.tenant));
+    let reply = match if is_in_force { result } else { Err(Failure::not_found()) } {
+        Ok(reply) => reply,
+        Err(failure) => {
+            let frame = member.as_ref().map_or_else(|| visit.frame(), Member::frame);
+            failure.render(&visit, frame, request.request_id).await
+        }
+    };
+    reply.finish()
+}
+
+async fn dispatch(
+    visit: &Visit,
+    keys: &Keys,
+    member: Option<&Member>,
+    route: Result<Route, Unrouted>,
+    providers: &Providers,
+    request: &PortalRequest,
+) -> Result<Reply, Failure> {
+    let route = route?;
+    let origin = request.headers.get(header::ORIGIN);
+    // The portals of other tenants are usually on the same site, so `SameSite` does not keep them out.
+    if request.method == Method::POST && origin.is_none_or(|origin| *origin != visit.own_origin()) {
+        return Err(Failure::new(403, "This form was not sent from a page of this portal. Nothing was changed."));
+    }
+    match (route, member) {
+        (Route::SignInLink, _) => sign_in::by_link(visit, keys).await,
+        (Route::SignInStart, _) => sign_in::start(visit, keys, providers).await,
+        (Route::SignInCallback, _) => Box::pin(sign_in::complete(visit, keys, providers, request)).await,
+        (Route::SignIn, None) => sign_in::page(visit).await,
+        (Route::SignedOut, None) => sign_in::signed_out(visit).await,
+        (Route::SignOut, None) => Ok(Reply::redirect(&Route::SignedOut.path())),
+        (_, None) => sign_in::demand(visit, request).await,
+        (route, Some(member)) => Box::pin(serve_member(member, route, request)).await,
+    }
+}
+
+async fn serve_member(member: &Member, route: Route, request: &PortalRequest) -> Result<Reply, Failure> {
+    member.authorize(&route)?;
+    match route {
+        Route::Home | Route::SignIn | Route::SignedOut => Ok(Reply::redirect(&Route::Apis.path())),
+        Route::Apis => apis::list(member).await,
+        Route::Api(name) => apis::page(member, name).await,
+        Route::Description(name) => apis::description(member, name).await,
+        Route::Applications | Route::Application(_) | Route::Access | Route::Keys => {
+            listings::page(member, route, None).await
+        }
+        Route::Usage => traffic::usage(member).await,
+        Route::UsageCsv => traffic::usage_csv(member).await,
+        Route::Calls => traffic::calls(member).await,
+        Route::Domains => tenant_pages::domains(member).await,
+        Route::Locations => tenant_pages::locations(member).await,
+        Route::Evidence => tenant_pages::evidence(member).await,
+        Route::SignOut => sign_in::sign_out(member, request),
+        Route::Change(action) => Box::pin(forms::submit(member, action, request)).await,
+        Route::Asset(_) | Route::Logo | Route::SignInStart | Route::SignInCallback | Route::SignInLink => {
+            Err(Failure::not_found())
+        }
+    }
+}
+
+/// Returns the tenant that has this id now, with the documents that it is part of.
+pub(crate) fn find_tenant(state: &AdminState, id: &TenantId) -> Option<(Arc<Policy>, Arc<Tenant>)> {
+    let policy = Arc::clone(&state.shared.snapshot().policy);
+    let tenant = Arc::clone(policy.tenant(policy.tenant_by_id(id)?)?);
+    Some((policy, tenant))
+}
+
+/// Returns whether the nodes of a region may serve a tenant's portal, and know the names of its users.
+pub(crate) fn is_permitted(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
+    policy.fleet.region_by_name(region).is_some_and(|region| tenant.portal_regions().contains(region))
+}
+
+fn background(state: &AdminState) -> &Background {
+    let server = &state.portal;
+    let own = server.background.get_or_init(|| Background::start("portal", server.threads).ok());
+    own.as_ref().unwrap_or(&state.background)
+}
+
+/// Returns bytes that nobody can predict, which the generators of `World` do not promise.
+fn random<const BYTES: usize>() -> Result<[u8; BYTES], Failure> {
+    let mut random = [0; BYTES];
+    aws_lc_rs::rand::fill(&mut random).map_err(|_| Failure::internal())?;
+    Ok(random)
+}

@@ -1,0 +1,125 @@
+//! Handles the forms that change applications: applies them here or at a node that can sign, and shows the result.
+
+use graticule_node_portal_core::applications::{AccessState, Command, Field};
+use graticule_node_portal_core::form::{Attempt, Fields, Mistake};
+use graticule_node_portal_core::route::Action;
+use graticule_node_portal_core::view::IssuedKeyPage;
+use graticule_node_state::PortalRequest;
+use serde::{Deserialize, Serialize};
+
+use super::reply::{Failure, Reply};
+use super::visit::Member;
+use super::{apis, listings, relay};
+use crate::applications::{self, Error};
+
+/// What has become of a form. Nodes send it to each other.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Outcome {
+    Applied {
+        application: String,
+        /// The secret of a new key.
+        key: Option<String>,
+        is_granted: bool,
+        is_confirmed: bool,
+    },
+    Invalid {
+        #[serde(with = "FieldName")]
+        field: Field,
+        message: String,
+    },
+    Failed {
+        status: u16,
+        message: String,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Field")]
+enum FieldName {
+    Name,
+    Description,
+    Team,
+    Scopes,
+    Reason,
+    Label,
+    Expiry,
+}
+
+pub(super) async fn submit(member: &Member, action: Action, request: &PortalRequest) -> Result<Reply, Failure> {
+    let fields = member.read_form(&request.body)?;
+    let command = match action.command(&fields, member.visit.now_s) {
+        Ok(command) => command,
+        Err(mistake) => return show_again(member, 422, Attempt { action, fields, mistake }).await,
+    };
+    let outcome = if applications::can_sign(&member.visit.state) {
+        apply(member, command).await
+    } else if member.visit.tenant.is_managed {
+        Box::pin(relay::submit(member, request)).await.unwrap_or_else(Outcome::from)
+    } else {
+        Failure::from(Error::ReadOnly).into()
+    };
+    conclude(member, action, fields, outcome).await
+}
+
+/// Applies a command at this node.
+pub(super) async fn apply(member: &Member, command: Command) -> Outcome {
+    match Box::pin(applications::apply(&member.visit.state, &member.actor(), command)).await {
+        Ok(applied) => Outcome::Applied {
+            application: applied.application,
+            key: applied.key.map(|key| key.secret),
+            is_granted: applied.is_granted,
+            is_confirmed: applied.unconfirmed_nodes.is_empty(),
+        },
+        Err(Error::Invalid { field, message }) => Outcome::Invalid { field, message },
+        Err(error) => Failure::from(error).into(),
+    }
+}
+
+async fn conclude(member: &Member, action: Action, fields: Fields, outcome: Outcome) -> Result<Reply, Failure> {
+    let (status, mistake) = match outcome {
+        Outcome::Applied { application, key: Some(secret), is_confirmed, .. } => {
+            return show_key(member, application, secret, is_confirmed).await;
+        }
+        Outcome::Applied { application, key: None, is_granted, is_confirmed } => {
+            return Ok(Reply::redirect(&action.next(&fields, &application, is_granted, is_confirmed)));
+        }
+        Outcome::Failed { status: status @ (401 | 403 | 404), message } => return Err(Failure::new(status, message)),
+        Outcome::Failed { status, message } => (status, Mistake { field: None, message }),
+        Outcome::Invalid { field, message } => (422, Mistake { field: Some(field), message }),
+    };
+    show_again(member, status, Attempt { action, fields, mistake }).await
+}
+
+async fn show_again(member: &Member, status: u16, attempt: Attempt) -> Result<Reply, Failure> {
+    let route = attempt.action.origin(&attempt.fields);
+    let message = attempt.mistake.message.clone();
+    match Box::pin(listings::page(member, route, Some(attempt))).await {
+        Ok(reply) => Ok(reply.with_status(status)),
+        // What has become of the form matters more than why its page cannot be shown.
+        Err(failure) if failure.status >= 500 => Err(Failure::new(status, message)),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Shows a new key. No node keeps it, so there is no page to redirect to.
+async fn show_key(member: &Member, application: String, secret: String, is_confirmed: bool) -> Result<Reply, Failure> {
+    // Without the listing, the page only lacks its example.
+    let listing = Box::pin(applications::get(&member.visit.state, &member.actor(), &application)).await;
+    let listing = listing.unwrap_or_default();
+    let rendering = member.render(move |member, frame| {
+        let is_granted = |scope: &str| {
+            let mut all = listing.applications.iter().flat_map(|application| &application.access);
+            all.any(|access| access.scope == scope && access.state == AccessState::Granted)
+        };
+        let mut apis = apis::visible(member);
+        apis.retain(|api| api.scope.is_some_and(is_granted) && !api.is_draft);
+        IssuedKeyPage { application: &application, secret: &secret, apis: &apis, is_confirmed }.render(frame)
+    });
+    Ok(Reply::page(rendering.await?))
+}
+
+impl From<Failure> for Outcome {
+    fn from(failure: Failure) -> Self {
+        Self::Failed { status: failure.status, message: failure.message }
+    }
+}

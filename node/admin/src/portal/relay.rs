@@ -1,0 +1,236 @@
+//! Passes a form to a node that can sign, and applies the forms of other nodes.
+//!
+//! Calls between nodes are short, and a change can take long. So the sender repeats its call until it has the outcome,
+//! and the [`Ledger`] of the receiver lets only the first call start anything. A form names the process that it is for,
+//! so neither another node nor the same one after a restart accepts it.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use graticule_gossip_core::NodeName;
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_portal_core::form::Fields;
+use graticule_node_portal_core::route::Route;
+use graticule_node_portal_core::seal::{Keys, Sealed};
+use graticule_node_runtime::task;
+use graticule_node_state::PortalRequest;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::forms::{self, Outcome};
+use super::reply::Failure;
+use super::visit::{Member, Origin, Visit};
+use super::{find_tenant, is_permitted, keys_of, random};
+use crate::peer_calls::{regional_path, split_regional};
+use crate::problems::for_peer;
+use crate::{AdminState, applications, problem, remote};
+
+mod ledger;
+
+use ledger::{Entry, Ledger};
+
+#[derive(Debug, Default)]
+pub(super) struct Relay {
+    /// The node that has accepted the last form, and is asked first.
+    last_signer: Mutex<Option<NodeName>>,
+    /// Differs for each start of each node.
+    process: OnceLock<Id>,
+    ledger: Ledger<Outcome>,
+}
+
+type Id = [u8; 16];
+
+#[derive(Serialize, Deserialize)]
+enum Question {
+    CanSign,
+    Apply(Form),
+}
+
+/// A form as the browser has sent it.
+#[derive(Serialize, Deserialize)]
+struct Form {
+    id: Id,
+    process: Id,
+    sealed_session: String,
+    path: String,
+    body: String,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Answer {
+    CanSign { process: Id },
+    CannotSign,
+    /// The form is not applied, because too many others are.
+    Busy,
+    Pending,
+    /// The form was for a process that has ended.
+    Restarted,
+    Done(Outcome),
+}
+
+impl Sealed for Question {
+    const PURPOSE: &'static str = "question";
+    const LIFETIME_S: u64 = 60;
+}
+
+impl Sealed for Answer {
+    const PURPOSE: &'static str = "answer";
+    const LIFETIME_S: u64 = 60;
+}
+
+/// Has a form applied by one other node.
+pub(super) async fn submit(member: &Member, request: &PortalRequest) -> Result<Outcome, Failure> {
+    let body = str::from_utf8(&request.body).ok().filter(|body| body.len() <= BODY_BYTES_MAX);
+    let body = body.ok_or_else(|| Failure::new(413, "The form is too large. Nothing was changed."))?;
+    let found = timeout(SEARCH_TIME_MAX, find_signer(member)).await;
+    let (node, process) = found.ok().flatten().ok_or_else(|| Failure::new(503, NO_SIGNER))?;
+    let form = Form {
+        id: random()?,
+        process,
+        sealed_session: member.sealed_session.clone(),
+        path: request.target.path().to_owned(),
+        body: body.to_owned(),
+    };
+    let question = member.visit.seal(&member.keys, &Question::Apply(form))?;
+    let outcome = timeout(OUTCOME_TIME_MAX, follow(member, &node, &question)).await;
+    outcome.ok().flatten().ok_or_else(|| Failure::new(504, UNKNOWN_OUTCOME))
+}
+
+/// Returns a node of a permitted region that can sign, and has the same keys for the tenant.
+async fn find_signer(member: &Member) -> Option<(NodeName, Id)> {
+    let Visit { state, policy, tenant, .. } = &member.visit;
+    let last_signer = || state.portal.relay.last_signer.lock().unwrap_or_else(PoisonError::into_inner);
+    let last = last_signer().clone();
+    let view = Arc::clone(&state.view.borrow());
+    let mut nodes: Vec<_> =
+        view.live().filter(|other| other.node != state.node && is_permitted(policy, tenant, &other.region)).collect();
+    nodes.sort_by_key(|other| (Some(&other.node) != last.as_ref(), other.draining, other.region != state.region));
+    let question = &member.visit.seal(&member.keys, &Question::CanSign).ok()?;
+    let asking = stream::iter(nodes).map(|other| async move { (&other.node, ask(member, &other.node, question).await) });
+    let mut answers = asking.buffer_unordered(CONCURRENT_NODES_MAX);
+    while let Some((node, answer)) = answers.next().await {
+        if let Some(Answer::CanSign { process }) = answer {
+            *last_signer() = Some(node.clone());
+            return Some((node.clone(), process));
+        }
+    }
+    None
+}
+
+/// Repeats a question until its form has an outcome. Returns `None` if that cannot be known.
+async fn follow(member: &Member, node: &NodeName, question: &str) -> Option<Outcome> {
+    let mut last_answer = Instant::now();
+    loop {
+        match ask(member, node, question).await {
+            Some(Answer::Done(outcome)) => return Some(outcome),
+            Some(Answer::Busy) => return Some(Failure::new(503, BUSY).into()),
+            Some(Answer::Pending) => last_answer = Instant::now(),
+            None if last_answer.elapsed() < SILENCE_MAX => sleep(RETRY_PAUSE).await,
+            _ => return None,
+        }
+    }
+}
+
+async fn ask(member: &Member, node: &NodeName, question: &str) -> Option<Answer> {
+    let Visit { state, tenant, now_s, .. } = &member.visit;
+    let call = AdminCall { path: regional_path(&tenant.id, &format!("{PATH}{question}")), token: None };
+    let answer = remote::ask(state, node, call).await.ok()?;
+    member.keys.open(str::from_utf8(&answer.body).ok()?, *now_s).ok()
+}
+
+/// Responds if the call of another node is about a form.
+pub(crate) async fn answer_peer(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
+    let (id, rest) = split_regional(path)?;
+    let question = rest.strip_prefix(PATH)?;
+    let answering = async {
+        let (policy, tenant) = find_tenant(state, &id)?;
+        let is_served = is_permitted(&policy, &tenant, &state.region)
+            && !tenant.suspended
+            && !state.shared.confirmations.have_expired(&tenant, &*state.clock);
+        if !is_served {
+            return None;
+        }
+        let keys = keys_of(state, &tenant).await.ok()?;
+        let visit = Visit {
+            state: Arc::clone(state),
+            policy,
+            tenant,
+            origin: Origin { is_secure: true, port: None },
+            query: Fields::default(),
+            now_s: state.shared.time.now_s(&*state.clock),
+        };
+        let answer = answer(&visit, &keys, keys.open(question, visit.now_s).ok()?).await?;
+        visit.seal(&keys, &answer).ok()
+    };
+    Some(match answering.await {
+        Some(sealed) => AdminAnswer { status: 200, body: sealed.into() },
+        None => {
+            let detail = format!("this node does not serve the portal of `{id}`, or has other keys for it");
+            for_peer(&problem(409, "no-portal", "No portal", detail))
+        }
+    })
+}
+
+async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer> {
+    let relay = &visit.state.portal.relay;
+    let drawn = random().ok()?;
+    let process = *relay.process.get_or_init(|| drawn);
+    let form = match question {
+        Question::CanSign if applications::can_sign(&visit.state) => return Some(Answer::CanSign { process }),
+        Question::CanSign => return Some(Answer::CannotSign),
+        Question::Apply(form) if form.process != process => return Some(Answer::Restarted),
+        Question::Apply(form) => form,
+    };
+    let mut outcome = match relay.ledger.enter(&visit.tenant.id, form.id) {
+        Entry::Full => return Some(Answer::Busy),
+        Entry::Known(outcome) => outcome,
+        Entry::New(sender) => {
+            let outcome = sender.subscribe();
+            let visit = visit.clone();
+            let keys = keys.clone();
+            task::spawn_detached("relayed form", async move {
+                sender.send_replace(Some(Box::pin(apply(&visit, &keys, &form)).await.unwrap_or_else(Outcome::from)));
+                sleep(MEMORY).await;
+                visit.state.portal.relay.ledger.forget(&visit.tenant.id, form.id);
+            });
+            outcome
+        }
+    };
+    match timeout(ANSWER_WAIT_MAX, outcome.wait_for(Option::is_some)).await {
+        Ok(known) => Option::clone(&*known.ok()?).map(Answer::Done),
+        Err(_) => Some(Answer::Pending),
+    }
+}
+
+/// Checks the session and the form as if the browser had sent them here, and applies the form.
+async fn apply(visit: &Visit, keys: &Keys, form: &Form) -> Result<Outcome, Failure> {
+    let member = Member::of(visit, keys, &form.sealed_session);
+    let member = member.ok_or_else(|| Failure::new(403, "Your session has ended, so nothing was changed."))?;
+    let route = Route::parse("POST", &form.path)?;
+    member.authorize(&route)?;
+    let Route::Change(action) = route else { return Err(Failure::not_found()) };
+    let command = action.command(&member.read_form(form.body.as_bytes())?, visit.now_s);
+    Ok(forms::apply(&member, command.map_err(|mistake| Failure::new(422, mistake.message))?).await)
+}
+
+const NO_SIGNER: &str = "Nothing was changed, because no node that can sign changes is within reach. Try again later. If it \
+    persists, tell the operator: a node in one of this portal's regions needs `admin.signing_key`, and the same file \
+    `fleet/portal` as the others.";
+const UNKNOWN_OUTCOME: &str = "The node that makes this change has stopped responding, and may have made it. Check that \
+    before you send the form again.";
+const BUSY: &str = "Nothing was changed, because too many other changes are being made. Try again in a minute.";
+
+/// What the rest of a regional path begins with. A sealed [`Question`] follows.
+const PATH: &str = "forms/";
+/// With the session, and sealed, it fits into a call.
+const BODY_BYTES_MAX: usize = 16 << 10;
+const CONCURRENT_NODES_MAX: usize = 4;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(8);
+const OUTCOME_TIME_MAX: Duration = Duration::from_secs(45);
+const SILENCE_MAX: Duration = Duration::from_secs(8);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Shorter than the time for which a node waits for an answer.
+const ANSWER_WAIT_MAX: Duration = Duration::from_millis(1_500);
+/// How long an outcome is kept: until its question has expired, also if the clocks differ.
+const MEMORY: Duration = Duration::from_secs(2 * Question::LIFETIME_S);

@@ -1,0 +1,79 @@
+//! Reads the portal's files in `backends.secrets`. They are read for each request, so a change needs no reload.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use graticule_node_policy::policy::{SecretId, Tenant};
+use graticule_node_portal_core::seal::{FleetSecret, Keys};
+
+use super::background;
+use super::reply::Failure;
+use crate::AdminState;
+
+#[derive(Debug)]
+pub(super) struct Directory {
+    path: Option<PathBuf>,
+    /// Whether the last attempt to read `fleet/portal` has failed, which is logged once.
+    is_failing: AtomicBool,
+}
+
+/// The error of a node without a usable `fleet/portal`. Its log has the reason.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this node cannot use the file `fleet/portal` in the directory of `backends.secrets`; write the output of \
+     `openssl rand -hex 32` to it, the same on all nodes that serve portals"
+)]
+pub(crate) struct NoFleetSecret;
+
+impl Directory {
+    pub(super) fn new(path: Option<PathBuf>) -> Self {
+        Self { path, is_failing: AtomicBool::new(false) }
+    }
+}
+
+impl From<NoFleetSecret> for Failure {
+    fn from(error: NoFleetSecret) -> Self {
+        Self::new(503, format!("The portal is not set up yet. Tell its operator that {error}."))
+    }
+}
+
+/// Returns the keys for the sessions and teams of a tenant.
+pub(crate) async fn keys_of(state: &AdminState, tenant: &Tenant) -> Result<Keys, NoFleetSecret> {
+    let id = SecretId::new(None, FLEET_SECRET).ok_or(NoFleetSecret)?;
+    let secret = read(state, &id).await.and_then(|contents| FleetSecret::parse(&contents).map_err(io::Error::other));
+    let was_failing = state.portal.secrets.is_failing.swap(secret.is_err(), Ordering::Relaxed);
+    match secret {
+        Ok(secret) => Ok(secret.keys(tenant.id.as_str(), &tenant.life.to_string(), tenant.portal_epoch)),
+        Err(error) => {
+            if !was_failing {
+                tracing::error!(%error, "cannot serve portals: {NoFleetSecret}");
+            }
+            Err(NoFleetSecret)
+        }
+    }
+}
+
+/// Returns the secret with which a tenant's portal authenticates to its provider.
+pub(super) async fn client_secret(state: &AdminState, tenant: &Tenant, id: &SecretId) -> io::Result<String> {
+    if id.tenant().is_some() && !tenant.owns_files() {
+        return Err(io::Error::other("the files under this id may be those of an earlier tenant"));
+    }
+    let contents = read(state, id).await?;
+    let secret = str::from_utf8(&contents).map(str::trim).ok().filter(|secret| !secret.is_empty());
+    secret.map(str::to_owned).ok_or_else(|| io::Error::other("expected one line of text"))
+}
+
+async fn read(state: &AdminState, id: &SecretId) -> io::Result<Vec<u8>> {
+    let directory = state.portal.secrets.path.as_ref();
+    let file = id.file(directory.ok_or_else(|| io::Error::other("node.toml has no `backends.secrets`"))?);
+    let disk = Arc::clone(&state.world.disk);
+    let reading = background(state).run(move || {
+        let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
+        disk.read(&file, FleetSecret::BYTES_MAX).map_err(named)
+    });
+    reading.await.unwrap_or_else(|| Err(io::Error::other("reading it has panicked")))
+}
+
+const FLEET_SECRET: &str = "portal";

@@ -1,0 +1,183 @@
+//! What the handlers know about a request: its tenant, and who is signed in.
+
+use std::sync::Arc;
+
+use graticule_node_policy::policy::{Policy, Tenant};
+use graticule_node_portal_core::form::{Done, Fields};
+use graticule_node_portal_core::route::Route;
+use graticule_node_portal_core::seal::{Keys, Sealed};
+use graticule_node_portal_core::session::{CookieName, Session};
+use graticule_node_portal_core::view::{Frame, User};
+use graticule_node_state::PortalRequest;
+use http::header;
+
+use super::reply::Failure;
+use super::{background, random};
+use crate::AdminState;
+use crate::applications::Actor;
+
+/// A request for the portal of a tenant, by anyone.
+#[derive(Clone)]
+pub(super) struct Visit {
+    pub(super) state: Arc<AdminState>,
+    pub(super) policy: Arc<Policy>,
+    pub(super) tenant: Arc<Tenant>,
+    pub(super) origin: Origin,
+    pub(super) query: Fields,
+    /// The time of the fleet, in seconds since 1970.
+    pub(super) now_s: u64,
+}
+
+/// A visit by someone who is signed in to its tenant.
+#[derive(Clone)]
+pub(super) struct Member {
+    pub(super) visit: Visit,
+    pub(super) keys: Keys,
+    /// The value of the cookie.
+    pub(super) sealed_session: String,
+    session: Session,
+}
+
+/// The scheme and port by which a browser reaches the fleet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Origin {
+    pub(crate) is_secure: bool,
+    pub(crate) port: Option<u16>,
+}
+
+impl Visit {
+    pub(super) fn of(state: Arc<AdminState>, request: &PortalRequest) -> Self {
+        let port = request.authority.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        Self {
+            now_s: state.shared.time.now_s(&*state.clock),
+            state,
+            policy: Arc::clone(&request.policy),
+            tenant: Arc::clone(&request.tenant),
+            origin: Origin { is_secure: request.is_secure, port },
+            query: Fields::parse(request.target.query().unwrap_or_default().as_bytes()),
+        }
+    }
+
+    /// Returns the origin of the portal, as browsers write it.
+    pub(super) fn own_origin(&self) -> String {
+        self.origin.with_host(self.tenant.portal_host.as_deref().unwrap_or_default())
+    }
+
+    /// Returns the frame of a page for someone who is not signed in.
+    pub(super) fn frame(&self) -> Frame {
+        let portal = self.tenant.portal.as_deref();
+        let title = portal.and_then(|portal| portal.title(&self.tenant.id));
+        Frame {
+            title: title.unwrap_or_else(|| self.tenant.id.to_string()),
+            has_logo: portal.is_some_and(|portal| portal.logo.is_some()),
+            colour: portal.and_then(|portal| portal.colour),
+            now_s: self.now_s,
+            ..Frame::default()
+        }
+    }
+
+    pub(super) fn seal<T: Sealed>(&self, keys: &Keys, value: &T) -> Result<String, Failure> {
+        keys.seal(value, self.now_s, random()?).ok_or_else(Failure::internal)
+    }
+
+    /// Runs work that grows with the tenant's data, such as rendering, off the control runtime.
+    pub(super) async fn in_background<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        background(&self.state).run(work).await.ok_or_else(Failure::internal)
+    }
+}
+
+impl Member {
+    /// Returns `None` unless the cookie is a current session of this tenant in this life.
+    pub(super) fn of(visit: &Visit, keys: &Keys, cookie: &str) -> Option<Self> {
+        let session = keys.open(cookie, visit.now_s).ok()?;
+        Some(Self { visit: visit.clone(), keys: keys.clone(), sealed_session: cookie.to_owned(), session })
+    }
+
+    pub(super) fn is_admin(&self) -> bool {
+        self.session.user.is_admin()
+    }
+
+    pub(super) fn authorize(&self, route: &Route) -> Result<(), Failure> {
+        if route.needs_admin() && !self.is_admin() {
+            return Err(Failure::new(403, "Only an admin of this portal can do this."));
+        }
+        Ok(())
+    }
+
+    /// Returns the fields of a form, if a page of this session has sent it.
+    pub(super) fn read_form(&self, body: &[u8]) -> Result<Fields, Failure> {
+        let fields = Fields::parse(body);
+        if !self.session.has_form_token(fields.get("token")) {
+            let message = "This form is from another session. Nothing was changed. Load its page again, and send it once more.";
+            return Err(Failure::new(403, message));
+        }
+        Ok(fields)
+    }
+
+    pub(super) fn actor(&self) -> Actor {
+        let user = &self.session.user;
+        Actor {
+            tenant: self.visit.tenant.id.clone(),
+            life: self.visit.tenant.life.clone(),
+            subject: user.subject().to_owned(),
+            name: user.name().to_owned(),
+            is_admin: user.is_admin(),
+            teams: user.teams().to_vec(),
+            team_key: self.keys.team_key(),
+        }
+    }
+
+    pub(super) fn frame(&self) -> Frame {
+        let user = User {
+            name: self.session.user.name().to_owned(),
+            is_admin: self.is_admin(),
+            teams: self.session.user.teams().to_vec(),
+            token: self.session.form_token().to_owned(),
+        };
+        Frame { user: Some(user), done: Done::read(&self.visit.query), ..self.visit.frame() }
+    }
+
+    /// Renders a page off the control runtime.
+    pub(super) async fn render<T: Send + 'static>(
+        &self,
+        page: impl FnOnce(&Self, &Frame) -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let member = self.clone();
+        self.visit.in_background(move || page(&member, &member.frame())).await
+    }
+}
+
+impl Origin {
+    pub(crate) fn with_host(self, host: &str) -> String {
+        let (scheme, usual_port) = if self.is_secure { ("https", 443) } else { ("http", 80) };
+        match self.port.filter(|port| *port != usual_port) {
+            Some(port) => format!("{scheme}://{host}:{port}"),
+            None => format!("{scheme}://{host}"),
+        }
+    }
+}
+
+pub(super) fn cookie(request: &PortalRequest, name: CookieName) -> Option<&str> {
+    request.headers.get_all(header::COOKIE).iter().find_map(|header| name.find(header.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origin_omits_only_the_usual_port_of_its_scheme() {
+        for (is_secure, port, expected) in [
+            (true, None, "https://a.localhost"),
+            (true, Some(443), "https://a.localhost"),
+            (true, Some(80), "https://a.localhost:80"),
+            (false, Some(80), "http://a.localhost"),
+            (false, Some(8_080), "http://a.localhost:8080"),
+        ] {
+            assert_eq!(Origin { is_secure, port }.with_host("a.localhost"), expected);
+        }
+    }
+}

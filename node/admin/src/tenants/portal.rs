@@ -1,0 +1,117 @@
+//! The calls about a tenant's portal: making a link that signs a user in, and ending all sessions.
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::Domain;
+use graticule_node_api::tenants::{FieldError, NewPortalLink, PortalLink, PortalRole};
+use graticule_node_control::history::HistoryHandle;
+use graticule_node_editing::{Object, Target};
+use graticule_node_policy::policy::{Policy, Portal, Tenant};
+use graticule_node_portal_core::route::Route;
+use graticule_node_portal_core::seal::Sealed;
+use graticule_node_portal_core::session::{Link, LocalPath, Role, User, UserError};
+use serde_json::Value;
+
+use super::call::{self, Call, random};
+use super::refusal::Refusal;
+use super::resources::Latest;
+use super::writes;
+use crate::AdminState;
+use crate::portal::{Origin, find_tenant, is_permitted, keys_of};
+use crate::problems::panicked;
+
+/// Makes a link. Nothing about it is stored or logged.
+pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> Result<Response, Refusal> {
+    let id = call.tenant()?;
+    let (policy, tenant) = find_tenant(state, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
+    let Some(host) = tenant.portal_host.as_deref() else {
+        let detail = format!("`{id}` has no portal, or its host is unproven; add `[portal]` to the tenant or its plan");
+        return Err(Refusal::new(409, "no-portal", "No portal", detail));
+    };
+    // Before the body is read, which has the name of a person.
+    if !is_permitted(&policy, &tenant, &state.region) {
+        return Err(elsewhere(state, &policy, &tenant));
+    }
+    let new: NewPortalLink = serde_json::from_value(Value::Object(call::body(state, body, b"").await?))
+        .map_err(|error| bad_body("", error.to_string()))?;
+    let origin = if Portal::is_local(host) {
+        Origin { is_secure: false, port: new.port.or(Some(state.http.port())) }
+    } else {
+        Origin { is_secure: true, port: new.port }
+    };
+    let link = link(new)?;
+    let keys = keys_of(state, &tenant).await;
+    let keys = keys.map_err(|error| Refusal::new(503, "no-portal-secret", "No secret for portals", error))?;
+    let token = keys.seal(&link, call.now_s, random()?).ok_or_else(panicked)?;
+    let url = format!("{}{}?token={token}", origin.with_host(host), Route::SignInLink.path());
+    let body = Json(PortalLink { url, expires_in_s: Link::LIFETIME_S });
+    Ok((StatusCode::CREATED, [(header::CACHE_CONTROL, "no-store")], body).into_response())
+}
+
+/// Raises the tenant's `portal_epoch`, from which the keys of its sessions and links derive.
+pub(super) async fn end_sessions(state: &AdminState, history: &HistoryHandle, call: Call) -> Result<Response, Refusal> {
+    let id = call.tenant()?;
+    let latest = Latest::of(&history.confirmed_state().await?.catalogue, id);
+    let document = state.background.run(move || latest.document()).await.ok_or_else(panicked)??;
+    let document = document.ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
+    let old = document.get(EPOCH).and_then(Value::as_u64).unwrap_or_default();
+    // With the time, no number is used twice after a document has gone back to an earlier text.
+    let patch = Object::from_iter([(EPOCH.to_owned(), old.saturating_add(1).max(call.now_s).into())]);
+    writes::remove_by_patch(state, history, call, patch).await
+}
+
+/// Returns the hosts of a tenant as the tenant API shows them, or without a history as this node serves them.
+pub(crate) async fn domains(state: &AdminState, tenant: &Tenant) -> Option<Vec<Domain>> {
+    let Some(history) = state.history.as_ref().filter(|history| history.state().catalogue.index() > 0) else {
+        return Some(crate::domains::collect(state, Some(tenant.id.to_string())).await.ok()?.domains);
+    };
+    let latest = Latest::of(&history.state().catalogue, &tenant.id);
+    // The history can be ahead of the documents in force, and have the next tenant with this id.
+    let (life, latest) = state.background.run(move || (latest.life(), latest)).await?;
+    if life.is_some_and(|life| life != tenant.life) {
+        return None;
+    }
+    super::domains::of_document(state, history, &tenant.id, latest).await
+}
+
+fn link(new: NewPortalLink) -> Result<Link, Refusal> {
+    let role = match new.role {
+        PortalRole::Developer => Role::Developer,
+        PortalRole::Admin => Role::Admin,
+    };
+    let user = User::new(new.subject, new.name, role, new.teams).map_err(|error| {
+        let pointer = match error {
+            UserError::Subject => "/subject",
+            UserError::Name => "/name",
+            UserError::Team | UserError::TooManyTeams => "/teams",
+        };
+        bad_body(pointer, error.to_string())
+    })?;
+    if new.port == Some(0) {
+        return Err(bad_body("/port", "expected 1 to 65535".to_owned()));
+    }
+    let next = new.path.as_deref().map_or_else(|| Some(LocalPath::default()), LocalPath::parse).ok_or_else(|| {
+        bad_body("/path", format!("expected a path such as `/usage`, of at most {} bytes", LocalPath::BYTES_MAX))
+    })?;
+    Ok(Link { user, next })
+}
+
+fn bad_body(pointer: &str, detail: String) -> Refusal {
+    Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![FieldError { pointer: pointer.to_owned(), detail, help: None }])
+}
+
+fn elsewhere(state: &AdminState, policy: &Policy, tenant: &Tenant) -> Refusal {
+    let regions = tenant.portal_regions().iter().filter_map(|index| policy.fleet.region(index));
+    let regions: Vec<_> = regions.map(|region| region.name.to_string()).collect();
+    let advice = if regions.is_empty() {
+        "its residency rules have no region in common".to_owned()
+    } else {
+        format!("call a node in {}", regions.join(" or "))
+    };
+    let detail = format!("this node is in {}, which may not know the users of `{}`; {advice}", state.region, tenant.id);
+    Refusal::new(409, "outside-regions", "Outside the tenant's regions", detail)
+}
+
+const EPOCH: &str = "portal_epoch";
