@@ -286,7 +286,7 @@ class SignIn(PortalCase):
         self.assertEqual((page.status, visitor.cookies), (502, {}))
         self.assertIn("another issuer", page.text)
 
-        provider.discovery = {"token_endpoint": f"http://{self.german.address}:9901/v1/drain"}
+        provider.discovery = {"token_endpoint": f"http://{self.german.address}:9901/token"}
         eventually("the failure is forgotten", lambda: visitor.get("/sign-in/start").status == 303)
         self.assert_fails(tenant, provider, 502, "cannot be reached")
         self.german.until("the cause is logged", lambda: "a listener of this node" in self.german.log.read_text())

@@ -90,7 +90,8 @@ async fn respond(state: Arc<AdminState>, providers: &Providers, request: PortalR
         },
     };
     // Some data is looked up by id, which another tenant may have got meanwhile.
-    let is_in_force = find_tenant(&visit.state, &visit.tenant.id).is_some_and(|(_, now)| now.is_same_life(&visit.tenant));
+    let is_in_force =
+        find_tenant(&visit.state, &visit.tenant.id).is_some_and(|(_, now)| now.is_same_life(&visit.tenant));
     let reply = match if is_in_force { result } else { Err(Failure::not_found()) } {
         Ok(reply) => reply,
         Err(failure) => {
@@ -113,7 +114,10 @@ async fn dispatch(
     let origin = request.headers.get(header::ORIGIN);
     // The portals of other tenants are usually on the same site, so `SameSite` does not keep them out.
     if request.method == Method::POST && origin.is_none_or(|origin| *origin != visit.own_origin()) {
-        return Err(Failure::new(403, "This form was not sent from a page of this portal. Nothing was changed."));
+        return Err(Failure::new(
+            403,
+            "This form was not sent from a page of this portal. Nothing was changed.",
+        ));
     }
     match (route, member) {
         (Route::SignInLink, _) => sign_in::by_link(visit, keys).await,

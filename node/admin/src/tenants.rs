@@ -163,7 +163,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         TenantRoute::ListCalls => return Box::pin(call_log::list(&state, &call)).await,
         TenantRoute::GetLocations => return Box::pin(call_log::locations(&state, &call)).await,
         TenantRoute::CreatePortalLink => return Box::pin(portal::create_link(&state, &call, body)).await,
-        TenantRoute::DeletePortalSessions => return Box::pin(portal::end_sessions(&state, history, call)).await,
+        TenantRoute::DeletePortalSessions => {
+            return Box::pin(portal::end_sessions(&state, history, call)).await;
+        }
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,

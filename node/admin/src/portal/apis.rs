@@ -21,7 +21,8 @@ pub(super) async fn list(member: &Member) -> Result<Reply, Failure> {
 pub(super) async fn page(member: &Member, name: String) -> Result<Reply, Failure> {
     let visit = &member.visit;
     let wanted = name.clone();
-    let is_deprecated = member.render(move |member, _| find(member, &wanted).map(|api| api.is_deprecated)).await??;
+    let is_deprecated =
+        member.render(move |member, _| find(member, &wanted).map(|api| api.is_deprecated)).await??;
     let mut callers = None;
     if is_deprecated && member.is_admin() {
         let actor = member.actor();
@@ -34,10 +35,15 @@ pub(super) async fn page(member: &Member, name: String) -> Result<Reply, Failure
     let rendering = member.render(move |member, frame| {
         let api = find(member, &name)?;
         let missing = callers.iter().flat_map(|(rows, _)| &rows.coverage.missing_nodes);
-        let frame = Frame { missing_nodes: missing.map(|missing| missing.node.to_string()).collect(), ..frame.clone() };
-        let callers = callers.as_ref().map(|(rows, names)| Callers { days: CALLERS_DAYS, rows: &rows.rows, names });
+        let frame = Frame {
+            missing_nodes: missing.map(|missing| missing.node.to_string()).collect(),
+            ..frame.clone()
+        };
+        let callers =
+            callers.as_ref().map(|(rows, names)| Callers { days: CALLERS_DAYS, rows: &rows.rows, names });
         let policy = content_security_policy(api.origin.as_deref());
-        Ok(Reply::page(ApiPage { api: &api, callers }.render(&frame)).with_header(header::CONTENT_SECURITY_POLICY, &policy))
+        Ok(Reply::page(ApiPage { api: &api, callers }.render(&frame))
+            .with_header(header::CONTENT_SECURITY_POLICY, &policy))
     });
     rendering.await?
 }

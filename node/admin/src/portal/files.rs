@@ -37,7 +37,10 @@ pub(super) fn logo(visit: &Visit, request: &PortalRequest) -> Result<Reply, Fail
         .with_header(header::ETAG, &tag)
         .with_header(header::CACHE_CONTROL, "no-cache")
         // An SVG file can have scripts, which would run if it is opened as a page.
-        .with_header(header::CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'; style-src 'unsafe-inline'"))
+        .with_header(
+            header::CONTENT_SECURITY_POLICY,
+            "sandbox; default-src 'none'; style-src 'unsafe-inline'",
+        ))
 }
 
 fn accepts_gzip(headers: &HeaderMap) -> bool {
@@ -54,7 +57,9 @@ mod tests {
 
     #[test]
     fn gzip_is_sent_only_to_clients_that_name_it_with_a_weight() {
-        let accepts = |value: &str| accepts_gzip(&HeaderMap::from_iter([(header::ACCEPT_ENCODING, value.parse().unwrap())]));
+        let accepts = |value: &str| {
+            accepts_gzip(&HeaderMap::from_iter([(header::ACCEPT_ENCODING, value.parse().unwrap())]))
+        };
         assert!(accepts("br, GZIP") && accepts("gzip;q=0.5"));
         assert!(!accepts("gzip;q=0.0, br") && !accepts("identity"));
     }

@@ -45,7 +45,11 @@ enum FieldName {
     Expiry,
 }
 
-pub(super) async fn submit(member: &Member, action: Action, request: &PortalRequest) -> Result<Reply, Failure> {
+pub(super) async fn submit(
+    member: &Member,
+    action: Action,
+    request: &PortalRequest,
+) -> Result<Reply, Failure> {
     let fields = member.read_form(&request.body)?;
     let command = match action.command(&fields, member.visit.now_s) {
         Ok(command) => command,
@@ -75,7 +79,12 @@ pub(super) async fn apply(member: &Member, command: Command) -> Outcome {
     }
 }
 
-async fn conclude(member: &Member, action: Action, fields: Fields, outcome: Outcome) -> Result<Reply, Failure> {
+async fn conclude(
+    member: &Member,
+    action: Action,
+    fields: Fields,
+    outcome: Outcome,
+) -> Result<Reply, Failure> {
     let (status, mistake) = match outcome {
         Outcome::Applied { application, key: Some(secret), is_confirmed, .. } => {
             return show_key(member, application, secret, is_confirmed).await;
@@ -83,7 +92,9 @@ async fn conclude(member: &Member, action: Action, fields: Fields, outcome: Outc
         Outcome::Applied { application, key: None, is_granted, is_confirmed } => {
             return Ok(Reply::redirect(&action.next(&fields, &application, is_granted, is_confirmed)));
         }
-        Outcome::Failed { status: status @ (401 | 403 | 404), message } => return Err(Failure::new(status, message)),
+        Outcome::Failed { status: status @ (401 | 403 | 404), message } => {
+            return Err(Failure::new(status, message));
+        }
         Outcome::Failed { status, message } => (status, Mistake { field: None, message }),
         Outcome::Invalid { field, message } => (422, Mistake { field: Some(field), message }),
     };
@@ -102,7 +113,12 @@ async fn show_again(member: &Member, status: u16, attempt: Attempt) -> Result<Re
 }
 
 /// Shows a new key. No node keeps it, so there is no page to redirect to.
-async fn show_key(member: &Member, application: String, secret: String, is_confirmed: bool) -> Result<Reply, Failure> {
+async fn show_key(
+    member: &Member,
+    application: String,
+    secret: String,
+    is_confirmed: bool,
+) -> Result<Reply, Failure> {
     // Without the listing, the page only lacks its example.
     let listing = Box::pin(applications::get(&member.visit.state, &member.actor(), &application)).await;
     let listing = listing.unwrap_or_default();

@@ -23,7 +23,8 @@ pub(super) async fn page(member: &Member, route: Route, attempt: Option<Attempt>
         let attempt = attempt.as_ref();
         Some(match route {
             Route::Application(_) => {
-                ApplicationPage { listing, application: listing.applications.first()?, attempt }.render(&frame)
+                ApplicationPage { listing, application: listing.applications.first()?, attempt }
+                    .render(&frame)
             }
             Route::Access => AccessPage { listing, attempt }.render(&frame),
             Route::Keys => KeysPage { listing, attempt }.render(&frame),

@@ -59,7 +59,9 @@ struct Form {
 
 #[derive(Serialize, Deserialize)]
 enum Answer {
-    CanSign { process: Id },
+    CanSign {
+        process: Id,
+    },
     CannotSign,
     /// The form is not applied, because too many others are.
     Busy,
@@ -103,11 +105,16 @@ async fn find_signer(member: &Member) -> Option<(NodeName, Id)> {
     let last_signer = || state.portal.relay.last_signer.lock().unwrap_or_else(PoisonError::into_inner);
     let last = last_signer().clone();
     let view = Arc::clone(&state.view.borrow());
-    let mut nodes: Vec<_> =
-        view.live().filter(|other| other.node != state.node && is_permitted(policy, tenant, &other.region)).collect();
-    nodes.sort_by_key(|other| (Some(&other.node) != last.as_ref(), other.draining, other.region != state.region));
+    let mut nodes: Vec<_> = view
+        .live()
+        .filter(|other| other.node != state.node && is_permitted(policy, tenant, &other.region))
+        .collect();
+    nodes.sort_by_key(|other| {
+        (Some(&other.node) != last.as_ref(), other.draining, other.region != state.region)
+    });
     let question = &member.visit.seal(&member.keys, &Question::CanSign).ok()?;
-    let asking = stream::iter(nodes).map(|other| async move { (&other.node, ask(member, &other.node, question).await) });
+    let asking = stream::iter(nodes)
+        .map(|other| async move { (&other.node, ask(member, &other.node, question).await) });
     let mut answers = asking.buffer_unordered(CONCURRENT_NODES_MAX);
     while let Some((node, answer)) = answers.next().await {
         if let Some(Answer::CanSign { process }) = answer {
@@ -177,7 +184,9 @@ async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer
     let drawn = random().ok()?;
     let process = *relay.process.get_or_init(|| drawn);
     let form = match question {
-        Question::CanSign if applications::can_sign(&visit.state) => return Some(Answer::CanSign { process }),
+        Question::CanSign if applications::can_sign(&visit.state) => {
+            return Some(Answer::CanSign { process });
+        }
         Question::CanSign => return Some(Answer::CannotSign),
         Question::Apply(form) if form.process != process => return Some(Answer::Restarted),
         Question::Apply(form) => form,
@@ -190,7 +199,9 @@ async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer
             let visit = visit.clone();
             let keys = keys.clone();
             task::spawn_detached("relayed form", async move {
-                sender.send_replace(Some(Box::pin(apply(&visit, &keys, &form)).await.unwrap_or_else(Outcome::from)));
+                sender.send_replace(Some(
+                    Box::pin(apply(&visit, &keys, &form)).await.unwrap_or_else(Outcome::from),
+                ));
                 sleep(MEMORY).await;
                 visit.state.portal.relay.ledger.forget(&visit.tenant.id, form.id);
             });
@@ -206,7 +217,8 @@ async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer
 /// Checks the session and the form as if the browser had sent them here, and applies the form.
 async fn apply(visit: &Visit, keys: &Keys, form: &Form) -> Result<Outcome, Failure> {
     let member = Member::of(visit, keys, &form.sealed_session);
-    let member = member.ok_or_else(|| Failure::new(403, "Your session has ended, so nothing was changed."))?;
+    let member =
+        member.ok_or_else(|| Failure::new(403, "Your session has ended, so nothing was changed."))?;
     let route = Route::parse("POST", &form.path)?;
     member.authorize(&route)?;
     let Route::Change(action) = route else { return Err(Failure::not_found()) };
@@ -219,7 +231,8 @@ const NO_SIGNER: &str = "Nothing was changed, because no node that can sign chan
     `fleet/portal` as the others.";
 const UNKNOWN_OUTCOME: &str = "The node that makes this change has stopped responding, and may have made it. Check that \
     before you send the form again.";
-const BUSY: &str = "Nothing was changed, because too many other changes are being made. Try again in a minute.";
+const BUSY: &str =
+    "Nothing was changed, because too many other changes are being made. Try again in a minute.";
 
 /// What the rest of a regional path begins with. A sealed [`Question`] follows.
 const PATH: &str = "forms/";

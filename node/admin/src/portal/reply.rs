@@ -36,7 +36,8 @@ impl Reply {
 
     /// Creates a response that browsers save. `name` needs no escaping.
     pub(super) fn download(content_type: &str, name: &str, body: impl Into<Bytes>) -> Self {
-        Self::new(content_type, body).with_header(header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}\""))
+        Self::new(content_type, body)
+            .with_header(header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}\""))
     }
 
     pub(super) fn redirect(location: &str) -> Self {
@@ -90,7 +91,9 @@ impl Failure {
         });
         let reply = match rendering.await {
             Ok(html) => Reply::page(html).with_status(status),
-            Err(failure) => Reply::new("text/plain; charset=utf-8", failure.message).with_status(failure.status),
+            Err(failure) => {
+                Reply::new("text/plain; charset=utf-8", failure.message).with_status(failure.status)
+            }
         };
         match allow {
             Some(allow) => reply.with_header(header::ALLOW, allow),

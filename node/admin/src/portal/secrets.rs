@@ -42,7 +42,8 @@ impl From<NoFleetSecret> for Failure {
 /// Returns the keys for the sessions and teams of a tenant.
 pub(crate) async fn keys_of(state: &AdminState, tenant: &Tenant) -> Result<Keys, NoFleetSecret> {
     let id = SecretId::new(None, FLEET_SECRET).ok_or(NoFleetSecret)?;
-    let secret = read(state, &id).await.and_then(|contents| FleetSecret::parse(&contents).map_err(io::Error::other));
+    let secret =
+        read(state, &id).await.and_then(|contents| FleetSecret::parse(&contents).map_err(io::Error::other));
     let was_failing = state.portal.secrets.is_failing.swap(secret.is_err(), Ordering::Relaxed);
     match secret {
         Ok(secret) => Ok(secret.keys(tenant.id.as_str(), &tenant.life.to_string(), tenant.portal_epoch)),

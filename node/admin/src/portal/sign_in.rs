@@ -43,14 +43,19 @@ pub(super) async fn demand(visit: &Visit, request: &PortalRequest) -> Result<Rep
 
 pub(super) fn sign_out(member: &Member, request: &PortalRequest) -> Result<Reply, Failure> {
     member.read_form(&request.body)?;
-    Ok(Reply::redirect(&Route::SignedOut.path()).with_header(header::SET_COOKIE, &CookieName::SESSION.clear()))
+    Ok(Reply::redirect(&Route::SignedOut.path())
+        .with_header(header::SET_COOKIE, &CookieName::SESSION.clear()))
 }
 
 pub(super) async fn by_link(visit: &Visit, keys: &Keys) -> Result<Reply, Failure> {
     let message = match keys.open(visit.query.get("token"), visit.now_s) {
         Ok(Link { user, next }) => return begin_session(visit, keys, user, &next),
-        Err(SealError::Expired) => "This link has expired. Open the portal again from where you got the link.",
-        Err(SealError::Invalid) => "This link is not valid. Open the portal again from where you got the link.",
+        Err(SealError::Expired) => {
+            "This link has expired. Open the portal again from where you got the link."
+        }
+        Err(SealError::Invalid) => {
+            "This link is not valid. Open the portal again from where you got the link."
+        }
     };
     show(visit, &LocalPath::default(), Occasion::Failed(Failure::new(401, message))).await
 }
@@ -83,9 +88,10 @@ pub(super) async fn complete(
         .map(|attempt| (attempt.code(request.target.query().unwrap_or_default()), attempt));
     let (user, attempt) = match attempt {
         Some((Ok(code), attempt)) => (identify(visit, settings, providers, &attempt, &code).await, attempt),
-        Some((Err(CallbackError::Refused(error)), attempt)) => {
-            (Err(Failure::new(403, format!("The provider has not signed you in. It reports: {error}"))), attempt)
-        }
+        Some((Err(CallbackError::Refused(error)), attempt)) => (
+            Err(Failure::new(403, format!("The provider has not signed you in. It reports: {error}"))),
+            attempt,
+        ),
         // The cookie stays, so that a request from another site cannot end an attempt.
         None | Some((Err(CallbackError::OtherAttempt), _)) => {
             let message = "This sign-in has expired, or began in another browser or tab. Sign in again.";
@@ -109,7 +115,8 @@ async fn identify(
     let Visit { state, tenant, now_s, .. } = visit;
     let secret = client_secret(visit, settings).await?;
     let issuer = issuer(settings);
-    let identified = providers.identify(&issuer, attempt, code, secret.as_deref(), *now_s, background(state)).await;
+    let identified =
+        providers.identify(&issuer, attempt, code, secret.as_deref(), *now_s, background(state)).await;
     let Identity { claims, user_info_error } = identified.map_err(|error| {
         // Anyone can cause this with a wrong code, and the provider's text may name the user.
         if !matches!(error, SignInError::Refused(_)) {
@@ -126,11 +133,17 @@ async fn identify(
         return Err(failure_of(&error));
     }
     if !is_admitted {
-        return Err(Failure::new(403, "Your account has no access to this portal. Ask its admins, or use another account."));
+        return Err(Failure::new(
+            403,
+            "Your account has no access to this portal. Ask its admins, or use another account.",
+        ));
     }
     let role = if settings.is_admin(&tenant.id, claims.members()) { Role::Admin } else { Role::Developer };
     claims.user(role, teams).map_err(|error| {
-        Failure::new(403, format!("The portal cannot use what the provider says about your account: {error}."))
+        Failure::new(
+            403,
+            format!("The portal cannot use what the provider says about your account: {error}."),
+        )
     })
 }
 
@@ -149,7 +162,8 @@ fn begin_session(visit: &Visit, keys: &Keys, user: User, next: &LocalPath) -> Re
 }
 
 async fn show(visit: &Visit, next: &LocalPath, occasion: Occasion) -> Result<Reply, Failure> {
-    let start = settings(&visit.tenant).map(|_| format!("{}?next={}", Route::SignInStart.path(), next.encoded()));
+    let start =
+        settings(&visit.tenant).map(|_| format!("{}?next={}", Route::SignInStart.path(), next.encoded()));
     let is_signed_out = matches!(occasion, Occasion::SignedOut);
     let (status, failure) = match occasion {
         Occasion::Failed(failure) => (failure.status, Some(failure.message)),
@@ -170,7 +184,10 @@ fn with_status(reply: Reply, status: u16) -> Reply {
 
 fn failure_of(error: &SignInError) -> Failure {
     let status = if matches!(error, SignInError::TimedOut { .. }) { 504 } else { 502 };
-    Failure::new(status, format!("Sign-in has failed: {error}. Try again, and tell the portal's admins if it persists."))
+    Failure::new(
+        status,
+        format!("Sign-in has failed: {error}. Try again, and tell the portal's admins if it persists."),
+    )
 }
 
 fn next(visit: &Visit) -> LocalPath {

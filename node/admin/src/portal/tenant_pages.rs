@@ -46,7 +46,8 @@ fn rules(fleet: &Fleet, tenant: &Tenant) -> Vec<Rule> {
         let regions = regions.iter().filter_map(|index| fleet.region(index));
         regions.map(|region| format!("{} ({})", region.name, region.country)).collect()
     };
-    let everywhere: Vec<_> = fleet.regions.iter().map(|region| format!("{} ({})", region.name, region.country)).collect();
+    let everywhere: Vec<_> =
+        fleet.regions.iter().map(|region| format!("{} ({})", region.name, region.country)).collect();
     let receiving = |clients: &Clients| match Receiving::of(tenant) {
         None => everywhere.clone(),
         // The rules of other paths can name further countries, and decryption precedes the path.
@@ -57,7 +58,10 @@ fn rules(fleet: &Fleet, tenant: &Tenant) -> Vec<Rule> {
         }
     };
     let general = if tenant.routes.is_empty() { "All requests" } else { "All other paths" };
-    let routes = tenant.routes.iter().map(|route| (format!("Paths below {}", route.path_prefix.as_path()), &route.residency));
+    let routes = tenant
+        .routes
+        .iter()
+        .map(|route| (format!("Paths below {}", route.path_prefix.as_path()), &route.residency));
     let mut rules = Vec::new();
     for (paths, residency) in routes.chain([(general.to_owned(), &tenant.residency)]) {
         rules.extend(Clients::of(residency).iter().map(|clients| Rule {
@@ -118,7 +122,8 @@ mod tests {
         let route = "[[route]]\npath_prefix = \"/eu\"\nresidency = { allow = [\"country:DE\"] }\n";
         let policy = policy(&[tenant("acme", &["DE", "US"], &[("eu", LOOPBACK)]) + route]);
         let rules = rules(&policy.fleet, &policy.tenants[0]);
-        let shown: Vec<_> = rules.iter().map(|rule| format!("{}: {}", rule.applies_to, rule.serving.join(", "))).collect();
+        let shown: Vec<_> =
+            rules.iter().map(|rule| format!("{}: {}", rule.applies_to, rule.serving.join(", "))).collect();
         assert_eq!(shown, ["Paths below /eu: eu (DE)", "All other paths: eu (DE), us (US)"]);
         assert!(rules.iter().all(|rule| rule.receiving.len() == policy.fleet.regions.len()));
     }

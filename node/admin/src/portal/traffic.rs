@@ -61,8 +61,9 @@ pub(super) async fn calls(member: &Member) -> Result<Reply, Failure> {
     let page = Box::pin(calls::calls(state, tenant, search)).await?;
     let retention = tenant.portal.as_ref().and_then(|portal| portal.calls);
     let retention_days = retention.map(|retention| retention.as_secs().div_ceil(86_400));
-    let rendering =
-        member.render(move |_, frame| CallsPage { query: &query, names: &names, page: &page, retention_days }.render(frame));
+    let rendering = member.render(move |_, frame| {
+        CallsPage { query: &query, names: &names, page: &page, retention_days }.render(frame)
+    });
     Ok(Reply::page(rendering.await?))
 }
 
@@ -88,7 +89,8 @@ mod tests {
     #[test]
     fn only_an_admin_selects_consumers_beyond_the_own_applications() {
         let own = Names::from(["app-1", "app-2"].map(|id| (id.to_owned(), String::new())));
-        let shown = |is_admin, own: &Names, selected| consumers(is_admin, own, selected).map(|ids| ids.join(" "));
+        let shown =
+            |is_admin, own: &Names, selected| consumers(is_admin, own, selected).map(|ids| ids.join(" "));
         assert_eq!(shown(false, &own, None).as_deref(), Some("app-1 app-2"));
         assert_eq!(shown(false, &own, Some("app-2")).as_deref(), Some("app-2"));
         assert_eq!(shown(false, &own, Some("app-3")).as_deref(), Some(""));

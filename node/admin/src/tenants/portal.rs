@@ -27,7 +27,9 @@ pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> 
     let id = call.tenant()?;
     let (policy, tenant) = find_tenant(state, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
     let Some(host) = tenant.portal_host.as_deref() else {
-        let detail = format!("`{id}` has no portal, or its host is unproven; add `[portal]` to the tenant or its plan");
+        let detail = format!(
+            "`{id}` has no portal, or its host is unproven; add `[portal]` to the tenant or its plan"
+        );
         return Err(Refusal::new(409, "no-portal", "No portal", detail));
     };
     // Before the body is read, which has the name of a person.
@@ -51,7 +53,11 @@ pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> 
 }
 
 /// Raises the tenant's `portal_epoch`, from which the keys of its sessions and links derive.
-pub(super) async fn end_sessions(state: &AdminState, history: &HistoryHandle, call: Call) -> Result<Response, Refusal> {
+pub(super) async fn end_sessions(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: Call,
+) -> Result<Response, Refusal> {
     let id = call.tenant()?;
     let latest = Latest::of(&history.confirmed_state().await?.catalogue, id);
     let document = state.background.run(move || latest.document()).await.ok_or_else(panicked)??;
@@ -92,14 +98,23 @@ fn link(new: NewPortalLink) -> Result<Link, Refusal> {
     if new.port == Some(0) {
         return Err(bad_body("/port", "expected 1 to 65535".to_owned()));
     }
-    let next = new.path.as_deref().map_or_else(|| Some(LocalPath::default()), LocalPath::parse).ok_or_else(|| {
-        bad_body("/path", format!("expected a path such as `/usage`, of at most {} bytes", LocalPath::BYTES_MAX))
-    })?;
+    let next = new.path.as_deref().map_or_else(|| Some(LocalPath::default()), LocalPath::parse).ok_or_else(
+        || {
+            bad_body(
+                "/path",
+                format!("expected a path such as `/usage`, of at most {} bytes", LocalPath::BYTES_MAX),
+            )
+        },
+    )?;
     Ok(Link { user, next })
 }
 
 fn bad_body(pointer: &str, detail: String) -> Refusal {
-    Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![FieldError { pointer: pointer.to_owned(), detail, help: None }])
+    Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![FieldError {
+        pointer: pointer.to_owned(),
+        detail,
+        help: None,
+    }])
 }
 
 fn elsewhere(state: &AdminState, policy: &Policy, tenant: &Tenant) -> Refusal {
@@ -110,7 +125,10 @@ fn elsewhere(state: &AdminState, policy: &Policy, tenant: &Tenant) -> Refusal {
     } else {
         format!("call a node in {}", regions.join(" or "))
     };
-    let detail = format!("this node is in {}, which may not know the users of `{}`; {advice}", state.region, tenant.id);
+    let detail = format!(
+        "this node is in {}, which may not know the users of `{}`; {advice}",
+        state.region, tenant.id
+    );
     Refusal::new(409, "outside-regions", "Outside the tenant's regions", detail)
 }
 

@@ -30,7 +30,10 @@ impl<T> Ledger<T> {
         }
         let of_tenant = forms.range((tenant.clone(), [u8::MIN; 16])..=(tenant.clone(), [u8::MAX; 16]));
         let running = of_tenant.clone().filter(|(_, outcome)| outcome.borrow().is_none()).count();
-        if running >= RUNNING_PER_TENANT_MAX || of_tenant.count() >= FORMS_PER_TENANT_MAX || forms.len() >= FORMS_MAX {
+        if running >= RUNNING_PER_TENANT_MAX
+            || of_tenant.count() >= FORMS_PER_TENANT_MAX
+            || forms.len() >= FORMS_MAX
+        {
             return Entry::Full;
         }
         let (sender, outcome) = watch::channel(None);
