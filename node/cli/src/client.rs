@@ -56,6 +56,20 @@ pub(super) async fn try_call_as<T: DeserializeOwned>(
     Ok(call.read(response.status().as_u16(), response.body()))
 }
 
+/// Returns the body of a response that can be large and take minutes, without parsing it.
+pub(super) async fn download<T: DeserializeOwned>(
+    caller: Caller<'_>,
+    call: &Call<T>,
+) -> Result<Bytes, Failure> {
+    let message = Message { method: Method::GET, path: call.path(), headers: &[], body: &[] };
+    let response = caller.send(&message, DOWNLOAD_TIMEOUT).await?;
+    if !response.status().is_success() {
+        let read = call.read(response.status().as_u16(), response.body());
+        read.map_err(|error| Failure::Failed(error.to_string()))?;
+    }
+    Ok(response.into_body())
+}
+
 /// Calls the tenant API. The inner error is its response.
 pub(super) async fn call_tenants<T: DeserializeOwned>(
     caller: Caller<'_>,
@@ -105,3 +119,5 @@ pub(crate) async fn put(
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A call with `?wait` can wait for two rollouts.
 const TENANT_CALL_TIMEOUT: Duration = Duration::from_mins(3);
+/// Every node reads a month of its records for a report.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(10);

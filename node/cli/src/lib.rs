@@ -29,6 +29,7 @@ mod drain;
 mod drift;
 mod environment;
 mod erasure;
+mod evidence;
 mod export_base;
 mod forget;
 mod help;
@@ -113,6 +114,9 @@ enum Command {
     Waf(waf::WafCommand),
     /// Show requests and bytes by tenant and consumer, or export them for billing
     Usage(usage::UsageOptions),
+    /// Collect and verify signed evidence of where a tenant's requests were handled
+    #[command(subcommand)]
+    Evidence(evidence::EvidenceCommand),
     /// Show how a node delivers events, or send a test event
     Webhooks(webhooks::WebhooksOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
@@ -239,6 +243,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Waf(command) => waf::run(&command),
         Command::Budget(options) => budget::run(options),
         Command::Usage(options) => usage::run(options),
+        Command::Evidence(command) => evidence::run(&command),
         Command::Webhooks(options) => webhooks::run(options),
         Command::Drain(options) => drain::drain(&options),
         Command::Undrain(options) => drain::undrain(&options),

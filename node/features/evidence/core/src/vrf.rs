@@ -39,7 +39,7 @@ impl SecretKey {
         let gamma = point * self.scalar;
         let nonce = Scalar::from_bytes_mod_order_wide(&hash(&SHA512, &[&self.nonce_key, &encode(&point)]));
         let challenge =
-            challenge(&self.public, [point, gamma, EdwardsPoint::mul_base(&nonce), point * nonce]);
+            challenge(&self.public, &[point, gamma, EdwardsPoint::mul_base(&nonce), point * nonce]);
         let response = nonce + scalar_of(&challenge) * self.scalar;
         first(&[&encode(&gamma)[..], &challenge[..], &response.as_bytes()[..]].concat())
     }
@@ -55,7 +55,7 @@ pub(crate) fn verify(public: &[u8; 32], input: &[u8], proof: &Proof) -> Option<O
     let factor = scalar_of(&claimed);
     let of_base = EdwardsPoint::vartime_double_scalar_mul_basepoint(&factor, &-key, &response);
     let of_point = point * response - gamma * factor;
-    (challenge(public, [point, gamma, of_base, of_point]) == claimed).then(|| output(&gamma))
+    (challenge(public, &[point, gamma, of_base, of_point]) == claimed).then(|| output(&gamma))
 }
 
 /// Section 5.4.1.1.
@@ -68,8 +68,8 @@ fn encode_to_curve(public: &[u8; 32], input: &[u8]) -> EdwardsPoint {
 }
 
 /// Section 5.4.3.
-fn challenge(public: &[u8; 32], points: [EdwardsPoint; 4]) -> [u8; 16] {
-    hash(&SHA512, &[&[SUITE, 2], public, points.map(|point| encode(&point)).as_flattened(), &[0]])
+fn challenge(public: &[u8; 32], points: &[EdwardsPoint; 4]) -> [u8; 16] {
+    hash(&SHA512, &[&[SUITE, 2], public, points.each_ref().map(encode).as_flattened(), &[0]])
 }
 
 /// Section 5.2.

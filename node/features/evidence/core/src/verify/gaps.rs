@@ -66,8 +66,7 @@ impl Gaps {
         if earlier.end >= self.period.to || later.start < self.period.from {
             return;
         }
-        let is_seamless =
-            earlier.ending == Ending::Continued && earlier.run == later.run && earlier.end == later.start;
+        let is_seamless = earlier.ending == Ending::Continued && earlier.end == later.start;
         if later.sequence - earlier.sequence > 1 {
             let text = format!(
                 "The records between {} and {} are not in the report.",

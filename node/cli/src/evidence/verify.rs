@@ -1,0 +1,117 @@
+//! `graticule evidence verify`: reads a report, the CAs and checkpoints, and shows the verdict.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use graticule_node_evidence_core::{Authorities, Checkpoint, Demand, InputError, Report, Verdict, verify};
+use graticule_node_policy::policy::{Life, TenantId};
+
+use super::Month;
+use crate::output::{print, print_error, print_json};
+use crate::{Failure, display_path};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct VerifyOptions {
+    /// The report
+    report: PathBuf,
+    /// The certificates of the fleet's CAs in PEM; can be repeated
+    #[arg(long, value_name = "FILE", required = true)]
+    ca: Vec<PathBuf>,
+    /// A checkpoint, or a directory whose *.json files are checkpoints; can be repeated
+    #[arg(long, value_name = "PATH")]
+    checkpoints: Vec<PathBuf>,
+    /// Demand that the report is about this tenant
+    #[arg(long, value_name = "ID")]
+    tenant: Option<TenantId>,
+    /// Demand this life of the tenant; by default `first`
+    #[arg(long, requires = "tenant")]
+    life: Option<Life>,
+    /// Demand that the report covers all of this month
+    #[arg(long, value_name = "YYYY-MM")]
+    month: Option<Month>,
+    /// Also write the result to this file, as one page of HTML
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
+    let mut authorities = Authorities::default();
+    for path in &options.ca {
+        authorities.extend(read(path, AUTHORITIES_BYTES_MAX, Authorities::from_pem)?);
+    }
+    let mut checkpoints = Vec::new();
+    for path in &options.checkpoints {
+        for file in checkpoint_files(path)? {
+            checkpoints.push(read(&file, Checkpoint::BYTES_MAX, Checkpoint::parse)?);
+        }
+    }
+    let report = read(&options.report, Report::BYTES_MAX, Report::parse)?;
+    let demand = Demand {
+        tenant: options.tenant.as_ref().map(ToString::to_string),
+        life: options.life.as_ref().map(ToString::to_string),
+        period: options.month.as_ref().map(|month| month.period),
+    };
+    let audit = verify(&report, &authorities, &checkpoints, &demand);
+    if options.json {
+        print_json(&audit)?;
+    } else {
+        print(audit.to_string().trim_end());
+    }
+    if let Some(path) = &options.html {
+        let written = fs::write(path, audit.html());
+        written
+            .map_err(|error| Failure::with_cause(format!("cannot write {}", display_path(path)), error))?;
+    }
+    match audit.verdict {
+        Verdict::Consistent => Ok(()),
+        Verdict::Violated | Verdict::Altered => Err(Failure::Found),
+        Verdict::Incomplete => Err(Failure::Failed("the evidence is incomplete".to_owned())),
+    }
+}
+
+/// Reads and parses a file, which may be a pipe. One that is refused counts as altered.
+fn read<T>(path: &Path, bytes_max: usize, parse: fn(&[u8]) -> Result<T, InputError>) -> Result<T, Failure> {
+    let contents = contents(path, bytes_max as u64).map_err(|error| unreadable(path, &error))?;
+    let contents = contents.ok_or(InputError::TooLarge { max: bytes_max >> 20, unit: "MiB" });
+    contents.and_then(|contents| parse(&contents)).map_err(|error| {
+        print_error(format_args!("graticule: {} {error}", display_path(path)));
+        Failure::Found
+    })
+}
+
+/// Returns `None` if the file is too large.
+fn contents(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+    let file = File::open(path)?;
+    if file.metadata()?.len() > bytes_max {
+        return Ok(None);
+    }
+    let mut contents = Vec::new();
+    file.take(bytes_max + 1).read_to_end(&mut contents)?;
+    Ok((contents.len() as u64 <= bytes_max).then_some(contents))
+}
+
+fn checkpoint_files(path: &Path) -> Result<Vec<PathBuf>, Failure> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let listed: io::Result<Vec<PathBuf>> =
+        fs::read_dir(path).and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
+    let mut files = listed.map_err(|error| unreadable(path, &error))?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json")));
+    if files.is_empty() {
+        let what = format!("{} has no *.json files", display_path(path));
+        return Err(Failure::with_cause(what, "put the checkpoints there, or leave out --checkpoints"));
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Failure {
+    Failure::with_cause(format!("cannot read {}", display_path(path)), error)
+}
+
+const AUTHORITIES_BYTES_MAX: usize = 1024 * 1024;
