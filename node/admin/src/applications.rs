@@ -194,3 +194,6 @@ impl Actor {
 fn now_ms(state: &AdminState) -> u64 {
     state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
+
+#[cfg(test)]
+mod tests;
