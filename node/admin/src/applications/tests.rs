@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use graticule_gossip_core::View;
-use graticule_node_link::testing::{LOOPBACK, authority, identity, policy, tenant};
+use graticule_node_link::testing::{LOOPBACK, policy, tenant};
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_portal_core::names::{Record, Topic};
+use graticule_node_tls::identity::testing::{authority, identity};
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::time::Instant;
