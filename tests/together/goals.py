@@ -4,6 +4,7 @@ import itertools
 import math
 from collections import Counter
 
+from evidence import evidence_bounds
 from features import FEATURES, PARTNER_REQUEST, PORTAL, stayed_open
 from invariants import usage_bounds
 from markers import APPLICATION, Marker, Name
@@ -51,8 +52,12 @@ def coverage(journal):
     places = Counter(place for _, place, kind, _ in journal.sightings if kind is Marker)
     goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span", "exported log")}
     goals["event by webhook"] = len(journal.event_ids), 1
-    least, most = usage_bounds(journal, PossibleRules(journal.timelines, REGIONS))
+    possible = PossibleRules(journal.timelines, REGIONS)
+    least, most = usage_bounds(journal, possible)
     goals["consumer whose usage is known exactly"] = sum(least[account] == count > 0 for account, count in most.items()), 3
+    bounds = (evidence_bounds(journal, possible, life, []) for life in journal.lives if not life.is_erased)
+    exact = sum(fewest[account] == count > 0 for fewest, known in bounds for account, count in known.items())
+    goals["edge whose evidence is known exactly"] = exact, 1
     return goals
 
 

@@ -3,6 +3,7 @@
 from collections import Counter
 from datetime import datetime
 
+from evidence import evidence_equals_what_was_observed, evidence_shows_no_violation, gaps_of_evidence_are_the_crashes
 from features import IDEMPOTENCY_KEYS, INVALID_ORDER, UNGRANTED_REQUEST, VALID_ORDER
 from journal import BEGAN_UNIX
 from markers import ADMIN, ANONYMOUS, PLATFORM, Marker, Name, Secret
@@ -367,6 +368,9 @@ INVARIANTS = (
     pages_show_only_their_team,
     names_stay_in_their_store,
     erased_lives_leave_no_calls_or_names,
+    evidence_shows_no_violation,
+    gaps_of_evidence_are_the_crashes,
+    evidence_equals_what_was_observed,
 )
 
 

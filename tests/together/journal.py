@@ -219,6 +219,8 @@ class Journal:
     quota_readings: list = field(default_factory=list)
     event_ids: set = field(default_factory=set)
     usage_records: list = field(default_factory=list)
+    # What `graticule evidence verify --json` says about each life that was not erased.
+    audits: dict = field(default_factory=dict)
     # The markers of the cache hits in all access logs.
     logged_hits: list = field(default_factory=list)
     # When the nodes were told to stop for good.

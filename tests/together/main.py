@@ -11,6 +11,7 @@ from pathlib import Path
 
 from customers import STEPS, Customers
 from domains import claim_as_stranger
+from evidence import collect_audits
 from faults import inject_faults, until_ready
 from goals import gaps
 from harness import run, tail
@@ -80,6 +81,7 @@ class Run:
             await asyncio.to_thread(search_memory, node, journal)
         journal.stopped = now()
         journal.usage_records = await asyncio.to_thread(self.fleet.stop)
+        await asyncio.to_thread(collect_audits, self.fleet, journal)
         for node in nodes:
             disk = Disk(node, journal)
             await disk.search()

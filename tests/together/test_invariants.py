@@ -19,6 +19,7 @@ from invariants import INVARIANTS
 from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading, UploadSighting, Visit
 from markers import ADMIN, Hidden, Marker, Name, Secret
 from places import CALLS, NAMES, REGIONS, STRANGER
+from plans import Plan
 from timeline import Change, PossibleRules, Rules
 
 KEY = Secret(1, "alice")
@@ -294,3 +295,37 @@ class Invariants(unittest.TestCase):
         self.expect("erased_lives_leave_no_calls_or_names")
         self.journal.faults.append(Fault("forget", ("us",), began=15, ended=25))
         self.expect()
+
+    def audit(self, counts: dict, violated: tuple = (), gaps: tuple = ()) -> None:
+        """Sets the evidence of the American node. Each gap has its first and its last second."""
+        findings = [{"kind": "crash", "node": "us-1", "from": BEGAN_UNIX + since, "to": BEGAN_UNIX + until} for since, until in gaps]
+        findings += [{"kind": "violation", "text": event} for event in violated]
+        regions = [{"region": "us", "counts": counts, "violated": violated}]
+        self.life.plan = Plan("plain", ())
+        self.journal.audits[self.life] = {"verdict": "", "period": {"from": 0}, "findings": findings, "regions": regions}
+
+    def test_evidence_has_exactly_the_requests_outside_its_gaps(self) -> None:
+        self.send(5)
+        for arrived, served, is_equal in (1, 1, True), (0, 1, False), (2, 1, False), (1, 0, False):
+            self.audit({"cleartext": arrived, "served": served})
+            self.expect(*([] if is_equal else ["evidence_equals_what_was_observed"]))
+        self.journal.faults.append(Fault("crash", ("us",), began=6, stopped=7, ended=9))
+        self.audit({}, gaps=((5, 8),))
+        self.expect()
+
+    def test_evidence_has_a_gap_for_each_crash_and_no_other(self) -> None:
+        self.send(2)
+        counts = {"cleartext": 1, "served": 1}
+        self.audit(counts, gaps=((5, 8),))
+        self.expect("gaps_of_evidence_are_the_crashes")
+        self.journal.faults.append(Fault("crash", ("us",), began=6, stopped=7, ended=9))
+        self.expect()
+        self.audit(counts)
+        self.expect("gaps_of_evidence_are_the_crashes")
+
+    def test_only_a_confined_life_may_have_evidence_of_a_key_outside(self) -> None:
+        self.send(5)
+        for event, is_confined, is_permitted in ("key", True, True), ("key", False, False), ("served", True, False):
+            self.life.is_confined = is_confined
+            self.audit({"cleartext": 1, "served": 1}, violated=(event,))
+            self.expect(*([] if is_permitted else ["evidence_shows_no_violation"]))
