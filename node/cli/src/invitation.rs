@@ -113,6 +113,7 @@ impl Invitation {
 pub(super) const SHARED_SETTINGS: &[&str] = &[
     "acme",
     "admin.tokens",
+    "calls",
     "drain",
     "evidence",
     "geo.embedded",
