@@ -31,7 +31,7 @@ pub enum Route {
     SignInStart,
     /// The redirect URI of OIDC.
     SignInCallback,
-    /// The target of links from the SaaS.
+    /// The target of the links that the tenant API makes.
     SignInLink,
     SignedOut,
     /// A POST.

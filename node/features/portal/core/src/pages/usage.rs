@@ -222,12 +222,10 @@ impl Quota {
         let used_per_mille = (u128::from(quota.used) * 1_000)
             .checked_div(quota.limit.into())
             .map_or(1_000, |used| used.min(1_000));
+        let unit = quota.unit.as_deref().unwrap_or("requests");
         let (left, limit) = match &quota.cost {
             Some(cost) => (cost.remaining.clone(), cost.limit.clone()),
-            None => {
-                let unit = quota.unit.as_deref().unwrap_or("requests");
-                (format::number(quota.remaining), format!("{} {unit}", format::number(quota.limit)))
-            }
+            None => (format::number(quota.remaining), format!("{} {unit}", format::number(quota.limit))),
         };
         Self {
             name: quota.budget.clone(),
