@@ -101,8 +101,14 @@ fn client_address_is_recorded_only_if_every_reading_permits_it() {
 fn request_without_host_matches_only_tenants_claimed_without_host() {
     let mut policy = policy(1, vec![document("shop", &[&[0]])]);
     assert_eq!(decide_path(&snapshot(policy.clone(), 0), "", "/a"), Decision::Refuse(Reason::BadRequest));
-    let claim =
-        Claim { host: None, path_prefix: PathPrefix::new("/a"), header: None, credential: None, port: None };
+    let claim = Claim {
+        host: None,
+        path_prefix: PathPrefix::new("/a"),
+        header: None,
+        credential: None,
+        port: None,
+        is_portal: false,
+    };
     policy.claims = Claims::build([(TENANT, [claim])]).unwrap();
     assert_eq!(decide_path(&snapshot(policy, 0), "", "/a"), LOCAL);
 }
