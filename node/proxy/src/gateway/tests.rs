@@ -32,6 +32,7 @@ mod accounts;
 mod at_most_once;
 mod heads;
 mod identity;
+mod portals;
 mod readiness;
 mod relaying;
 mod shared_pools;
