@@ -85,6 +85,12 @@ class Gaps(TwoNodes):
         self.restart()
         self.serve(1)
         checkpoint = self.auditor.checkpoint()
+        lost = next(head["record"] for head in checkpoint["heads"] if head["record"]["node"] == self.german.name)
+
+        def seen_runs() -> set[int]:
+            return {one["run"] for seen in part_of(self.auditor.report("acme"), self.american)["seen"] for one in seen}
+
+        self.american.until("it has seen this run", lambda: lost["run"] in seen_runs())
         self.german.stop()
         shutil.rmtree(self.german.home / "data")
         (self.home / "backup").rename(self.german.home / "data")
