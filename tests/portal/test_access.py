@@ -1,9 +1,11 @@
 """Applications, their access and their keys: what a key opens, what every node shows, the limits, and concurrent changes."""
 
 import json
+import socket
 from concurrent.futures import ThreadPoolExecutor
 
 from case import PortalCase, write
+from harness import TIMEOUT_S, eventually
 from page import Form, Page
 from steps import create_application, decide, issue_key, opened, request_access, succeeded
 from visitor import Visitor
@@ -61,6 +63,23 @@ class Access(PortalCase):
             self.assertEqual(self.outcomes(tenant, "/v1/orders", key), {REFUSED})
             self.assertEqual(self.outcomes(tenant, "/billing/invoices", key), {200})
         self.assertIn("Unpaid", entry_of(opened(developer, application), "orders"))
+
+    def test_withdrawal_ends_a_request_in_flight(self) -> None:
+        tenant = self.sign_up(plan="auto", residency={"allow": ["country:DE"]})
+        developer = self.sign_in(tenant)
+        application = create_application(developer, "Shop")
+        request_access(developer, application, "invoices")
+        key = issue_key(developer, application)
+        host = f"{tenant}.api.test"
+        head = f"POST /billing/invoices HTTP/1.1\r\nhost: {host}\r\nx-api-key: {key}\r\n"
+        connection = socket.create_connection((self.irish.address, 443), TIMEOUT_S)
+        with self.tls.wrap_socket(connection, server_hostname=host) as upload, upload.makefile("rb") as lines:
+            upload.sendall(f"{head}content-length: 100\r\nexpect: 100-continue\r\n\r\n".encode())
+            self.assertEqual([lines.readline().split()[1], lines.readline()], [b"100", b"\r\n"])
+            decide(self.sign_in(tenant, "admin"), "invoices", "Withdraw access")
+            self.assertEqual(lines.readline().split()[1], b"403")
+        revoked = 'graticule_requests_revoked_total{cause="scope-withdrawn"}'
+        eventually("it is counted", lambda: self.irish.metric(revoked) + self.german.metric(revoked))
 
     def test_keys_expire_and_are_revoked_one_by_one(self) -> None:
         tenant = self.sign_up(plan="auto")
