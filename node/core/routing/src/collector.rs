@@ -29,6 +29,8 @@ pub struct RecordedRequest {
     /// The path as it was received, without the query.
     pub path: String,
     pub country: ClientCountry,
+    /// Whether it was for the tenant's portal, whose paths are not those of the routes.
+    pub is_portal: bool,
     /// How much of the client's address the record has.
     pub addresses: AddressMask,
 }
@@ -46,6 +48,11 @@ impl CollectorLocation {
     /// Returns whether the documents of `snapshot` permit the collector to get a record that was made earlier.
     pub fn still_permits(&self, snapshot: &Snapshot, request: &RecordedRequest) -> bool {
         let Ok((_, tenant)) = same_tenant(snapshot, &request.tenant, &request.life) else { return false };
+        if request.is_portal {
+            return tenant.portal_regions().contains(snapshot.here.region)
+                && tenant.addresses <= request.addresses
+                && self.permits_all(&snapshot.policy.fleet, tenant);
+        }
         let Ok(path) = path::read(&request.path) else { return false };
         decide::recorded(snapshot, &tenant.id, &path, request.country)
             .is_some_and(|addresses| addresses <= request.addresses)
@@ -114,6 +121,7 @@ mod tests {
             life: Life::UNNAMED,
             path: path.to_owned(),
             country,
+            is_portal: false,
             addresses: AddressMask::Network,
         }
     }
@@ -139,6 +147,15 @@ mod tests {
             let keys = format!("residency = {{ {rules} }}");
             assert_eq!(permitted(&keys, &request("/", ClientCountry::NotAsked)), expected, "{rules}");
         }
+    }
+
+    #[test]
+    fn route_permits_no_collector_for_the_page_of_a_portal_with_its_path() {
+        let keys = "portal.host = 'dev.example'\nresidency.allow = ['country:DE']
+            route = [{ path_prefix = '/apis', residency.allow = ['country:DE', 'country:US'] }]";
+        let call = request("/apis", ClientCountry::NotAsked);
+        assert_eq!(permitted(keys, &call), ["DE", "US", "de", "us"]);
+        assert_eq!(permitted(keys, &RecordedRequest { is_portal: true, ..call }), ["DE", "de"]);
     }
 
     #[test]

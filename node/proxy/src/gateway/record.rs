@@ -230,7 +230,10 @@ impl RequestRecord {
         if Arc::ptr_eq(&newest.policy, &active.policy) {
             return Some((tenant, tenant.addresses));
         }
-        same_tenant(&newest, &tenant.id, &tenant.life).ok()?;
+        let (_, current) = same_tenant(&newest, &tenant.id, &tenant.life).ok()?;
+        if summary.is_portal && !current.portal_regions().contains(newest.here.region) {
+            return None;
+        }
         let path = path::read(self.head.as_ref()?.request.target.path()).ok()?;
         let addresses = decide::recorded(&newest, &tenant.id, &path, summary.client)?;
         Some((tenant, addresses.max(tenant.addresses)))

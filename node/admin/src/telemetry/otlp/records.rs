@@ -166,6 +166,7 @@ pub(super) mod tests {
                 life: Life::UNNAMED,
                 path: "/a".to_owned(),
                 country: ClientCountry::NotAsked,
+                is_portal: false,
                 addresses: AddressMask::Network,
             },
             region: "eu".parse().ok(),

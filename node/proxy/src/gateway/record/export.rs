@@ -31,6 +31,9 @@ impl RequestRecord {
     /// Returns whether the policy of the decision permits a collector. The exporter checks the current one.
     fn may_export_to(&self, collector: &CollectorLocation) -> bool {
         let (Some((active, summary)), Some(tenant)) = (&self.decision, self.tenant()) else { return false };
+        if summary.is_portal {
+            return collector.permits_all(&active.policy.fleet, tenant);
+        }
         self.head.as_ref().is_some_and(|head| {
             collector.permits(&active.policy.fleet, tenant, head.request.target.path(), summary.client)
         })
@@ -47,6 +50,7 @@ impl RequestRecord {
             life: tenant.life.clone(),
             path: head.request.target.path().to_owned(),
             country: self.client_country(),
+            is_portal: self.decision.as_ref().is_some_and(|(_, summary)| summary.is_portal),
             addresses,
         }
     }
