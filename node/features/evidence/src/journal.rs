@@ -57,10 +57,6 @@ impl Journal {
         &self.path
     }
 
-    pub(crate) fn tenant_count(&self) -> usize {
-        self.dictionaries.len()
-    }
-
     /// Returns what was saved before the first damaged frame; `None` if that is nothing.
     pub(crate) fn read(&self) -> Result<Option<SavedPeriod>, StoreError> {
         let bytes = read_if_present(&*self.disk, &self.path)?.unwrap_or_default();
@@ -77,7 +73,7 @@ impl Journal {
             period.heading = heading;
             period.seen.extend(seen);
             for (tenant, activity) in activities {
-                period.add_unjournaled(tenant, activity);
+                period.tenants.entry(tenant).or_default().merge(activity);
             }
         }
         Ok(saved)
@@ -98,7 +94,6 @@ impl Journal {
     /// Lets the next save replace the file, because its period has become a record.
     pub(crate) fn restart(&mut self) {
         self.tail = None;
-        self.dictionaries.clear();
     }
 
     fn append(
@@ -120,12 +115,9 @@ impl Journal {
 
     fn rewrite(&mut self, follows: Option<u64>, period: &OpenPeriod) -> Result<Tail, StoreError> {
         let progress = Progress { follows, heading: period.heading.clone(), seen: period.seen.clone() };
-        let journaled = std::mem::take(&mut self.dictionaries);
-        let sums = period.tenants.iter();
-        let sums =
-            sums.filter(|(tenant, _)| journaled.contains_key(tenant) || period.unsaved.contains_key(tenant));
+        self.dictionaries.clear();
         let mut contents = FORMAT.to_vec();
-        put_frame(&mut contents, &self.frame(&progress, sums));
+        put_frame(&mut contents, &self.frame(&progress, period.tenants.iter()));
         let opened = self.disk.replace(&self.path, &contents).and_then(|()| self.disk.open(&self.path));
         let file = opened.map_err(StoreError::at(&self.path))?;
         let bytes = contents.len() as u64;

@@ -24,8 +24,10 @@ pub struct KeyNames {
 #[derive(Default)]
 pub(crate) struct KeyWatch {
     holders: BTreeMap<TenantLife, Holder>,
-    /// The beginning of the month for which all keys have been listed.
-    listed_month_s: Option<u64>,
+    /// The beginning of the month of the last scan.
+    month_s: Option<u64>,
+    /// Whether the last scan has left tenants to the next.
+    has_backlog: bool,
 }
 
 /// A tenant with keys at this node.
@@ -36,6 +38,8 @@ struct Holder {
     version: u64,
     /// When the tenant was first seen with other rules.
     changed_s: Option<u64>,
+    /// Whether its keys were listed by this process, in this month and under these rules.
+    is_listed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,63 +49,84 @@ struct HeldKey {
 }
 
 impl KeyWatch {
-    /// Returns whether the next scan lists all keys.
-    pub(crate) fn is_listing_due(&self, period: &OpenPeriod) -> bool {
-        self.listed_month_s != Some(Period::month_of(period.heading.start_s).from)
+    /// Returns whether the next scan should not wait.
+    pub(crate) fn is_due(&self, period: &OpenPeriod) -> bool {
+        self.has_backlog || self.month_s != Some(Period::month_of(period.heading.start_s).from)
     }
 
-    /// Adds the changes since the last scan to the period, and all keys once in each month and process.
+    /// Adds the changes since the last scan to the period, and the keys that are not listed. Returns the number of tenants
+    /// that this has concerned.
     pub(crate) fn scan(
         &mut self,
         policy: &Policy,
         names: &KeyNames,
         texts: &mut RuleTexts,
         period: &mut OpenPeriod,
-    ) {
-        let is_first = self.listed_month_s.is_none();
-        let is_listing = self.is_listing_due(period);
-        self.listed_month_s = Some(Period::month_of(period.heading.start_s).from);
+    ) -> usize {
+        let month_s = Period::month_of(period.heading.start_s).from;
+        let last_month_s = self.month_s.replace(month_s);
         let now_s = period.heading.complete_s;
         let mut before = std::mem::take(&mut self.holders);
+        let mut found = Vec::new();
         for (tenant, keys) in names.by_tenant(policy) {
             let life = TenantLife::of(tenant);
             let rules = texts.of(policy, tenant);
-            let version = tenant.version.0;
             let mut holder = before.remove(&life).unwrap_or_else(|| Holder {
-                keys: if is_first { keys.clone() } else { BTreeSet::new() },
+                // What a process finds at first has not arrived now.
+                keys: if last_month_s.is_none() { keys.clone() } else { BTreeSet::new() },
                 rules: rules.clone(),
-                version,
+                version: tenant.version.0,
                 changed_s: None,
+                is_listed: false,
             });
-            let has_new_rules = holder.follow(rules, version, now_s);
-            period.add(life.clone(), holder.rows(holder.keys.difference(&keys), KeyChange::Deleted));
-            period.add(life.clone(), holder.rows(keys.difference(&holder.keys), KeyChange::Arrived));
-            if is_listing || has_new_rules {
-                period.add_unjournaled(
-                    life.clone(),
-                    holder.rows(keys.intersection(&holder.keys), KeyChange::Held),
-                );
+            holder.is_listed &= last_month_s == Some(month_s);
+            holder.follow(rules, tenant.version.0, now_s);
+            found.push((life, holder, keys));
+        }
+        let gone = before.into_iter().map(|(life, holder)| (life, holder, BTreeSet::new()));
+
+        let mut noted = 0;
+        self.has_backlog = false;
+        // The tenants that are gone come first, because an erasure waits for them.
+        for (life, mut holder, keys) in gone.chain(found) {
+            if !holder.is_listed || holder.keys != keys {
+                if noted < NOTED_TENANTS_MAX {
+                    noted += 1;
+                    period.add(life.clone(), holder.note(keys));
+                } else {
+                    self.has_backlog = true;
+                }
             }
-            holder.keys = keys;
-            self.holders.insert(life, holder);
+            if !holder.keys.is_empty() || !holder.is_listed {
+                self.holders.insert(life, holder);
+            }
         }
-        for (life, holder) in before {
-            period.add(life, holder.rows(holder.keys.iter(), KeyChange::Deleted));
-        }
+        noted
     }
 }
 
 impl Holder {
-    /// Adopts other rules after [`REMOVAL_S_MAX`], and returns whether it has done so now.
-    fn follow(&mut self, rules: Rules, version: u64, now_s: u64) -> bool {
+    /// Adopts other rules after [`REMOVAL_S_MAX`].
+    fn follow(&mut self, rules: Rules, version: u64, now_s: u64) {
         let is_changed = rules != self.rules;
-        if is_changed && now_s < *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX {
-            return false;
+        if !is_changed || now_s >= *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX {
+            self.rules = rules;
+            self.version = version;
+            self.changed_s = None;
+            self.is_listed &= !is_changed;
         }
-        self.rules = rules;
-        self.version = version;
-        self.changed_s = None;
-        is_changed
+    }
+
+    /// Adopts the keys that the node has now, and returns what records lack about them.
+    fn note(&mut self, keys: BTreeSet<HeldKey>) -> Activity {
+        let mut activity = self.rows(self.keys.difference(&keys), KeyChange::Deleted);
+        activity.merge(self.rows(keys.difference(&self.keys), KeyChange::Arrived));
+        if !self.is_listed {
+            activity.merge(self.rows(keys.intersection(&self.keys), KeyChange::Held));
+        }
+        self.keys = keys;
+        self.is_listed = true;
+        activity
     }
 
     fn rows<'k>(&self, keys: impl Iterator<Item = &'k HeldKey>, change: KeyChange) -> Activity {
@@ -154,3 +179,5 @@ impl KeyNames {
 
 /// How long a node may take to delete the keys that new rules forbid, before they are listed under those.
 const REMOVAL_S_MAX: u64 = 30;
+/// The most tenants whose keys one scan adds to a period, which limits the memory, and the time until the next save.
+const NOTED_TENANTS_MAX: usize = 20_000;

@@ -50,13 +50,6 @@ impl OpenPeriod {
     pub(crate) fn add(&mut self, tenant: TenantLife, activity: Activity) {
         if !activity.is_empty() {
             self.unsaved.entry(tenant.clone()).or_default().merge(activity.clone());
-            self.add_unjournaled(tenant, activity);
-        }
-    }
-
-    /// Adds what the next process finds out again after a crash.
-    pub(crate) fn add_unjournaled(&mut self, tenant: TenantLife, activity: Activity) {
-        if !activity.is_empty() {
             self.tenants.entry(tenant).or_default().merge(activity);
         }
     }

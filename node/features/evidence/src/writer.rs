@@ -33,6 +33,8 @@ pub(crate) struct Memory {
     keys: KeyWatch,
     /// When keys were last scanned.
     scanned_s: u64,
+    /// The tenants whose keys were added to the open period.
+    key_tenants: usize,
     /// When the disk began to fail, or counts were last discarded because of that.
     failing_since_s: Option<u64>,
     /// Whether the open period names an erased tenant.
@@ -103,9 +105,8 @@ impl Writer {
         let is_wanted =
             matches!(order, Order::SignUntil(to_s) if self.ledger.end_s().is_none_or(|end_s| end_s < to_s));
         let has_new_run = round.run.is_some_and(|run| run > self.period.heading.run);
-        // Keys that are only listed are not in the journal, and signing many would delay a shutdown.
-        let has_listing =
-            self.period.tenants.len() > self.ledger.journaled_tenants() + UNJOURNALED_TENANTS_MAX;
+        // Signing the keys of many tenants later would delay a shutdown.
+        let has_listing = self.memory.key_tenants > KEY_TENANTS_MAX;
         if is_wanted || has_new_run || has_listing || self.memory.has_erased || !self.memory.has_signed {
             self.sign(complete_s, round, &tallies)?;
         }
@@ -140,11 +141,11 @@ impl Writer {
 
     fn scan_keys(&mut self, is_urgent: bool) {
         let policy = Arc::clone(&self.shared.snapshot().policy);
-        let Memory { keys, texts, scanned_s, .. } = &mut self.memory;
+        let Memory { keys, texts, scanned_s, key_tenants, .. } = &mut self.memory;
         let now_s = self.period.heading.complete_s;
         let pause_s = policy.tenants.len() as u64 / SCANNED_TENANTS_PER_S;
-        if is_urgent || now_s > *scanned_s + pause_s || keys.is_listing_due(&self.period) {
-            keys.scan(&policy, &(self.key_source)(), texts, &mut self.period);
+        if is_urgent || now_s > *scanned_s + pause_s || keys.is_due(&self.period) {
+            *key_tenants += keys.scan(&policy, &(self.key_source)(), texts, &mut self.period);
             *scanned_s = now_s;
         }
     }
@@ -176,6 +177,7 @@ impl Writer {
         self.ledger.sign(&self.period, end_s, Ending::Continued, &erased)?;
         self.memory.has_erased = false;
         self.memory.has_signed = true;
+        self.memory.key_tenants = 0;
         self.period = self.period.next(end_s.max(self.period.heading.start_s));
         self.period.heading.run = self.period.heading.run.max(round.run.unwrap_or(0));
         for sighting in &round.seen {
@@ -224,5 +226,6 @@ impl Writer {
 const LATENESS_S_MAX: u64 = 3;
 /// The keys of this many tenants lengthen the pause between two scans by a second.
 const SCANNED_TENANTS_PER_S: u64 = 2_000;
-const UNJOURNALED_TENANTS_MAX: usize = 1_000;
+/// A period with the keys of more tenants is signed at once.
+const KEY_TENANTS_MAX: usize = 5_000;
 const UNSAVED_S_MAX: u64 = 24 * HOUR_S;

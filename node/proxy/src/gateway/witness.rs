@@ -57,14 +57,20 @@ impl Witness {
     pub(crate) fn count_unrouted(&self, policy: &Arc<Policy>, hosts: [Option<&str>; 2], arrival: Handling) {
         let owner = hosts.into_iter().flatten().find_map(|host| policy.claims.owner_of_host(host));
         if let Some(tenant) = owner.and_then(|owner| policy.tenant(owner)) {
-            self.count_refusal(policy, tenant, arrival);
+            self.count_refusal(policy, tenant, AppliedRule::Unmatched, arrival);
         }
     }
 
-    /// Counts a request of `tenant` that is refused before a rule is selected.
+    /// Counts a request that is refused before it has a record.
     #[cold]
-    pub(crate) fn count_refusal(&self, policy: &Arc<Policy>, tenant: &Arc<Tenant>, arrival: Handling) {
-        let counters = self.counters(policy, tenant, AppliedRule::Unmatched);
+    pub(crate) fn count_refusal(
+        &self,
+        policy: &Arc<Policy>,
+        tenant: &Arc<Tenant>,
+        rule: AppliedRule,
+        arrival: Handling,
+    ) {
+        let counters = self.counters(policy, tenant, rule);
         counters.count(arrival);
         counters.count(Handling::Refused);
     }
@@ -153,3 +159,42 @@ impl RuleCounters {
 const COUNTERS_MAX: usize = 200_000;
 /// How long a worker keeps counts that nobody collects.
 const UNCOLLECTED_MAX: Duration = Duration::from_mins(2);
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::document::testing::{loaded, tenant};
+    use graticule_node_runtime::task;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(flavor = "local", start_paused = true)]
+    async fn open_request_is_counted_once_and_counts_that_nobody_collects_are_reported_as_lost() {
+        let policy = Arc::new(loaded(&[tenant("acme", "allow = ['any']")]).policy);
+        let queue = Arc::new(EvidenceQueue::new(1));
+        let witness = Rc::new(Witness::new(Arc::clone(&queue), 0));
+        let _running = task::spawn("evidence", Rc::clone(&witness).run());
+        let counters = || witness.counters(&policy, &policy.tenants[0], AppliedRule::Unmatched);
+        let collect = async || {
+            queue.collect().await;
+            let TallyBatch { tallies, has_loss } = queue.take();
+            (
+                tallies.iter().map(|tally| (tally.count(Handling::Served), tally.open)).collect::<Vec<_>>(),
+                has_loss,
+            )
+        };
+
+        let open = counters();
+        open.count(Handling::Served);
+        counters().count(Handling::Served);
+        assert_eq!(collect().await, (vec![(2, 1)], false));
+        assert_eq!(collect().await, (vec![(0, 1)], false));
+        drop(open);
+        assert_eq!(collect().await, (vec![(0, 0)], false));
+        assert_eq!(collect().await, (vec![], false));
+
+        counters().count(Handling::Served);
+        sleep(2 * UNCOLLECTED_MAX).await;
+        assert_eq!(collect().await, (vec![], true));
+    }
+}

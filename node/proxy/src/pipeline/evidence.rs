@@ -4,13 +4,14 @@
 
 use std::rc::Rc;
 
-use graticule_node_http::headers;
+use graticule_node_http::{headers, path};
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{Decision, Rationale, Snapshot};
 use graticule_node_state::{AppliedRule, Handling};
 
 use super::parse::RequestFacts;
+use super::portal;
 use crate::gateway::{Gateway, RequestRecord, RuleCounters, Witness};
 use crate::ingress::{Client, Upload};
 use crate::message::ClientRequest;
@@ -80,7 +81,12 @@ pub(super) fn not_admitted(witness: &Witness, snapshot: &Snapshot, head: &Reques
     let policy = &snapshot.policy;
     let tenant = policy.tenant_by_id(&head.tenant).and_then(|index| policy.tenant(index));
     if let Some(tenant) = tenant.filter(|tenant| !super::relayed::is_for_another_life(tenant, head)) {
-        witness.count_refusal(policy, tenant, Handling::Received);
+        let rule = match path::read(head.target.path()) {
+            _ if portal::is_announced(&head.headers) => AppliedRule::Portal,
+            Ok(path) => AppliedRule::of(tenant, &path.path, head.client),
+            Err(_) => AppliedRule::Unmatched,
+        };
+        witness.count_refusal(policy, tenant, rule, Handling::Received);
     }
 }
 

@@ -81,10 +81,6 @@ impl Ledger {
         Some(self.tip.as_ref()?.last.as_ref()?.head.clone())
     }
 
-    pub(super) fn journaled_tenants(&self) -> usize {
-        self.journal.tenant_count()
-    }
-
     /// Makes everything durable that has been signed or added to `period`.
     pub(super) fn save(&mut self, period: &mut OpenPeriod, erased: &ErasedLives) -> Result<(), StoreError> {
         let tip = self.tip(&period.heading, erased)?;
