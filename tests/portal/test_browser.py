@@ -87,7 +87,7 @@ class InChromium(PortalCase):
         # The other call has shown that the key works.
         reload_until(developer, "/usage", "2", "#requests")
         self.assertIn("listOrders", developer.text("main"))
-        reload_until(admin, "/locations", "US", "main table:has(td)")
+        reload_until(admin, "/locations", "US", ".halves table")
 
         admin.follow("Access")
         admin.click("Withdraw")

@@ -289,4 +289,4 @@ def token_of(visitor: Visitor) -> str:
 
 
 def is_signed_out(page: Page) -> bool:
-    return page.status < 500 and "Sign out" not in page.text and "sign in" in page.text.lower()
+    return page.status == 401 and "Sign out" not in page.text

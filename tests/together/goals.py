@@ -81,7 +81,7 @@ def portal_counts(journal, changes: list) -> dict[str, int]:
     return {
         "call after a withdrawal": sum(one.sent > withdrawn.get(one.life.number, math.inf) for one in refused),
         "call on a team's page": sum(bool(visit.markers) for visit in of_team),
-        "session at a successor": sum(visit.life in succeeded and visit.status in (303, 401) for visit in journal.visits),
+        "session at a successor": sum(visit.life in succeeded and visit.status == 401 for visit in journal.visits),
         "call on a disk": sum(place.startswith(CALLS) for _, place, _, _ in journal.sightings),
         "name on a disk": sum(kind is Name for _, _, kind, _ in journal.sightings),
         "file of a life that is then erased": sum(life.erased_everywhere < math.inf for _, life, _ in journal.portal_files),
