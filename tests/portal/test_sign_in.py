@@ -288,8 +288,12 @@ class SignIn(PortalCase):
 
         provider.discovery = {"token_endpoint": f"http://{self.german.address}:9901/token"}
         eventually("the failure is forgotten", lambda: visitor.get("/sign-in/start").status == 303)
-        self.assert_fails(tenant, provider, 502, "cannot be reached")
-        self.german.until("the cause is logged", lambda: "a listener of this node" in self.german.log.read_text())
+        self.assertNotIn("listener", self.assert_fails(tenant, provider, 502, "cannot be reached").text)
+        # Not every failure is logged.
+        self.german.until(
+            "the cause is logged",
+            lambda: self.through_mock(tenant, provider) and "a listener of this node" in self.german.log.read_text(),
+        )
 
     def through_real_provider(self, tenant: str, account: str, path: str) -> tuple[Visitor, Page]:
         """Begins at one node, and returns to another."""

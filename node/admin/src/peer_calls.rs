@@ -24,28 +24,10 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         Some((node, call)) => (Some(node), call),
         None => (None, call),
     };
-    if target.as_ref().is_none_or(|node| *node == state.node) {
-        if let Some(answer) = tenants::answer_about_usage(state, &call).await {
-            return answer;
-        }
-        if let Some(answer) = applications::answer_peer(state, &call.path).await {
-            return answer;
-        }
-        if evidence::is_peer_call(&call.path) {
-            return evidence::answer_peer(state, &call).await;
-        }
-        if let Some(answer) = super::calls::answer_peer(state, &call.path).await {
-            return answer;
-        }
-        if let Some(answer) = Box::pin(super::portal::answer_peer(state, &call.path)).await {
-            return answer;
-        }
-        if purge::is_peer_call(&call.path) {
-            return purge::answer_peer(state, &call).await;
-        }
-        if let Some(answer) = webhooks::answer_peer(state, &call.path).await {
-            return answer;
-        }
+    if target.as_ref().is_none_or(|node| *node == state.node)
+        && let Some(answer) = answer_by_feature(state, &call).await
+    {
+        return answer;
     }
     let input = drain::input(call.path.split('?').next().unwrap_or_default());
     let order = cordon::remote_order(&call.path);
@@ -123,6 +105,29 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         None => why::answer_remote(state, &call.path)
             .map_or_else(|problem| for_peer(&problem), |why| success(&why)),
     }
+}
+
+/// Responds to the calls whose handlers check their callers themselves.
+async fn answer_by_feature(state: &Arc<AdminState>, call: &AdminCall) -> Option<AdminAnswer> {
+    if let Some(answer) = tenants::answer_about_usage(state, call).await {
+        return Some(answer);
+    }
+    if let Some(answer) = applications::answer_peer(state, &call.path).await {
+        return Some(answer);
+    }
+    if evidence::is_peer_call(&call.path) {
+        return Some(evidence::answer_peer(state, call).await);
+    }
+    if let Some(answer) = super::calls::answer_peer(state, &call.path).await {
+        return Some(answer);
+    }
+    if let Some(answer) = Box::pin(super::portal::answer_peer(state, &call.path)).await {
+        return Some(answer);
+    }
+    if purge::is_peer_call(&call.path) {
+        return Some(purge::answer_peer(state, call).await);
+    }
+    webhooks::answer_peer(state, &call.path).await
 }
 
 /// Returns a path that only nodes of the regions which permit all of a tenant's requests may call. `rest` follows the id.

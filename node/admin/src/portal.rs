@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use graticule_gossip_core::RegionName;
@@ -45,6 +46,8 @@ pub struct PortalServer {
     /// It starts with the first request, and keeps visitors from delaying the admin API.
     background: OnceLock<Option<Background>>,
     relay: relay::Relay,
+    /// When a failed sign-in was last logged, in seconds since 1970.
+    warned_s: AtomicU64,
 }
 
 impl PortalServer {
@@ -55,6 +58,7 @@ impl PortalServer {
             threads,
             background: OnceLock::new(),
             relay: relay::Relay::default(),
+            warned_s: AtomicU64::new(0),
         }
     }
 }

@@ -112,7 +112,7 @@ async fn show_again(member: &Member, status: u16, attempt: Attempt) -> Result<Re
     }
 }
 
-/// Shows a new key. No node keeps it, so there is no page to redirect to.
+/// Shows a new key. No node stores it, so there is no page to redirect to.
 async fn show_key(
     member: &Member,
     application: String,

@@ -170,13 +170,11 @@ pub(crate) async fn answer_peer(state: &Arc<AdminState>, path: &str) -> Option<A
         let answer = answer(&visit, &keys, keys.open(question, visit.now_s).ok()?).await?;
         visit.seal(&keys, &answer).ok()
     };
-    Some(match answering.await {
-        Some(sealed) => AdminAnswer { status: 200, body: sealed.into() },
-        None => {
-            let detail = format!("this node does not serve the portal of `{id}`, or has other keys for it");
-            for_peer(&problem(409, "no-portal", "No portal", detail))
-        }
-    })
+    let Some(sealed) = answering.await else {
+        let detail = format!("this node does not serve the portal of `{id}`, or has other keys for it");
+        return Some(for_peer(&problem(409, "no-portal", "No portal", detail)));
+    };
+    Some(AdminAnswer { status: 200, body: sealed.into() })
 }
 
 async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer> {
@@ -240,7 +238,8 @@ const PATH: &str = "forms/";
 const BODY_BYTES_MAX: usize = 16 << 10;
 const CONCURRENT_NODES_MAX: usize = 4;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(8);
-const OUTCOME_TIME_MAX: Duration = Duration::from_secs(45);
+/// With the search, shorter than the time for which a worker waits for the page.
+const OUTCOME_TIME_MAX: Duration = Duration::from_secs(36);
 const SILENCE_MAX: Duration = Duration::from_secs(8);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Shorter than the time for which a node waits for an answer.

@@ -1,6 +1,7 @@
 //! Begins and ends sessions: by a link from the operator's service, or by OIDC.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use graticule_node_policy::policy::{SignIn, Tenant};
 use graticule_node_portal::{Identity, Issuer, Providers, SignInError};
@@ -118,8 +119,8 @@ async fn identify(
     let identified =
         providers.identify(&issuer, attempt, code, secret.as_deref(), *now_s, background(state)).await;
     let Identity { claims, user_info_error } = identified.map_err(|error| {
-        // Anyone can cause this with a wrong code, and the provider's text may name the user.
-        if !matches!(error, SignInError::Refused(_)) {
+        // The provider's own text may name the user.
+        if !matches!(error, SignInError::Refused(_)) && may_warn(visit) {
             tracing::warn!(tenant = %tenant.id, %error, cause = error.cause(), "sign-in to a portal failed");
         }
         failure_of(&error)
@@ -150,9 +151,17 @@ async fn identify(
 async fn client_secret(visit: &Visit, settings: &SignIn) -> Result<Option<String>, Failure> {
     let Some(id) = settings.secret(&visit.tenant.id) else { return Ok(None) };
     secrets::client_secret(&visit.state, &visit.tenant, &id).await.map(Some).map_err(|error| {
+        if may_warn(visit) {
         tracing::warn!(tenant = %visit.tenant.id, %error, "cannot read the file of `portal.sign_in.secret`");
+        }
         Failure::new(503, "Sign-in is not set up yet. Tell the operator that this node cannot read the file of `portal.sign_in.secret`.")
     })
+}
+
+/// Anyone can make a sign-in fail, so at most one failure in a second is logged.
+fn may_warn(visit: &Visit) -> bool {
+    let now_s = visit.state.clock.wall_s();
+    visit.state.portal.warned_s.swap(now_s, Ordering::Relaxed) != now_s
 }
 
 fn begin_session(visit: &Visit, keys: &Keys, user: User, next: &LocalPath) -> Result<Reply, Failure> {
