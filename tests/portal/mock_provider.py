@@ -68,7 +68,9 @@ class Provider:
             return self.redeem(form)
         urls = {"authorization_endpoint": "authorize", "token_endpoint": "token", "jwks_uri": "keys", "userinfo_endpoint": "user"}
         documents = {
-            "openid-configuration": {"issuer": self.issuer} | {name: f"{self.issuer}/{path}" for name, path in urls.items()} | self.discovery,
+            "openid-configuration": {"issuer": self.issuer}
+            | {name: f"{self.issuer}/{path}" for name, path in urls.items()}
+            | self.discovery,
             "keys": {"keys": [key.jwk for key in self.published]},
             "user": {"sub": "user-1"} | self.user_info,
         }
@@ -80,7 +82,13 @@ class Provider:
         if not asked or (asked["code_challenge"], asked["redirect_uri"]) != (challenge, form["redirect_uri"]):
             return 400, b'{"error": "invalid_grant"}'
         header = {"alg": "RS256", "kid": self.signer.name} | self.header
-        claims = {"iss": self.issuer, "aud": asked["client_id"], "sub": "user-1", "exp": time.time() + 600, "nonce": asked["nonce"]}
+        claims = {
+            "iss": self.issuer,
+            "aud": asked["client_id"],
+            "sub": "user-1",
+            "exp": time.time() + 600,
+            "nonce": asked["nonce"],
+        }
         message = ".".join(encoded(json.dumps(part).encode()) for part in (header, claims | self.claims))
         signature = b"" if header["alg"] == "none" else self.signer.sign(message)
         return 200, json.dumps({"id_token": f"{message}.{encoded(signature)}", "access_token": "access"}).encode()

@@ -174,7 +174,9 @@ class SignIn(PortalCase):
             self.assertEqual((page.headers["cache-control"], page.headers["referrer-policy"]), ("no-store", "same-origin"), page)
             policy = page.headers["content-security-policy"]
             self.assertIn("frame-ancestors 'none'", policy)
-            self.assertNotIn("unsafe", "".join(part for part in policy.split(";") if "script-src" in part or "default-src" in part))
+            self.assertNotIn(
+                "unsafe", "".join(part for part in policy.split(";") if "script-src" in part or "default-src" in part)
+            )
             origins = {word for word in policy.replace(";", " ").split() if "//" in word}
             self.assertEqual(origins, {f"https://{tenant}.api.test"} if page.path == "/apis/orders" else set(), page)
 
