@@ -32,7 +32,7 @@
     }
   }
 
-  // Swagger UI leaves some controls without a name, and some scrolling text out of the keyboard's reach.
+  // Swagger UI adds a second main landmark, and has controls without a name and scrolling text that keys cannot reach.
   function repair() {
     for (const control of root.querySelectorAll(":is(input, select, textarea):not([aria-label])")) {
       const parameter = control.closest("[data-param-name]")?.dataset.paramName;
@@ -41,6 +41,7 @@
     for (const button of root.querySelectorAll(".copy-to-clipboard button:not([aria-label])")) {
       button.setAttribute("aria-label", "Copy");
     }
+    root.querySelector("main")?.setAttribute("role", "none");
     for (const text of root.querySelectorAll("pre:not([tabindex])")) text.tabIndex = 0;
   }
 
