@@ -64,12 +64,15 @@ impl<'a> Api<'a> {
     }
 }
 
-/// Removes the lists of servers that paths and operations can have, wherever references have put these.
+/// Removes the servers that paths, operations and links can have, wherever references have put these.
 fn remove_servers(value: &mut Value) {
     let is_server = |item: &Value| item.get("url").is_some_and(Value::is_string);
     let Some(members) = value.as_object_mut() else { return };
     if members.get("servers").and_then(Value::as_array).is_some_and(|items| items.iter().all(is_server)) {
         members.remove("servers");
+    }
+    if members.get("server").is_some_and(is_server) {
+        members.remove("server");
     }
     for (name, member) in members {
         if !matches!(name.as_str(), "schema" | "schemas" | "example" | "examples") {

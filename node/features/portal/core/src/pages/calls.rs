@@ -39,7 +39,7 @@ impl CallsPage<'_> {
             older: self.page.next.is_some().then(|| link(self.page.next.clone())),
         };
         let lead =
-            format!("Every call of the last {}, the newest first.", format::counted(retention_days, "day"));
+            format!("The calls of the last {}, the newest first.", format::counted(retention_days, "day"));
         Shell::new(frame, Some(Route::Calls), "Calls", &lead).with_coverage(&self.page.coverage).render(&html)
     }
 

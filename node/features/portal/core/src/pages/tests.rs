@@ -50,6 +50,7 @@ fn description(text: &str) -> Description {
         "openapi": "3.1.0",
         "info": { "title": text, "version": text },
         "servers": servers,
+        "components": { "links": { "next": { "operationId": "list", "server": servers[0] } } },
         "paths": {
             "/orders/{id}": { "servers": servers, "get": { "summary": text, "servers": servers } },
             "/o'rders": { "get": { "summary": "List the orders" }, "post": { "summary": "Place one" } },
