@@ -52,7 +52,7 @@ pub struct Facts {
 pub struct Draft {
     chain: Chain,
     facts: Facts,
-    leaves: BTreeMap<Position, StoredLeaf>,
+    pub(crate) leaves: BTreeMap<Position, StoredLeaf>,
 }
 
 impl ChainKey {

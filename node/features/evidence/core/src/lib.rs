@@ -20,6 +20,8 @@ mod report;
 mod rules;
 mod stored;
 mod tenant_file;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod verify;
 mod vrf;
 

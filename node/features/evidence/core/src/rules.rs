@@ -219,3 +219,6 @@ impl<'de> Deserialize<'de> for Rules {
 }
 
 const ANY: &str = "any";
+
+#[cfg(test)]
+mod tests;

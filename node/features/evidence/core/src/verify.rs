@@ -40,6 +40,9 @@ pub fn verify(
             Ok(chain) => chains.push(chain),
             Err(finding) => findings.push(finding),
         }
+        if findings.len() >= FAULTS_MAX {
+            break;
+        }
     }
     // What is left of an altered report has gaps that would only distract from that.
     let is_authentic = findings.is_empty();
@@ -84,3 +87,9 @@ fn mismatches(report: &Report, demand: &Demand) -> Vec<Finding> {
     }
     texts.into_iter().map(|text| Finding::new(FindingKind::OtherSubject, None, *period, text)).collect()
 }
+
+/// Checking ends after this many parts or heads that are not authentic, because a hostile certificate can take long.
+const FAULTS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::FAULTS_MAX;
 use super::authenticity::{AuthenticChain, AuthenticRecord, Authenticator};
 use crate::audit::{Finding, FindingKind, NodeSummary};
 use crate::bytes::{Bytes, digest};
@@ -23,6 +24,9 @@ pub(super) fn relevant_heads<'c>(
     let mut heads = Heads::new();
     let all = checkpoints.iter().flat_map(|checkpoint| &checkpoint.heads);
     for Head { record, signature, certificates } in all.filter(|head| head.record.end > period.from) {
+        if findings.len() >= FAULTS_MAX {
+            break;
+        }
         let certificates = (digest(certificates) == record.certificates).then_some(certificates.as_slice());
         match authenticator.check_signature(record, signature, certificates) {
             Ok(head) => heads.entry(record.chain).or_default().push(head),

@@ -155,8 +155,12 @@ impl Gaps {
 
     /// Without any node's records for a time, nobody would have seen a node that is left out.
     fn check_coverage(&mut self, chains: &[AuthenticChain<'_>], demanded: Period) {
-        let mut spans: Vec<Period> =
-            chains.iter().map(|chain| self.period.clip(chain.first.start, chain.last.end)).collect();
+        // The time after an orderly stop counts, but only if the node's sightings before it are in the period.
+        let span = |chain: &AuthenticChain<'_>| {
+            let first = chain.records.iter().find(|authentic| authentic.contents.is_some())?;
+            Some(self.period.clip(first.record.start, chain.last.end))
+        };
+        let mut spans: Vec<Period> = chains.iter().filter_map(span).collect();
         spans.retain(|span| span.from < span.to);
         spans.sort_by_key(|span| span.from);
         spans.push(Period { from: demanded.to, to: demanded.to });

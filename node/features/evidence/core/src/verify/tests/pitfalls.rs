@@ -1,0 +1,169 @@
+//! What happens to nodes: restarts, crashes, full and lost disks, backups, and wrong clocks.
+
+use super::*;
+use crate::Missing;
+
+#[test]
+fn orderly_restart_is_no_gap() {
+    let mut fleet = Fleet::after(1);
+    fleet.hour_of_de(1, |facts| facts.ending = Ending::Stop);
+    fleet.hour_of_us(1, &[]);
+    fleet.us.seal(fleet.us.hour(2, []), &[]);
+    fleet.de.run += 1;
+    fleet.run(3..4);
+    assert_consistent(&fleet.verify(&fleet.report(0..4)));
+}
+
+#[test]
+fn nodes_may_join_and_leave_in_order() {
+    let mut fleet = Fleet::after(0);
+    for hour in 0..3 {
+        let seen = (hour == 1).then(|| fleet.us.sighting());
+        fleet.hour_of_de(hour, |facts| facts.seen = seen.into_iter().collect());
+    }
+    fleet.us.seal(Facts { ending: Ending::Stop, ..fleet.us.hour(1, [fleet.de.sighting()]) }, &[]);
+    assert_consistent(&fleet.verify(&fleet.report(0..3)));
+}
+
+#[test]
+fn crash_is_a_gap_for_its_time_only_however_short() {
+    for lost_s in [0, 600] {
+        let mut fleet = Fleet::after(1);
+        let saved_s = at(1) + 100;
+        fleet.hour_of_de(1, |facts| (facts.end_s, facts.ending) = (saved_s, Ending::Crash));
+        fleet.de.run += 1;
+        fleet.hour_of_de(1, |facts| facts.start_s = saved_s + lost_s);
+        fleet.hour_of_us(1, &[]);
+        fleet.run(2..3);
+        let audit = fleet.verify(&fleet.report(0..3));
+        assert_only(&audit, FindingKind::Crash, "de-1", Period { from: saved_s, to: saved_s + lost_s });
+        assert_eq!((audit.verdict.exit_status(), count(&audit, "de", "served")), (2, 40));
+        assert_consistent(&fleet.verify(&fleet.report(0..1)));
+        assert_consistent(&fleet.verify(&fleet.report(2..3)));
+    }
+}
+
+#[test]
+fn crashed_node_that_has_not_returned_is_a_gap() {
+    let mut fleet = Fleet::after(1);
+    fleet.hour_of_de(1, |facts| facts.seen.clear());
+    let audit = fleet.verify(&fleet.report(0..2));
+    assert_only(&audit, FindingKind::MissingRecords, "us-1", hours(1..2));
+    assert!(!audit.to_string().contains("saw nothing"), "{audit}");
+}
+
+#[test]
+fn full_disk_is_a_gap_whether_or_not_the_node_could_sign() {
+    let mut fleet = Fleet::after(1);
+    for hour in 1..3 {
+        fleet.hour_of_de(hour, |facts| facts.lossy = true);
+        fleet.hour_of_us(hour, &[]);
+    }
+    assert_only(&fleet.verify(&fleet.report(0..3)), FindingKind::LostCounts, "de-1", hours(1..3));
+    fleet.hour_of_us(3, &[]);
+    fleet.run(4..5);
+    assert_only(&fleet.verify(&fleet.report(3..5)), FindingKind::Crash, "de-1", hours(3..4));
+}
+
+#[test]
+fn lost_disk_is_a_gap_and_no_fork() {
+    let mut fleet = Fleet::after(2);
+    let checkpoint = fleet.checkpoint();
+    fleet.us.lose_disk();
+    fleet.run(2..4);
+    assert_only(&fleet.verify(&fleet.report(0..4)), FindingKind::MissingNode, "us-1", hours(0..2));
+    let checkpoints = [checkpoint];
+    assert_eq!(kinds(&fleet.verify_with(&fleet.report(0..4), &checkpoints)), [FindingKind::MissingNode]);
+    assert_consistent(&fleet.verify_with(&fleet.report(2..4), &checkpoints));
+}
+
+#[test]
+fn loss_of_all_disks_is_a_gap() {
+    let mut fleet = Fleet::after(2);
+    fleet.de.lose_disk();
+    fleet.us.lose_disk();
+    fleet.run(2..3);
+    let audit = fleet.verify(&fleet.report(0..3));
+    assert_eq!((kinds(&audit), audit.findings[0].period()), (vec![FindingKind::Uncovered], hours(0..2)));
+}
+
+#[test]
+fn node_that_has_not_answered_is_a_gap() {
+    let fleet = Fleet::after(1);
+    let mut report = fleet.report(0..1);
+    report.missing.push(Missing { node: "fr-1".to_owned(), reason: "it is down".to_owned() });
+    assert_only(&fleet.verify(&report), FindingKind::MissingNode, "fr-1", hours(0..1));
+}
+
+#[test]
+fn restored_backup_is_a_fork_however_long_its_chain_has_become() {
+    let mut fleet = Fleet::after(1);
+    fleet.hour_of_de(1, |facts| facts.ending = Ending::Stop);
+    fleet.hour_of_us(1, &[]);
+    let backup = fleet.de.clone();
+    fleet.de.run = 2;
+    fleet.run(2..5);
+    let checkpoints = [fleet.checkpoint()];
+    fleet.de = Node { run: 3, ..backup };
+    for hour in 5..9 {
+        fleet.run(hour..hour + 1);
+        let report = fleet.report(0..hour + 1);
+        let audit = fleet.verify_with(&report, &checkpoints);
+        assert_eq!((audit.verdict, audit.findings[0].kind), (Verdict::Altered, FindingKind::Fork), "{audit}");
+        assert_eq!(
+            kinds(&fleet.verify(&report)),
+            [FindingKind::MissingNode],
+            "the other node has seen the lost run"
+        );
+    }
+}
+
+#[test]
+fn request_that_is_decrypted_outside_and_refused_counts_as_decrypted_there() {
+    let mut fleet = Fleet::after(0);
+    fleet.hour_of_de(0, |_| ());
+    fleet.hour_of_us(0, &[(Event::Decrypted, 1), (Event::Refused, 1)]);
+    let audit = fleet.verify(&fleet.report(0..1));
+    assert_only(&audit, FindingKind::Violation, "us-1", hours(0..1));
+    assert_eq!(count(&audit, "us", "decrypted"), 1);
+}
+
+#[test]
+fn clock_that_steps_back_loses_no_count_and_counts_none_twice() {
+    let mut fleet = Fleet::after(3);
+    // The clock shows the second and the third hour again.
+    fleet.hour_of_de(1, |_| ());
+    fleet.hour_of_de(2, |_| ());
+    fleet.run(3..4);
+    let served = [0..4, 0..3, 3..4].map(|span| {
+        let audit = fleet.verify_with(&fleet.report(span), &[fleet.checkpoint()]);
+        assert_consistent(&audit);
+        count(&audit, "de", "served")
+    });
+    assert_eq!(served, [60, 30, 30]);
+}
+
+#[test]
+fn clock_that_jumps_ahead_and_back_cannot_hide_later_events() {
+    let mut fleet = Fleet::after(1);
+    fleet.hour_of_de(1, |_| ());
+    fleet.us.seal(Facts { end_s: at(9_000), ..fleet.us.hour(1, []) }, &[]);
+    fleet.hour_of_de(2, |_| ());
+    fleet.hour_of_us(2, &[(Event::Served, 1)]);
+    assert_only(&fleet.verify(&fleet.report(2..3)), FindingKind::Clock, "us-1", hours(2..3));
+}
+
+#[test]
+fn report_without_a_month_is_trimmed_to_the_records_but_keeps_a_crash() {
+    let mut fleet = Fleet::after(0);
+    fleet.run(5..6);
+    fleet.hour_of_de(6, |facts| facts.ending = Ending::Stop);
+    let trimmed = |fleet: &Fleet| {
+        let mut report = fleet.report(0..9);
+        report.trim();
+        fleet.verify(&report)
+    };
+    assert_eq!((trimmed(&fleet).verdict, trimmed(&fleet).period), (Verdict::Incomplete, hours(5..9)));
+    fleet.us.seal(Facts { ending: Ending::Stop, ..fleet.us.hour(6, []) }, &[]);
+    assert_eq!((trimmed(&fleet).verdict, trimmed(&fleet).period), (Verdict::Consistent, hours(5..7)));
+}
