@@ -55,11 +55,15 @@ class Verification:
         self.gap("missing-node", self.report["missing"])
         self.gap("missing-node", any(head["since"] < self.end and head["chain"] not in known for head in self.heads))
         covered = self.start
-        for first, last in sorted((chain[0]["start"], chain[-1]["end"]) for chain in self.chains):
+        spans = [(record["start"], chain[-1]["end"]) for chain in self.chains for record in filter(self.is_in_period, chain)]
+        for first, last in sorted(spans):
             covered = max(covered, last) if first <= covered else covered
         self.gap("uncovered", covered < self.end)
         self.gap("unknown-tenant", not self.is_present and life is None)
         return Verdict("violated" if self.is_violated else "incomplete" if self.gaps else "consistent", self.gaps)
+
+    def is_in_period(self, record: Json) -> bool:
+        return record["start"] < self.end and (record["end"] > self.start or record["start"] >= self.start)
 
     def gap(self, kind: str, condition: object) -> None:
         if condition:
@@ -73,7 +77,7 @@ class Verification:
             require(step > 0 and after["start"] >= before["end"], "records are out of order")
             require(step > 1 or after["previous"] == hash_of(before), "a link is broken")
             if before["end"] < self.end and after["start"] >= self.start:
-                goes_on = (before["ending"], before["run"], before["end"]) == ("continued", after["run"], after["start"])
+                goes_on = before["ending"] == "continued" and before["end"] == after["start"]
                 self.gap("missing-records", step > 1)
                 self.gap("crash", step == 1 and before["ending"] != "stop" and not goes_on)
 
@@ -94,7 +98,7 @@ class Verification:
         record = entry["record"]
         signer = signer_of(entry, part["certificates"], self.authorities)
         self.meshes.add(signer.mesh)
-        if not (record["start"] < self.end and (record["end"] > self.start or record["start"] >= self.start)):
+        if not self.is_in_period(record):
             return
         seen = {digest(one): one for one in part["seen"]}[record["seen"]]
         self.gap("missing-node", not all(self.is_accounted_for(one, record) for one in seen))
