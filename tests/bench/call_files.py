@@ -84,8 +84,8 @@ class CallFiles:
                 head += LABEL + CONSUMER + texts(consumer) + self.call(len(self.labels), start_us, request_id)
             with open(f"{self.prefix}{day_name(start_us)}+{segment}.calls", "wb") as file:
                 file.write(b"GRCALLS\1" + frame(head))
-                for block in range(first, min(blocks, first + SEGMENT_BLOCKS)):
-                    file.write(self.block(start_us + 1 + block * BLOCK_CALLS * step_us, step_us))
+                numbers = range(first, min(blocks, first + SEGMENT_BLOCKS))
+                file.writelines(self.block(start_us + 1 + block * BLOCK_CALLS * step_us, step_us) for block in numbers)
 
     def write_totals(self, days_us, calls_per_day):
         """Spreads about so many calls of each day over all consumers and operations, and over 12 buckets of latency."""
