@@ -77,6 +77,7 @@ impl CallLog {
 
     /// Gives the thread its periodic work, until the future is dropped.
     pub async fn run(self: Arc<Self>) {
+        self.until_documents_are_current().await;
         loop {
             let policy: Weak<_> = Arc::downgrade(&self.shared.snapshot().policy);
             let is_busy = self.on_thread(|store, context| Ok(store.maintain(context))).await.unwrap_or(true);
@@ -138,7 +139,14 @@ impl CallLog {
         &self.counts
     }
 
+    /// The documents with which a node starts may be much older than its files, and must not decide what is deleted.
+    async fn until_documents_are_current(&self) {
+        // Cannot fail, because `shared` holds the sender.
+        drop(self.shared.readiness.outdated.subscribe().wait_for(|is_outdated| !is_outdated).await);
+    }
+
     async fn turn(&self, owner: &Owner) -> tokio::sync::MutexGuard<'_, ()> {
+        self.until_documents_are_current().await;
         self.turns[FxBuildHasher.hash_one(owner.id.as_str()) as usize % TURNS].lock().await
     }
 

@@ -62,8 +62,10 @@ impl Context {
 }
 
 impl Rules {
+    /// Returns whether a file with these scopes may be here. One without any needs a region that may serve something.
     pub(crate) fn permit<'s>(&self, scopes: impl IntoIterator<Item = &'s Scope>) -> bool {
-        scopes.into_iter().all(|scope| scope.is_permitted(&self.tenant, self.region))
+        self.tenant.permitted_regions().contains(self.region)
+            && scopes.into_iter().all(|scope| scope.is_permitted(&self.tenant, self.region))
     }
 
     pub(crate) fn has_portal(&self) -> bool {

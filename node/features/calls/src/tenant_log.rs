@@ -111,6 +111,9 @@ impl TenantLog {
         directory: &mut Directory,
         context: &Context,
     ) -> io::Result<()> {
+        if !self.rules.as_ref().is_some_and(|rules| rules.permit(std::iter::empty())) {
+            return Ok(());
+        }
         self.open_at(context.wall_us, directory, context)?;
         self.with_open(directory, context, |open, files| open.lose(calls, files));
         Ok(())

@@ -335,6 +335,20 @@ fn calls_that_a_worker_has_dropped_are_reported_for_their_tenant() {
 }
 
 #[test]
+fn dropped_calls_leave_no_file_in_a_region_that_is_forbidden_by_then() {
+    let mut node = Node::new();
+    for _ in 0..5 {
+        node.push(0, "a", "id");
+        node.workers[0].flush();
+    }
+    node.context.policy = policy(EU, "'7d'");
+    node.pass(WRITE_INTERVAL);
+    node.pass(WRITE_INTERVAL);
+    node.store.finish(&node.context);
+    assert_eq!(node.files(""), [""; 0]);
+}
+
+#[test]
 fn flood_evicts_its_own_oldest_calls_and_no_totals() {
     let mut node = Node::new();
     node.store.directory.bytes_max = 1 << 20;
