@@ -41,6 +41,8 @@
     for (const button of root.querySelectorAll(".copy-to-clipboard button:not([aria-label])")) {
       button.setAttribute("aria-label", "Copy");
     }
+    root.querySelector(".close-modal")?.setAttribute("aria-label", "Close");
+    for (const button of root.querySelectorAll(".modal-btn")) button.removeAttribute("aria-label");
     root.querySelector("main")?.setAttribute("role", "none");
     for (const text of root.querySelectorAll("pre:not([tabindex])")) text.tabIndex = 0;
   }
@@ -49,6 +51,13 @@
     repair();
     if (wanted) openWanted();
   }).observe(root, { childList: true, subtree: true });
+
+  // The page may not reach an authorization server, so Swagger UI's form for OAuth could only fail.
+  const withoutOAuth = ({ React }) => ({
+    components: {
+      oauth2: () => React.createElement("p", null, "OAuth cannot be used here. Close this dialog, and enter an API key."),
+    },
+  });
 
   SwaggerUIBundle({
     domNode: root,
@@ -60,6 +69,7 @@
     displayRequestDuration: true,
     defaultModelsExpandDepth: 0,
     syntaxHighlight: false,
+    plugins: [withoutOAuth],
     requestInterceptor: addKey,
   });
 })();

@@ -45,7 +45,8 @@ fn cell(text: &str) -> String {
     cell
 }
 
-const HEADER: &str = "day,consumer,application,api,operation,requests,client_errors,server_errors,\
+/// Without the byte order mark, Excel does not read the file as UTF-8.
+const HEADER: &str = "\u{feff}day,consumer,application,api,operation,requests,client_errors,server_errors,\
     latency_mean_ms,latency_p50_ms,latency_p95_ms,latency_p99_ms\r\n";
 
 #[cfg(test)]
