@@ -66,4 +66,4 @@ class Commands(TwoNodes):
         audit = self.auditor.verify(self.auditor.report("acme", "--data", str(self.german.home / "data")))
         self.assertEqual((audit.verdict, audit.counts(self.german)["served"]), ("consistent", 3))
         self.expect_output(graticule(*command, "--data", self.american.home / "data"), 2, "are in the report already")
-        self.expect_output(graticule(*command, "--data", self.home), 2, "has no evidence")
+        self.expect_output(graticule(*command, "--data", self.home), 2, "there is no evidence")

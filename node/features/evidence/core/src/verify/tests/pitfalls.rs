@@ -104,7 +104,8 @@ fn restored_backup_is_a_fork_however_long_its_chain_has_become() {
     fleet.de.run = 2;
     fleet.run(2..5);
     let checkpoints = [fleet.checkpoint()];
-    fleet.de = Node { run: 3, ..backup };
+    fleet.de = backup;
+    fleet.de.run = 3;
     for hour in 5..9 {
         fleet.run(hour..hour + 1);
         let report = fleet.report(0..hour + 1);
