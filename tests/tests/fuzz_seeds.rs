@@ -10,6 +10,8 @@ use graticule_tests::workspace;
 mod dns;
 #[path = "../fuzz/targets/documents.rs"]
 mod documents;
+#[path = "../fuzz/targets/evidence.rs"]
+mod evidence;
 #[path = "../fuzz/targets/fields.rs"]
 mod fields;
 #[path = "../fuzz/targets/forwarded.rs"]
@@ -39,6 +41,13 @@ fn dns_seeds_pass_with_any_one_byte_changed() {
 #[test]
 fn documents_seeds_pass() {
     replay("documents", documents::fuzz);
+}
+
+/// The seeds are of the first format, which every later release has to verify.
+#[test]
+fn evidence_seeds_pass_and_stay_consistent() {
+    replay("evidence", evidence::fuzz);
+    replay("evidence", |seed| assert_eq!(evidence::audit(seed).unwrap().verdict.name(), "consistent"));
 }
 
 #[test]
