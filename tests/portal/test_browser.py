@@ -64,10 +64,10 @@ class InChromium(PortalCase):
         self.assertIn("Requested", developer.text("main"))
         application = developer.path
 
-        reload_until(admin, "/access", "Customers see their orders.")
+        admin.reload_until("/access", "Customers see their orders.")
         self.assertIn("Web shop", admin.text("main"))
         admin.follow("Approve")
-        reload_until(developer, application, "Granted")
+        developer.reload_until(application, "Granted")
         self.assertIn("Admin A", developer.text("main"))
         developer.fill("Label", "production")
         developer.follow("Issue key")
@@ -81,13 +81,13 @@ class InChromium(PortalCase):
         self.assertIn(f'"x-graticule-consumer": "{application.rpartition("/")[2]}"', response)
         request_id = response.partition('"x-request-id": "')[2].partition('"')[0]
 
-        reload_until(developer, f"/calls?request_id={request_id}", "listOrders", "tbody")
+        developer.reload_until(f"/calls?request_id={request_id}", "listOrders", "tbody")
         for cell in "Web shop", "200", request_id:
             self.assertIn(cell, developer.text("tbody"))
         # The other call has shown that the key works.
-        reload_until(developer, "/usage", "2", "#requests")
+        developer.reload_until("/usage", "2", "#requests")
         self.assertIn("listOrders", developer.text("main"))
-        reload_until(admin, "/locations", "US", ".halves table")
+        admin.reload_until("/locations", "US", 'table[aria-label="By country"]')
 
         admin.follow("Access")
         admin.click("Withdraw")
@@ -241,12 +241,3 @@ def try_call(window: Window, key: str) -> str:
     window.click("Execute")
     window.until_shown("Response body", RESPONSE)
     return window.text(RESPONSE)
-
-
-def reload_until(window: Window, path: str, text: str, selector: str = "main") -> None:
-    def is_shown() -> bool:
-        window.open(path)
-        assert text in window.text(selector), window.text("main")
-        return True
-
-    eventually(f"{path} shows {text!r}", is_shown)

@@ -29,8 +29,10 @@ class Demo(Case):
         addresses = {"*.localhost": "127.0.0.1", "127.0.0.1": "127.0.0.1"}
         window = Window(self.enterContext(Browser(Path(self.printed(r"--cacert (\S+)")), addresses)))
 
-        window.open(links["admin"])
-        eventually("calls are logged", lambda: window.follow("Calls") or "getArticle" in window.text("tbody"))
+        # On a busy machine, the demo prints the links before the portal is filled.
+        window.reload_until(links["admin"], "Admin A", "#user")
+        for operation in "getArticle", "listOrders":
+            window.reload_until("/calls", operation, "tbody")
         window.follow("Applications")
         self.assertRegex(window.text("main"), "Scanner.*Web shop")
         window.follow("Access")
@@ -38,8 +40,7 @@ class Demo(Case):
         window.follow("Approve")
 
         window.open(links["developer"])
-        window.follow("Usage")
-        self.assertIn("listOrders", window.text("main"))
+        window.reload_until("/usage", "listOrders")
         window.follow("Applications")
         self.assertNotIn("Scanner", window.text("main"))
         window.follow("Web shop")
@@ -54,8 +55,8 @@ class Demo(Case):
         self.assertEqual((window.violations(), window.exceptions()), ([], []))
 
     def test_each_visit_gets_a_new_link(self) -> None:
-        curl = "curl", "--silent", "--write-out", "%{redirect_url}", self.printed(r"(http://\S+/developer) ")
-        first, second = run(*curl), run(*curl)
+        curl = "curl --silent --output /dev/null --write-out '%{redirect_url}' " + self.printed(r"(http://\S+/developer) ")
+        first, second = (eventually("it redirects", lambda: run("sh", "-c", curl)) for _ in range(2))
         self.assertRegex(first, r"^http://lamps\.portal\.localhost:\d+/")
         self.assertNotEqual(first, second)
 

@@ -69,6 +69,7 @@ class Window(Tab):
         for domain in "Page", "Network", "Runtime", "Audits":
             self.call(f"{domain}.enable")
         self.call("Emulation.setFocusEmulationEnabled", enabled=True)
+        self.call("Emulation.setScrollbarsHidden", hidden=True)
         self.look("light", "desktop")
 
     def call(self, method: str, **parameters: object) -> dict[str, Any]:
@@ -149,6 +150,14 @@ class Window(Tab):
             return True
 
         eventually(f"{selector} shows {text!r}", is_shown)
+
+    def reload_until(self, url: str, text: str, selector: str = "main") -> None:
+        def is_shown() -> bool:
+            self.open(url)
+            assert text in self.text(selector), self.text()
+            return True
+
+        eventually(f"{url} shows {text!r}", is_shown)
 
     def look(self, scheme: str, size: str) -> None:
         width, height = SIZES[size]

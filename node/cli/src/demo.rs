@@ -1,19 +1,17 @@
 //! `graticule demo`: a fleet of three regions on this machine, with real nodes, tunnels and network
 //! delays.
 
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
-use graticule_local_fleet::EU_CENTRAL;
 use graticule_node_runtime::task;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Failure;
 use crate::client::block_on;
-use crate::output::{print, print_error};
+use crate::output::print;
 use crate::run::input_closed;
 
 mod backend;
@@ -31,7 +29,7 @@ mod traffic;
 mod websocket;
 
 use incidents::Incident;
-use portal::SignInServer;
+use portal::Portal;
 
 /// Run a fleet of three regions on this machine, with backends and tenants, until Ctrl-C.
 #[derive(Debug, clap::Args)]
@@ -111,18 +109,17 @@ async fn demo(options: &DemoOptions) -> Result<(), Failure> {
 async fn run_fleet(options: &DemoOptions) -> Result<(), Failure> {
     let fleet = fleet::Fleet::start(options).await;
     let mut fleet = fleet.map_err(|error| Failure::with_cause("cannot start the fleet", error))?;
-    let _sign_in = if options.json {
+    let _portal = if options.json {
         print(show::ready_line(&fleet)?);
         None
     } else {
         print(show::introduction(&fleet));
-        let (shown, sign_in) = tokio::join!(samples::show(&fleet), open_portal(&fleet, options.port));
-        shown?;
-        // Everything else can still be tried.
-        let sign_in =
-            sign_in.inspect_err(|error| print_error(format_args!("cannot open the portal: {error}"))).ok();
-        print(show::suggestions(&fleet, sign_in.as_ref().map(|server| server.address)));
-        sign_in
+        let portal = Portal::open(&fleet.nodes, plan::sign_in_port(&fleet.nodes, options.port)).await;
+        let portal = portal.map_err(|error| Failure::with_cause("cannot open the portal", error))?;
+        samples::show(&fleet).await?;
+        portal.wait_for_contents().await;
+        print(show::suggestions(&fleet, &portal));
+        Some(portal)
     };
     let _clients = (options.traffic || !options.incident.is_empty())
         .then(|| traffic::start(&fleet.nodes, &fleet.incidents));
@@ -130,13 +127,6 @@ async fn run_fleet(options: &DemoOptions) -> Result<(), Failure> {
         Err(error) = repairs::stage_and_repair(&mut fleet) => Err(Failure::with_cause("cannot stage the incident", error)),
         () = tokio::time::sleep(options.for_time.unwrap_or(Duration::MAX)) => Ok(()),
     }
-}
-
-/// Fills the portal, and starts the server that signs people in to it.
-async fn open_portal(fleet: &fleet::Fleet, base: Option<u16>) -> io::Result<SignInServer> {
-    let home = fleet.edge(EU_CENTRAL.name).ok_or_else(|| io::Error::other("no node is in the EU"))?;
-    portal::fill(home, &fleet.nodes).await?;
-    SignInServer::start(plan::sign_in_port(&fleet.nodes, base), home.admin).await
 }
 
 /// Parses a duration such as `30s`, `5m` or `30`, which is in seconds.

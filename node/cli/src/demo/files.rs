@@ -15,7 +15,7 @@ use super::backend::Backend;
 use super::incidents::Incidents;
 use super::models::provider_table;
 use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant, ZONE};
-use super::shop::DESCRIPTIONS;
+use super::{portal, shop};
 
 /// Writes the fleet document, the plans, the tenant documents and their files to `documents`.
 pub(super) fn write_documents(
@@ -37,10 +37,11 @@ pub(super) fn write_documents(
             + incidents.fleet_tables()
             + &format!("\n[dns]\nzone = \"{ZONE}\"\nname_servers = [\"ns.test\"]\n"),
     )?;
-    fs::create_dir_all(directory.join("documents/apis"))?;
-    DESCRIPTIONS
-        .iter()
-        .try_for_each(|(path, text)| fs::write(directory.join("documents").join(path), text))?;
+    for (path, text) in NAMED_FILES {
+        let file = directory.join("documents").join(path);
+        file.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(file, text)?;
+    }
     let plans = directory.join("documents/plans");
     fs::create_dir_all(&plans)?;
     PLANS.iter().try_for_each(|(name, text)| fs::write(plans.join(format!("{name}.toml")), text))?;
@@ -65,9 +66,8 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
     };
     let tenants = TENANTS.iter().map(|tenant| format!("tenants/{}.toml", tenant.id));
     let plans = PLANS.iter().map(|(name, _)| format!("plans/{name}.toml"));
-    let descriptions = DESCRIPTIONS.iter().map(|(path, _)| (*path).to_owned());
-    let documents =
-        iter::once("fleet.toml".to_owned()).chain(descriptions).chain(plans).chain(tenants).map(signed);
+    let files = NAMED_FILES.iter().map(|(path, _)| (*path).to_owned());
+    let documents = iter::once("fleet.toml".to_owned()).chain(files).chain(plans).chain(tenants).map(signed);
     let prepared = |node: &Node| {
         let name = node.name.parse().map_err(io::Error::other)?;
         Ok(PreparedNode { name, data: node.home.join("data"), is_voter: node.is_seed })
@@ -113,3 +113,5 @@ fn pool(key: &str, region: &str, backends: &[Backend]) -> String {
 pub(super) const MESH: &str = "demo";
 /// The file with the private key of the signer.
 pub(super) const SIGNER_KEY: &str = "signer.key";
+/// The path and the text of each file that documents name.
+const NAMED_FILES: [(&str, &str); 3] = [shop::ORDERS_DESCRIPTION, shop::STOCK_DESCRIPTION, portal::LOGO];

@@ -6,30 +6,80 @@ use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
+use graticule_local_fleet::{EU_CENTRAL, Node};
 use graticule_node_base::text::Hex;
+use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
 use graticule_node_tls::http_client::HttpError;
 use http::{Response, StatusCode, header};
 use rand::RngExt;
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::client::{post, put};
+use crate::output::print_error;
 
 mod contents;
 mod sign_in;
 mod visitor;
 
-pub(super) use contents::fill;
-pub(super) use sign_in::SignInServer;
+use sign_in::SignInServer;
+
+/// The running portal. Dropping it ends the sign-in.
+#[derive(Debug)]
+pub(super) struct Portal {
+    sign_in: SignInServer,
+    filling: Task,
+}
+
+/// The addresses of the node at which people sign in.
+#[derive(Debug, Clone, Copy)]
+struct Home {
+    http: SocketAddr,
+    admin: SocketAddr,
+}
 
 /// Somebody who can sign in.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Person {
-    pub(super) role: &'static str,
+    role: &'static str,
     name: &'static str,
     teams: &'static [&'static str],
+}
+
+impl Portal {
+    /// Begins to fill the portal, and signs people in on `port`, or on any if that is 0.
+    pub(super) async fn open(nodes: &[Node], port: u16) -> io::Result<Self> {
+        let node = nodes.iter().find(|node| node.region == EU_CENTRAL.name);
+        let node = node.ok_or_else(|| io::Error::other("no node is in the EU"))?;
+        let home = Home { http: node.http, admin: node.admin };
+        let edges: Vec<_> = nodes.iter().map(|node| node.http).collect();
+        let sign_in = SignInServer::start(port, home.admin).await?;
+        let filling = task::spawn("demo portal", async move {
+            if let Err(error) = Box::pin(contents::fill(home, &edges)).await {
+                print_error(format_args!("cannot fill the portal: {error}"));
+            }
+        });
+        Ok(Self { sign_in, filling })
+    }
+
+    /// Waits for a limited time, because changes of documents can take minutes on a busy machine.
+    pub(super) async fn wait_for_contents(&self) {
+        let deadline = Instant::now() + CONTENTS_WAIT_MAX;
+        while self.is_filling() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn is_filling(&self) -> bool {
+        !self.filling.has_ended()
+    }
+
+    /// Returns the address that signs a person in.
+    pub(super) fn url_for(&self, person: Person) -> String {
+        format!("http://{}/{}", self.sign_in.address, person.role)
+    }
 }
 
 /// Writes the secret from which the keys of sessions derive.
@@ -97,7 +147,7 @@ const OTHER_DEVELOPER: Person = Person { role: "developer", name: "Developer B",
 /// The name and the text of the tenant's plan.
 pub(super) const PLAN: (&str, &str) = (
     "api",
-    r#"version = 1
+    r##"version = 1
 pools = "app"
 access = "consumers"
 
@@ -123,8 +173,14 @@ openapi = { file = "apis/stock.json", validate = "block", scope = "stock" }
 [portal]
 host = "{id}.portal.localhost"
 title = "Lamp Shop Developers"
-"#,
+logo = "brand/logo.svg"
+colour = "#0f766e"
+"##,
 );
+/// The path of the portal's logo among the documents, and its text.
+pub(super) const LOGO: (&str, &str) = ("brand/logo.svg", include_str!("logo.svg"));
 
+const CONTENTS_WAIT_MAX: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPTS_MAX: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -21,9 +21,9 @@ pub(super) fn answer(path: &str) -> Option<Response<Full<Bytes>>> {
 
 pub(super) const HOST: &str = "berlin.example";
 pub(super) const ORDERS_PATH: &str = "/shop/orders";
-/// The path of each description among the documents, and its text.
-pub(super) const DESCRIPTIONS: [(&str, &str); 2] =
-    [("apis/shop.json", include_str!("shop.json")), ("apis/stock.json", include_str!("stock.json"))];
+/// The path of a description among the documents, and its text.
+pub(super) const ORDERS_DESCRIPTION: (&str, &str) = ("apis/shop.json", include_str!("shop.json"));
+pub(super) const STOCK_DESCRIPTION: (&str, &str) = ("apis/stock.json", include_str!("stock.json"));
 
 /// The tenant's residency, and the tables that follow it.
 pub(super) const RULES: &str = r#"allow = ["set:EU"]

@@ -1,7 +1,5 @@
 //! The output of the demo: its processes and addresses, and commands to try.
 
-use std::net::SocketAddr;
-
 use graticule_local_fleet::Node;
 use serde_json::{Value, json};
 
@@ -9,7 +7,8 @@ use super::backend::Backend;
 use super::fleet::Fleet;
 use super::models::{CHAT_BODY, CHAT_PATH, HOST};
 use super::plan::{REGIONS, TENANTS, Tenant, ZONE};
-use super::{portal, shop};
+use super::portal::{ADMIN, DEVELOPER, Portal, TENANT};
+use super::shop;
 use crate::Failure;
 use crate::output::table;
 
@@ -78,12 +77,12 @@ fn backend_table(backends: &[Backend]) -> String {
     table(&["BACKENDS OF", "ADDRESSES"], &rows)
 }
 
-/// Returns commands to try, and the links to the portal if `sign_in` serves them.
-pub(super) fn suggestions(fleet: &Fleet, sign_in: Option<SocketAddr>) -> String {
+/// Returns commands to try, and the links to the portal.
+pub(super) fn suggestions(fleet: &Fleet, portal: &Portal) -> String {
     let (Some(eu), Some(us)) = (fleet.edge("eu-central"), fleet.edge("us-east")) else {
         return String::new();
     };
-    let mut paragraphs = vec![
+    let paragraphs = [
         try_requests(fleet, us),
         try_dns(fleet),
         try_budget(us),
@@ -94,8 +93,8 @@ pub(super) fn suggestions(fleet: &Fleet, sign_in: Option<SocketAddr>) -> String 
         try_change(fleet, eu),
         try_outage(fleet, eu),
         try_incidents(fleet),
+        try_portal(portal),
     ];
-    paragraphs.extend(sign_in.map(try_portal));
     format!("\n{}\n\nCtrl-C ends everything and leaves nothing behind.", paragraphs.join("\n\n"))
 }
 
@@ -166,14 +165,13 @@ fn try_sign_up(Node { admin, .. }: &Node, Node { http, .. }: &Node) -> String {
     )
 }
 
-fn try_portal(sign_in: SocketAddr) -> String {
-    let [developer, admin] =
-        [portal::DEVELOPER, portal::ADMIN].map(|person| format!("http://{sign_in}/{}", person.role));
+fn try_portal(portal: &Portal) -> String {
+    let [developer, admin] = [DEVELOPER, ADMIN].map(|person| portal.url_for(person));
+    let when = if portal.is_filling() { ", in a moment; it is still being filled" } else { "" };
     format!(
-        "Open the developer portal of the tenant {tenant} in a browser:
+        "Open the developer portal of the tenant {TENANT} in a browser{when}:
   {developer}   # read and try its APIs; see your keys, usage and calls
-  {admin}       # approve an open request for access; see where requests were served",
-        tenant = portal::TENANT,
+  {admin}       # approve an open request for access; see where requests were served"
     )
 }
 

@@ -1,13 +1,13 @@
 //! Fills the demo's portal as its users would: with applications, requests for access, keys and calls.
 
 use std::io;
+use std::net::SocketAddr;
 
 use futures_util::future::{try_join, try_join_all};
-use graticule_local_fleet::Node;
 use http::{HeaderName, header};
 
 use super::visitor::Visitor;
-use super::{ADMIN, API_HOST, DEVELOPER, OTHER_DEVELOPER, Person, sign_up};
+use super::{ADMIN, API_HOST, DEVELOPER, Home, OTHER_DEVELOPER, Person, sign_up};
 use crate::client::get;
 
 /// An application, with the scope that it has been granted.
@@ -24,15 +24,15 @@ struct Application {
     calls: &'static [(&'static str, usize)],
 }
 
-/// Creates the tenant and its applications at `home`, and lets them call all `nodes`.
-pub(in crate::demo) async fn fill(home: &Node, nodes: &[Node]) -> io::Result<()> {
+/// Creates the tenant and its applications at `home`, and lets them call all `edges`.
+pub(super) async fn fill(home: Home, edges: &[SocketAddr]) -> io::Result<()> {
     sign_up(home.admin).await?;
     let admin = Visitor::sign_in(home, ADMIN).await?;
-    let applications = APPLICATIONS.iter().map(|application| add(application, &admin, home, nodes));
+    let applications = APPLICATIONS.iter().map(|application| add(application, &admin, home, edges));
     try_join_all(applications).await.map(drop)
 }
 
-async fn add(application: &Application, admin: &Visitor, home: &Node, nodes: &[Node]) -> io::Result<()> {
+async fn add(application: &Application, admin: &Visitor, home: Home, edges: &[SocketAddr]) -> io::Result<()> {
     let Application { owner, name, description, scope, reason, open_request, calls } = application;
     let developer = Visitor::sign_in(home, *owner).await?;
     let team = owner.teams.first().copied().unwrap_or_default();
@@ -47,15 +47,15 @@ async fn add(application: &Application, admin: &Visitor, home: &Node, nodes: &[N
     }
     let paths = calls.iter().flat_map(|(path, count)| std::iter::repeat_n(*path, *count));
     for path in paths {
-        try_join_all(nodes.iter().map(|node| call(node, path, &key))).await?;
+        try_join_all(edges.iter().map(|edge| call(*edge, path, &key))).await?;
     }
     Ok(())
 }
 
 /// Some of the calls are meant to be refused, so any response will do.
-async fn call(node: &Node, path: &str, key: &str) -> io::Result<()> {
+async fn call(edge: SocketAddr, path: &str, key: &str) -> io::Result<()> {
     let headers = [(header::HOST, API_HOST), (HeaderName::from_static("x-api-key"), key)];
-    get(&node.http.to_string(), path, &headers).await.map(drop).map_err(io::Error::other)
+    get(&edge.to_string(), path, &headers).await.map(drop).map_err(io::Error::other)
 }
 
 static APPLICATIONS: [Application; 2] = [

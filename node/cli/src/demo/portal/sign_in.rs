@@ -18,14 +18,14 @@ use super::{ADMIN, DEVELOPER, link};
 
 /// Redirects `/developer` and `/admin` to the portal, until it is dropped.
 #[derive(Debug)]
-pub(in crate::demo) struct SignInServer {
-    pub(in crate::demo) address: SocketAddr,
+pub(super) struct SignInServer {
+    pub(super) address: SocketAddr,
     _accepting: Task,
 }
 
 impl SignInServer {
     /// Listens on `port`, or on any if that is 0. The links come from the admin API at `admin`.
-    pub(in crate::demo) async fn start(port: u16, admin: SocketAddr) -> io::Result<Self> {
+    pub(super) async fn start(port: u16, admin: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let address = listener.local_addr()?;
         let accepting = task::spawn("demo sign-in", async move {

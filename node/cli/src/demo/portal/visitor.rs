@@ -3,10 +3,9 @@
 use std::io;
 
 use bytes::Bytes;
-use graticule_local_fleet::Node;
 use http::{HeaderName, Response, header};
 
-use super::{PORTAL_HOST, Person, link, succeed};
+use super::{Home, PORTAL_HOST, Person, link, succeed};
 use crate::client::{get, post};
 
 /// A session at one node.
@@ -19,9 +18,9 @@ pub(super) struct Visitor {
 }
 
 impl Visitor {
-    pub(super) async fn sign_in(node: &Node, person: Person) -> io::Result<Self> {
-        let address = node.http.to_string();
-        let url: http::Uri = link(node.admin, person).await?.parse().map_err(io::Error::other)?;
+    pub(super) async fn sign_in(home: Home, person: Person) -> io::Result<Self> {
+        let address = home.http.to_string();
+        let url: http::Uri = link(home.admin, person).await?.parse().map_err(io::Error::other)?;
         let target = url.path_and_query().map_or("/", |target| target.as_str());
         let host = [(header::HOST, PORTAL_HOST)];
         let signed_in = succeed(url.path(), || get(&address, target, &host)).await?;
