@@ -15,7 +15,7 @@ ingress.certificates = "certificates"
 ingress.tcp = ["{address}:5432"]
 ingress.trusted = ["127.0.0.0/8"]
 geo.overrides = { "198.51.100.0/24" = "IE" }
-otlp = { endpoint = "http://127.0.0.1:3001", signals = ["traces", "logs"], country = "DE", traces_share = 1.0 }
+otlp = { endpoint = "http://127.0.0.1:3001", signals = ["traces", "logs"], country = "DE", traces_percent = 100 }
 """
 GERMAN = 'residency.allow = ["country:DE"]'
 ROUTES = """route = [
@@ -29,8 +29,8 @@ BY_RULE = """residency = { allow = ["country:DE"], unknown = "home", home = "eu-
 route = [{ path_prefix = "/irish", residency = { allow = ["country:IE"] } }]"""
 MODELS = f"""{GERMAN}
 access = "anyone"
-models.chat = ["near/small"]
-route = [{{ path_prefix = "/v1", model = true }}]"""
+models.chat.targets = ["near/small"]
+route = [{{ path_prefix = "/v1", model_api = true }}]"""
 PROVIDER = 'providers.near = { api = "openai", url = "http://127.0.0.1:3001/v1", countries = ["country:DE"] }\n'
 
 

@@ -47,7 +47,7 @@ pub struct Recorder {
     node: NodeName,
     queue: Arc<EvidenceQueue>,
     directory: Directory,
-    /// Only jobs of `writing` take the lock.
+    /// Only jobs of `writing` take the lock. That has the normal priority, because a save that waits lengthens a gap.
     writer: Arc<Mutex<Writer>>,
     writing: Background,
     /// Builds reports, which must not delay the saving.
@@ -103,7 +103,7 @@ impl Recorder {
             queue: Arc::clone(queue),
             directory,
             writer: Arc::new(Mutex::new(writer)),
-            writing: Background::start("evidence", threads)?,
+            writing: Background::start_urgent("evidence", threads)?,
             reading: Background::start("reports", threads)?,
             turn: tokio::sync::Mutex::default(),
             view: OnceLock::new(),
@@ -114,6 +114,8 @@ impl Recorder {
         });
         // The writer logs a failure, and repeats this with each step.
         drop(timeout(DISK_TIMEOUT, recorder.with_writer(Writer::open)).await);
+        // If the clock is behind the chain, the time of records goes on from now.
+        recorder.now_s();
         Ok(recorder)
     }
 
