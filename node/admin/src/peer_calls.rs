@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use graticule_gossip_core::{NodeName, RegionName};
+use graticule_gossip_core::NodeName;
 use graticule_node_config::config::AdminRole;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
-use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use graticule_node_tls::identity::PeerIdentity;
 use serde::Serialize;
 
 use super::problems::for_peer;
 use super::purge::{self, Order};
+use super::regional::{permits_all_data, split_regional};
 use super::remote::send;
 use super::{
     AdminState, applications, backend_probes, cordon, current_rules, demand, disconnect, drain, evidence,
@@ -130,18 +130,7 @@ async fn answer_by_feature(state: &Arc<AdminState>, call: &AdminCall) -> Option<
     webhooks::answer_peer(state, &call.path).await
 }
 
-/// Returns a path that only nodes of the regions which permit all of a tenant's requests may call. `rest` follows the id.
-pub(super) fn regional_path(tenant: &TenantId, rest: &str) -> String {
-    format!("{REGIONAL_PATH}{tenant}/{rest}")
-}
-
-/// Returns the tenant and the rest of a [`regional_path`].
-pub(super) fn split_regional(path: &str) -> Option<(TenantId, &str)> {
-    let (tenant, rest) = path.strip_prefix(REGIONAL_PATH)?.split_once('/')?;
-    Some((tenant.parse().ok()?, rest))
-}
-
-/// Refuses a call for a [`regional_path`] by the certificate of the peer, also one that this node is to forward. A node
+/// Refuses a call for a [regional path](crate::regional::regional_path) by the certificate of the peer, also one that this node is to forward. A node
 /// of its own region may be the one that forwards, and has then checked the caller.
 pub(super) fn refusal_by_region(
     state: &AdminState,
@@ -168,12 +157,6 @@ pub(super) fn refusal_by_region(
     let detail =
         format!("by the documents of `{}`, {} may not have the data of `{id}`", state.node, peer.region);
     Some(for_peer(&problem(409, "outside-regions", "Outside the tenant's regions", detail)))
-}
-
-/// Returns whether all rules of a tenant permit a region, for every path and every client.
-pub(super) fn permits_all_data(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
-    let region = policy.fleet.region_by_name(region);
-    region.is_some_and(|region| tenant.permissions().all(|permission| permission.all.contains(region)))
 }
 
 /// Returns whether a call needs no token, or has its token checked by the module that responds.
@@ -208,5 +191,3 @@ async fn forward(state: &AdminState, node: &NodeName, call: AdminCall) -> AdminA
 fn success(body: &impl Serialize) -> AdminAnswer {
     AdminAnswer { status: 200, body: serde_json::to_vec(body).unwrap_or_default().into() }
 }
-
-const REGIONAL_PATH: &str = "/v1/regional/";

@@ -7,9 +7,7 @@ use std::rc::Rc;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-use graticule_gossip_core::RegionName;
 use graticule_node_control::issuers::Dialer;
-use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use graticule_node_portal::Providers;
 use graticule_node_portal_core::route::{Route, Unrouted};
 use graticule_node_portal_core::seal::Keys;
@@ -19,14 +17,16 @@ use graticule_node_state::{PortalRequest, PortalResponse};
 use http::{Method, header};
 
 use crate::AdminState;
+use crate::portal_secrets::{self, keys_of};
+use crate::regional::find_tenant;
 
 mod apis;
 mod files;
 mod forms;
 mod listings;
+mod outcome;
 mod relay;
 mod reply;
-mod secrets;
 mod sign_in;
 mod tenant_pages;
 mod traffic;
@@ -34,14 +34,12 @@ mod visit;
 
 pub(crate) use relay::answer_peer;
 use reply::{Failure, Reply};
-pub(crate) use secrets::keys_of;
-pub(crate) use visit::Origin;
 use visit::{Member, Visit};
 
 /// What a node needs to serve portals.
 #[derive(Debug)]
 pub struct PortalServer {
-    secrets: secrets::Directory,
+    pub(crate) secrets: portal_secrets::Directory,
     threads: Threads,
     /// It starts with the first request, and keeps visitors from delaying the admin API.
     background: OnceLock<Option<Background>>,
@@ -54,12 +52,20 @@ impl PortalServer {
     /// Creates a server. `secrets` is the directory of `backends.secrets`.
     pub fn new(secrets: Option<PathBuf>, threads: Threads) -> Self {
         Self {
-            secrets: secrets::Directory::new(secrets),
+            secrets: portal_secrets::Directory::new(secrets),
             threads,
             background: OnceLock::new(),
             relay: relay::Relay::default(),
             warned_s: AtomicU64::new(0),
         }
+    }
+
+    /// Returns the thread for the work of portals, or `fallback` if that cannot be started.
+    pub(crate) fn background<'s>(&'s self, fallback: &'s Background) -> &'s Background {
+        self.background
+            .get_or_init(|| Background::start("portal", self.threads).ok())
+            .as_ref()
+            .unwrap_or(fallback)
     }
 }
 
@@ -100,7 +106,7 @@ async fn respond(state: Arc<AdminState>, providers: &Providers, request: PortalR
         Ok(reply) => reply,
         Err(failure) => {
             let frame = member.as_ref().map_or_else(|| visit.frame(), Member::frame);
-            failure.render(&visit, frame, request.request_id).await
+            visit.error_page(failure, frame, request.request_id).await
         }
     };
     reply.finish()
@@ -159,22 +165,8 @@ async fn serve_member(member: &Member, route: Route, request: &PortalRequest) ->
     }
 }
 
-/// Returns the tenant that has this id now, with the documents that it is part of.
-pub(crate) fn find_tenant(state: &AdminState, id: &TenantId) -> Option<(Arc<Policy>, Arc<Tenant>)> {
-    let policy = Arc::clone(&state.shared.snapshot().policy);
-    let tenant = Arc::clone(policy.tenant(policy.tenant_by_id(id)?)?);
-    Some((policy, tenant))
-}
-
-/// Returns whether the nodes of a region may serve a tenant's portal, and know the names of its users.
-pub(crate) fn is_permitted(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
-    policy.fleet.region_by_name(region).is_some_and(|region| tenant.portal_regions().contains(region))
-}
-
 fn background(state: &AdminState) -> &Background {
-    let server = &state.portal;
-    let own = server.background.get_or_init(|| Background::start("portal", server.threads).ok());
-    own.as_ref().unwrap_or(&state.background)
+    state.portal.background(&state.background)
 }
 
 /// Returns bytes that nobody can predict, which the generators of `World` do not promise.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use graticule_node_policy::policy::{ApiKeyDigest, Digest};
 use serde_json::{Value, json};
 
+use crate::edit::teams::{REQUESTED, SCOPES, TEAM, team_of};
 use crate::edit::{Action, Edit, Target, consumers};
 use crate::json::Object;
 use crate::revocation::{digest_of, seconds};
@@ -122,33 +123,6 @@ pub fn key_id(digest: &ApiKeyDigest) -> String {
     format!("key-{:016x}", digest.fingerprint())
 }
 
-/// Gives the consumer `new` what `old` has as an application. Without its team, its keys would open more routes.
-pub(crate) fn keep_team(new: &mut Object, old: &Object) {
-    if team_of(old).is_none() {
-        return;
-    }
-    for key in [TEAM, REQUESTED, SCOPES] {
-        if let Some(kept) = old.get(key) {
-            new.entry(key).or_insert_with(|| kept.clone());
-        }
-    }
-}
-
-/// Gives the `consumers` of the tenant `new` the applications of `old`, of which its sender may know nothing.
-pub(crate) fn keep_applications(new: &mut Object, old: &Object) {
-    let Some(Value::Object(all)) = new.get_mut(CONSUMERS) else { return };
-    for (name, application) in consumers(old).filter(|(_, consumer)| team_of(consumer).is_some()) {
-        if let Value::Object(listed) = all.entry(name.as_str()).or_insert_with(|| application.clone().into())
-        {
-            keep_team(listed, application);
-        }
-    }
-}
-
-fn team_of(consumer: &Object) -> Option<&str> {
-    consumer.get(TEAM)?.as_str()
-}
-
 /// The scopes of an application.
 struct Scopes<'a> {
     granted: BTreeSet<&'a str>,
@@ -260,9 +234,6 @@ fn without_key(mut keys: Vec<Value>, id: &str) -> Result<Vec<Value>, Application
 }
 
 const CONSUMERS: &str = "consumers";
-const TEAM: &str = "team";
-const SCOPES: &str = "scopes";
-const REQUESTED: &str = "requested";
 const KEYS: &str = "keys";
 const DIGEST: &str = "digest";
 const EXPIRES: &str = "expires";

@@ -4,11 +4,12 @@ use graticule_node_policy::policy::HostPattern;
 use serde_json::Value;
 
 use crate::apis;
-use crate::applications;
 use crate::domains::{self, DOMAINS, HOST, PROOFS};
 use crate::json::{InvalidValue, Object, merge, without_nulls};
 use crate::pointer::child;
 use crate::values;
+
+pub(crate) mod teams;
 
 /// A change of a tenant, of one of its domains or consumers, or of one of their keys.
 #[derive(Debug, Clone, PartialEq)]
@@ -150,9 +151,9 @@ impl Target {
             && *self == Self::Tenant
         {
             apis::keep_uploaded(&mut new, old);
-            applications::keep_applications(&mut new, old);
+            teams::keep_applications(&mut new, old);
         } else if let Some(old) = old {
-            applications::keep_team(&mut new, old);
+            teams::keep_team(&mut new, old);
         }
         for (key, kept) in old.map(|old| values::for_plan_of(&new, old)).unwrap_or_default() {
             if values::KEPT.contains(&key.as_str()) {

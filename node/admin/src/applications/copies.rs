@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::placement::{Candidates, Placement, Receipts, Role};
 use super::store::{self, Owner, with_files};
-use crate::peer_calls::{regional_path, split_regional};
+use crate::regional::{regional_path, split_regional};
 use crate::{AdminState, remote};
 
 /// Returns the names that this node and the tenant's keepers have, and the nodes that have not told theirs.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::store::{Files, Owner};
 use crate::AdminState;
-use crate::peer_calls::permits_all_data;
+use crate::regional::permits_all_data;
 
 /// The live nodes that may have the names of a tenant.
 #[derive(Debug)]

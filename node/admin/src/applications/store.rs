@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::now_ms;
 use crate::AdminState;
-use crate::peer_calls::permits_all_data;
+use crate::regional::permits_all_data;
 
 /// The names that a node keeps for portals. It has no thread and no index until they are first needed.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::placement::{Placement, Receipts};
 use super::store::with_files;
 use super::*;
-use crate::peer_calls::regional_path;
+use crate::regional::regional_path;
 use crate::tests::{member, state};
 
 /// Returns `node-1` in `eu`, which has a name of the tenant `acme`. That may be in `eu` only.

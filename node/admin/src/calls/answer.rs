@@ -13,8 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::peer_calls::{regional_path, split_regional};
 use crate::problems::{bad_query, for_peer, panicked};
+use crate::regional::{regional_path, split_regional};
 use crate::{AdminState, problem};
 
 /// What a node can be asked for.

@@ -1,49 +1,16 @@
 //! Handles the forms that change applications: applies them here or at a node that can sign, and shows the result.
 
-use graticule_node_portal_core::applications::{AccessState, Command, Field};
+use graticule_node_portal_core::applications::AccessState;
 use graticule_node_portal_core::form::{Attempt, Fields, Mistake};
 use graticule_node_portal_core::route::Action;
 use graticule_node_portal_core::view::IssuedKeyPage;
 use graticule_node_state::PortalRequest;
-use serde::{Deserialize, Serialize};
 
+use super::outcome::{Outcome, apply};
 use super::reply::{Failure, Reply};
 use super::visit::Member;
 use super::{apis, listings, relay};
 use crate::applications::{self, Error};
-
-/// What has become of a form. Nodes send it to each other.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Outcome {
-    Applied {
-        application: String,
-        /// The secret of a new key.
-        key: Option<String>,
-        is_granted: bool,
-        is_confirmed: bool,
-    },
-    Invalid {
-        #[serde(with = "FieldName")]
-        field: Field,
-        message: String,
-    },
-    Failed {
-        status: u16,
-        message: String,
-    },
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Field")]
-enum FieldName {
-    Name,
-    Description,
-    Team,
-    Scopes,
-    Reason,
-    Label,
-    Expiry,
-}
 
 pub(super) async fn submit(
     member: &Member,
@@ -63,20 +30,6 @@ pub(super) async fn submit(
         Failure::from(Error::ReadOnly).into()
     };
     conclude(member, action, fields, outcome).await
-}
-
-/// Applies a command at this node.
-pub(super) async fn apply(member: &Member, command: Command) -> Outcome {
-    match Box::pin(applications::apply(&member.visit.state, &member.actor(), command)).await {
-        Ok(applied) => Outcome::Applied {
-            application: applied.application,
-            key: applied.key.map(|key| key.secret),
-            is_granted: applied.is_granted,
-            is_confirmed: applied.unconfirmed_nodes.is_empty(),
-        },
-        Err(Error::Invalid { field, message }) => Outcome::Invalid { field, message },
-        Err(error) => Failure::from(error).into(),
-    }
 }
 
 async fn conclude(
@@ -132,10 +85,4 @@ async fn show_key(
         IssuedKeyPage { application: &application, secret: &secret, apis: &apis, is_confirmed }.render(frame)
     });
     Ok(Reply::page(rendering.await?))
-}
-
-impl From<Failure> for Outcome {
-    fn from(failure: Failure) -> Self {
-        Self::Failed { status: failure.status, message: failure.message }
-    }
 }

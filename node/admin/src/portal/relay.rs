@@ -18,12 +18,14 @@ use graticule_node_state::PortalRequest;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::forms::{self, Outcome};
+use super::outcome::{self, Outcome};
+use super::random;
 use super::reply::Failure;
-use super::visit::{Member, Origin, Visit};
-use super::{find_tenant, is_permitted, keys_of, random};
-use crate::peer_calls::{regional_path, split_regional};
+use super::visit::{Member, Visit};
+use crate::portal_origin::Origin;
+use crate::portal_secrets::keys_of;
 use crate::problems::for_peer;
+use crate::regional::{find_tenant, is_permitted, regional_path, split_regional};
 use crate::{AdminState, applications, problem, remote};
 
 mod ledger;
@@ -221,7 +223,7 @@ async fn apply(visit: &Visit, keys: &Keys, form: &Form) -> Result<Outcome, Failu
     member.authorize(&route)?;
     let Route::Change(action) = route else { return Err(Failure::not_found()) };
     let command = action.command(&member.read_form(form.body.as_bytes())?, visit.now_s);
-    Ok(forms::apply(&member, command.map_err(|mistake| Failure::new(422, mistake.message))?).await)
+    Ok(outcome::apply(&member, command.map_err(|mistake| Failure::new(422, mistake.message))?).await)
 }
 
 const NO_SIGNER: &str = "Nothing was changed, because no node that can sign changes is within reach. Try again later. If it \

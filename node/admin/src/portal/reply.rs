@@ -4,12 +4,11 @@ use bytes::Bytes;
 use graticule_node_api::Problem;
 use graticule_node_portal_core::assets::content_security_policy;
 use graticule_node_portal_core::route::Unrouted;
-use graticule_node_portal_core::view::{ErrorPage, Frame};
 use graticule_node_state::PortalResponse;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 
-use super::visit::Visit;
 use crate::applications;
+use crate::portal_secrets::NoFleetSecret;
 
 /// A response that lacks the usual headers.
 #[derive(Debug)]
@@ -22,7 +21,7 @@ pub(super) struct Failure {
     /// Full sentences for the user.
     pub(super) message: String,
     /// The value of the header `Allow`.
-    allow: Option<&'static str>,
+    pub(super) allow: Option<&'static str>,
 }
 
 impl Reply {
@@ -82,24 +81,6 @@ impl Failure {
     pub(super) fn internal() -> Self {
         Self::new(500, "The node has an internal error. Try again, and tell the operator if it persists.")
     }
-
-    pub(super) async fn render(self, visit: &Visit, frame: Frame, request_id: Option<String>) -> Reply {
-        let Self { status, message, allow } = self;
-        let frame = Frame { done: None, ..frame };
-        let rendering = visit.in_background(move || {
-            ErrorPage { status, message: &message, request_id: request_id.as_deref() }.render(&frame)
-        });
-        let reply = match rendering.await {
-            Ok(html) => Reply::page(html).with_status(status),
-            Err(failure) => {
-                Reply::new("text/plain; charset=utf-8", failure.message).with_status(failure.status)
-            }
-        };
-        match allow {
-            Some(allow) => reply.with_header(header::ALLOW, allow),
-            None => reply,
-        }
-    }
 }
 
 impl From<Unrouted> for Failure {
@@ -110,6 +91,12 @@ impl From<Unrouted> for Failure {
                 Self { allow: Some(allow), ..Self::new(405, format!("This address accepts only {allow}.")) }
             }
         }
+    }
+}
+
+impl From<NoFleetSecret> for Failure {
+    fn from(error: NoFleetSecret) -> Self {
+        Self::new(503, format!("The portal is not set up yet. Tell its operator that {error}."))
     }
 }
 

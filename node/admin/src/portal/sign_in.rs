@@ -15,7 +15,8 @@ use http::{Method, header};
 
 use super::reply::{Failure, Reply};
 use super::visit::{Member, Visit, cookie};
-use super::{background, random, secrets};
+use super::{background, random};
+use crate::portal_secrets;
 
 /// Why the page for signing in is shown.
 enum Occasion {
@@ -150,7 +151,7 @@ async fn identify(
 
 async fn client_secret(visit: &Visit, settings: &SignIn) -> Result<Option<String>, Failure> {
     let Some(id) = settings.secret(&visit.tenant.id) else { return Ok(None) };
-    secrets::client_secret(&visit.state, &visit.tenant, &id).await.map(Some).map_err(|error| {
+    portal_secrets::client_secret(&visit.state, &visit.tenant, &id).await.map(Some).map_err(|error| {
         if may_warn(visit) {
         tracing::warn!(tenant = %visit.tenant.id, %error, "cannot read the file of `portal.sign_in.secret`");
         }

@@ -7,14 +7,15 @@ use graticule_node_portal_core::form::{Done, Fields};
 use graticule_node_portal_core::route::Route;
 use graticule_node_portal_core::seal::{Keys, Sealed};
 use graticule_node_portal_core::session::{CookieName, Session};
-use graticule_node_portal_core::view::{Frame, User};
+use graticule_node_portal_core::view::{ErrorPage, Frame, User};
 use graticule_node_state::PortalRequest;
 use http::header;
 
-use super::reply::Failure;
+use super::reply::{Failure, Reply};
 use super::{background, random};
 use crate::AdminState;
 use crate::applications::Actor;
+use crate::portal_origin::Origin;
 
 /// A request for the portal of a tenant, by anyone.
 #[derive(Clone)]
@@ -36,13 +37,6 @@ pub(super) struct Member {
     /// The value of the cookie.
     pub(super) sealed_session: String,
     session: Session,
-}
-
-/// The scheme and port by which a browser reaches the fleet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Origin {
-    pub(crate) is_secure: bool,
-    pub(crate) port: Option<u16>,
 }
 
 impl Visit {
@@ -78,6 +72,29 @@ impl Visit {
 
     pub(super) fn seal<T: Sealed>(&self, keys: &Keys, value: &T) -> Result<String, Failure> {
         keys.seal(value, self.now_s, random()?).ok_or_else(Failure::internal)
+    }
+
+    pub(super) async fn error_page(
+        &self,
+        failure: Failure,
+        frame: Frame,
+        request_id: Option<String>,
+    ) -> Reply {
+        let Failure { status, message, allow } = failure;
+        let frame = Frame { done: None, ..frame };
+        let rendering = self.in_background(move || {
+            ErrorPage { status, message: &message, request_id: request_id.as_deref() }.render(&frame)
+        });
+        let reply = match rendering.await {
+            Ok(html) => Reply::page(html).with_status(status),
+            Err(failure) => {
+                Reply::new("text/plain; charset=utf-8", failure.message).with_status(failure.status)
+            }
+        };
+        match allow {
+            Some(allow) => reply.with_header(header::ALLOW, allow),
+            None => reply,
+        }
     }
 
     /// Runs work that grows with the tenant's data, such as rendering, off the control runtime.
@@ -150,34 +167,6 @@ impl Member {
     }
 }
 
-impl Origin {
-    pub(crate) fn with_host(self, host: &str) -> String {
-        let (scheme, usual_port) = if self.is_secure { ("https", 443) } else { ("http", 80) };
-        match self.port.filter(|port| *port != usual_port) {
-            Some(port) => format!("{scheme}://{host}:{port}"),
-            None => format!("{scheme}://{host}"),
-        }
-    }
-}
-
 pub(super) fn cookie(request: &PortalRequest, name: CookieName) -> Option<&str> {
     request.headers.get_all(header::COOKIE).iter().find_map(|header| name.find(header.as_bytes()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn origin_omits_only_the_usual_port_of_its_scheme() {
-        for (is_secure, port, expected) in [
-            (true, None, "https://a.localhost"),
-            (true, Some(443), "https://a.localhost"),
-            (true, Some(80), "https://a.localhost:80"),
-            (false, Some(80), "http://a.localhost"),
-            (false, Some(8_080), "http://a.localhost:8080"),
-        ] {
-            assert_eq!(Origin { is_secure, port }.with_host("a.localhost"), expected);
-        }
-    }
 }

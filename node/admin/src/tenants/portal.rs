@@ -19,8 +19,10 @@ use super::refusal::Refusal;
 use super::resources::Latest;
 use super::writes;
 use crate::AdminState;
-use crate::portal::{Origin, find_tenant, is_permitted, keys_of};
+use crate::portal_origin::Origin;
+use crate::portal_secrets::keys_of;
 use crate::problems::panicked;
+use crate::regional::{find_tenant, is_permitted};
 
 /// Makes a link. Nothing about it is stored or logged.
 pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> Result<Response, Refusal> {

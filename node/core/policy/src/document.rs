@@ -52,7 +52,6 @@ pub use tenant::normalized_prefix;
 pub use tenant::pool::written_backends;
 pub use tenant::{AuthorityFile, ClaimedHost, ClaimedRequests, TenantBody, TenantDocument};
 pub use version_text::with_version;
-pub use written_residency::{WrittenPermission, WrittenResidency, WrittenTable};
 
 pub use crate::digest::Canonical;
 pub use crate::rules::DescriptionUse;

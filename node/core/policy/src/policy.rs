@@ -29,6 +29,7 @@ mod tenant;
 mod tenant_matcher;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod written_residency;
 
 pub use address_mask::AddressMask;
 pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted, QuotaTerms, TopUp};
@@ -62,6 +63,8 @@ pub use tenant::{NamedPools, Succession, Tenant, TenantSettings};
 pub use tenant_matcher::{
     CredentialMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,
 };
+pub(crate) use written_residency::WrittenTables;
+pub use written_residency::{WrittenPermission, WrittenResidency, WrittenTable};
 
 pub use crate::condition::decoded as decoded_query;
 pub use crate::condition::{Content, ContentCondition, CookieMatch, HeaderMatch, QueryMatch, Scheme};

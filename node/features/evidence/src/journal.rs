@@ -11,9 +11,9 @@ use graticule_node_runtime::world::{Disk, DiskFile};
 use serde::{Deserialize, Serialize};
 
 use crate::StoreError;
+use crate::files::read_if_present;
 use crate::frames::{Reader, put_field, put_frame};
 use crate::period::{Heading, OpenPeriod, TenantLife};
-use crate::store::read_if_present;
 
 pub(crate) struct Journal {
     disk: Arc<dyn Disk>,

@@ -11,6 +11,7 @@
 mod activity;
 mod allowance;
 mod error;
+mod files;
 mod frames;
 mod journal;
 mod keys;

@@ -18,6 +18,7 @@ use graticule_node_runtime::world::{Chance, Disk};
 use graticule_node_state::ErasedLives;
 
 use crate::StoreError;
+use crate::files::read_if_present;
 use crate::frames::{Reader, put_field, put_frame};
 use crate::journal::Journal;
 
@@ -180,13 +181,6 @@ impl Directory {
     }
 }
 
-pub(crate) fn read_if_present(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
-    match disk.read(path, FILE_BYTES_MAX) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).map_err(StoreError::at(path)),
-    }
-}
-
 /// Simulations need the same secrets in each run.
 pub(crate) fn new_secret(random: &dyn Chance) -> Result<[u8; 32], StoreError> {
     if let Some(seed) = random.simulated_key_seed() {
@@ -199,4 +193,3 @@ pub(crate) fn new_secret(random: &dyn Chance) -> Result<[u8; 32], StoreError> {
 
 const CHAIN_FILE: &str = "chain";
 const CHAIN_FORMAT: &[u8] = b"graticule-evidence-chain 1\n";
-const FILE_BYTES_MAX: usize = 2 << 30;

@@ -10,7 +10,7 @@ use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{Decision, Rationale, Snapshot};
 use graticule_node_state::{AppliedRule, Handling};
 
-use super::parse::RequestFacts;
+use super::parse::{RequestFacts, is_for_another_life};
 use super::portal;
 use crate::gateway::{Gateway, RequestRecord, RuleCounters, Witness};
 use crate::ingress::{Client, Upload};
@@ -80,7 +80,7 @@ pub(super) fn connection_forwarded(gateway: &Gateway, server_name: &str) -> Opti
 pub(super) fn not_admitted(witness: &Witness, snapshot: &Snapshot, head: &RequestHead) {
     let policy = &snapshot.policy;
     let tenant = policy.tenant_by_id(&head.tenant).and_then(|index| policy.tenant(index));
-    if let Some(tenant) = tenant.filter(|tenant| !super::relayed::is_for_another_life(tenant, head)) {
+    if let Some(tenant) = tenant.filter(|tenant| !is_for_another_life(tenant, head)) {
         let rule = match path::read(head.target.path()) {
             _ if portal::is_announced(&head.headers) => AppliedRule::Portal,
             Ok(path) => AppliedRule::of(tenant, &path.path, head.client),

@@ -14,7 +14,7 @@ use graticule_node_http::path;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::EdgeCaching;
-use graticule_node_policy::policy::Content;
+use graticule_node_policy::policy::{Content, Tenant};
 use graticule_node_routing::decide::ClientTransport;
 use http::uri::PathAndQuery;
 use http::{Method, Version};
@@ -293,6 +293,15 @@ pub(super) fn relayed_request(gateway: &Gateway, head: RequestHead) -> Rc<Upstre
         upgrade_body,
         is_deduplicated: false,
     })
+}
+
+/// Returns whether the edge has the successor of this node's tenant, or its predecessor.
+#[inline]
+pub(super) fn is_for_another_life(tenant: &Tenant, head: &RequestHead) -> bool {
+    match tenant_header::life(&head.headers) {
+        Some(life) => tenant.life.name().map(str::as_bytes) != Some(life),
+        None => tenant.follows_version(head.tenant_version),
+    }
 }
 
 pub(super) fn is_readiness_check(settings: &GatewaySettings, request: &ClientRequest<Upload>) -> bool {

@@ -31,7 +31,6 @@ mod admit;
 mod gate;
 
 use admit::AdmittedRelay;
-pub(super) use admit::is_for_another_life;
 use gate::RelayedGate;
 
 /// An admitted request of another node that has no response yet.

@@ -1,3 +1,5 @@
+//! Tests of the tunnels to peers, and of the calls that arrive through them.
+
 use std::collections::BTreeSet;
 
 use graticule_gossip_core::{Generation, Member, MeshAddress};

@@ -11,17 +11,16 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, listed};
 
-use super::WrittenResidency;
 use super::fleet::FleetDocument;
 use super::tenant::models::ModelsDocument;
 use super::tenant::{
-    ClientRule, PermissionRules, PermittedPlaces, RawContentRule, RouteRules, Rules, TenantDocument,
-    UnknownClientRule, pool,
+    ClientRule, PermissionRules, PermittedPlaces, RawContentRule, RouteRules, Rules, TenantBody,
+    TenantDocument, UnknownClientRule, pool,
 };
 use crate::policy::{
     Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PermittedCountries, PoolIndex, PoolName,
     PoolShare, Portal, Receive, Receiving, Residency, Route, Tenant, TenantSettings, TrafficSplit,
-    UnknownLocation,
+    UnknownLocation, WrittenResidency,
 };
 
 mod model_budgets;
@@ -117,7 +116,7 @@ impl Resolver<'_> {
             routes: routes.into(),
             residency,
             portal,
-            written_residency: WrittenResidency(Some(Arc::clone(&document.body))),
+            written_residency: WrittenResidency(Some(Arc::<TenantBody>::clone(&document.body))),
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),
             pools,
             shared_pool: document.shared_pool().cloned(),

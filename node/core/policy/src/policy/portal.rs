@@ -101,8 +101,7 @@ impl Portal {
         of_routes: impl Iterator<Item = &'r Residency> + Clone,
     ) -> Self {
         let mut all_rules = of_routes.chain([general]);
-        let regions = all_rules.clone().flat_map(regions_with_data).reduce(RegionSet::intersection);
-        let regions = regions.unwrap_or_default();
+        let regions = common_regions(all_rules.clone());
         if regions.is_empty() {
             return Self { residency: Self::nowhere(), regions, ..self };
         }
@@ -146,8 +145,13 @@ impl SignIn {
 }
 
 impl Tenant {
-    /// Returns the regions in which the data of its portal may be. A portal shows calls of all paths and clients, so
-    /// these are the regions that all rules permit. There are none without a portal.
+    /// Returns the regions that are permitted for all paths, and for all clients that are served anywhere.
+    pub fn common_regions(&self) -> RegionSet {
+        common_regions(self.routes.iter().map(|route| &route.residency).chain([&self.residency]))
+    }
+
+    /// Returns the regions in which its portal is served. That shows calls of all paths and clients, so these are the
+    /// [common ones](Self::common_regions). There are none without a portal.
     pub fn portal_regions(&self) -> RegionSet {
         self.portal.as_ref().map_or(RegionSet::EMPTY, |portal| portal.regions)
     }
@@ -195,6 +199,10 @@ fn host_for_browsers<'c>(claim: &'c TenantMatch, path: &str) -> Option<&'c str> 
     let Some(HostPattern::Exact(host)) = &claim.host else { return None };
     let has_path = claim.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path));
     (has_path && !claim.is_portal && claim.header.is_none()).then_some(host.as_str())
+}
+
+fn common_regions<'r>(all_rules: impl Iterator<Item = &'r Residency>) -> RegionSet {
+    all_rules.flat_map(regions_with_data).reduce(RegionSet::intersection).unwrap_or_default()
 }
 
 /// Returns the permitted regions of each group of clients. Those that are served nowhere leave no data.

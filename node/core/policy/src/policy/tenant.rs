@@ -11,9 +11,8 @@ use graticule_node_http::path_prefix::PathPrefix;
 use super::{
     AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life, Mode,
     Models, Permission, PlanName, Pool, PoolIndex, PoolName, Portal, RequestLimits, Residency, Route,
-    TenantId, TenantMatch, TrafficSplit,
+    TenantId, TenantMatch, TrafficSplit, WrittenResidency,
 };
-use crate::document::WrittenResidency;
 
 /// The validated document of one tenant.
 #[derive(Debug, Clone)]

@@ -1,11 +1,11 @@
 //! What a node has done with one tenant's data: the contents of a leaf.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::bytes::Digest;
+use crate::event::{Clients, Event, Rule};
 use crate::rules::Rules;
 
 /// The counts of one tenant in one period.
@@ -15,99 +15,6 @@ pub struct Activity {
     pub(crate) rules: BTreeMap<Digest, Rules>,
     /// By the version of the tenant's document.
     pub(crate) counts: BTreeMap<u64, BTreeMap<RowKind, u64>>,
-}
-
-/// The residency rule that applied to an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Rule {
-    /// 0 for the tenant's own rules, and then its routes in the order of the policy.
-    pub table: u16,
-    pub clients: Clients,
-}
-
-/// The part of a table of rules that applied.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Clients {
-    /// The node has not determined it.
-    Any,
-    /// The table's own permission.
-    Other,
-    /// The rule by the client's country with this index.
-    Rule(u8),
-    /// The client's country is unknown.
-    Unknown,
-}
-
-/// A way in which a node handles a tenant's data.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Event {
-    /// It has read a client's request that arrived with TLS, whatever followed.
-    Decrypted,
-    /// It has read a client's request that arrived without TLS, whatever followed.
-    Cleartext,
-    /// It has read a request that another node relayed to it, whatever followed.
-    Received,
-    /// It has sent a request on to another node.
-    Relayed,
-    /// It has given a request to a backend, a model or its cache.
-    Served,
-    /// It has sent a redirect or a fixed response.
-    Answered,
-    Refused,
-    CacheHit,
-    /// It has passed a connection to another node without reading it.
-    ConnectionForwarded,
-    /// It has given a connection of a TCP or TLS service to a backend.
-    ConnectionServed,
-    /// A request or connection that an earlier record has counted is still open.
-    Continued,
-    Provider(Provider),
-    Logged(Destination),
-    Traced(Destination),
-    Key(Key),
-}
-
-/// A model that has got a prompt.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Provider {
-    /// Where it processes prompts; empty for anywhere.
-    pub countries: Vec<String>,
-    pub labels: Vec<String>,
-    pub model: String,
-    pub name: String,
-}
-
-/// Where a line of a log or a span goes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Destination {
-    /// It stays on the node.
-    Node,
-    /// To a collector in the node's region.
-    Local,
-    Region(String),
-    Country(String),
-}
-
-/// A private key for one of the tenant's hosts.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Key {
-    pub change: KeyChange,
-    pub host: String,
-    /// Whether it is the key of the platform's wildcard, which all regions may have.
-    pub shared: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum KeyChange {
-    Arrived,
-    Held,
-    Deleted,
 }
 
 /// What a row counts, apart from the version of the document, which changes more often.
@@ -143,11 +50,6 @@ pub(crate) struct Opening {
 struct Listed {
     rules: Vec<Rules>,
     rows: Vec<Row>,
-}
-
-impl Rule {
-    /// For what concerns neither a path nor a client: forwarded connections, and keys.
-    pub const CONNECTION: Self = Self { table: 0, clients: Clients::Any };
 }
 
 impl Activity {
@@ -219,72 +121,5 @@ impl Row {
     pub(crate) fn kind(&self) -> RowKind {
         let rule = Rule { table: self.table, clients: self.clients };
         RowKind { rules: self.rules, rule, event: self.event.clone() }
-    }
-}
-
-impl Event {
-    /// Returns its name in JSON.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Decrypted => "decrypted",
-            Self::Cleartext => "cleartext",
-            Self::Received => "received",
-            Self::Relayed => "relayed",
-            Self::Served => "served",
-            Self::Answered => "answered",
-            Self::Refused => "refused",
-            Self::CacheHit => "cache_hit",
-            Self::ConnectionForwarded => "connection_forwarded",
-            Self::ConnectionServed => "connection_served",
-            Self::Continued => "continued",
-            Self::Provider(_) => "provider",
-            Self::Logged(_) => "logged",
-            Self::Traced(_) => "traced",
-            Self::Key(_) => "key",
-        }
-    }
-}
-
-/// Says what is counted.
-impl fmt::Display for Event {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Decrypted | Self::Relayed | Self::Served | Self::Answered | Self::Refused => {
-                write!(f, "requests {}", self.name())
-            }
-            Self::Cleartext => f.write_str("requests read in cleartext"),
-            Self::Received => f.write_str("requests received from other nodes"),
-            Self::CacheHit => f.write_str("responses from the cache"),
-            Self::ConnectionForwarded => f.write_str("connections forwarded"),
-            Self::ConnectionServed => f.write_str("connections served"),
-            Self::Continued => f.write_str("requests or connections still open"),
-            Self::Provider(Provider { countries, model, name, .. }) => {
-                let countries =
-                    if countries.is_empty() { "any country".to_owned() } else { countries.join(", ") };
-                write!(f, "calls of the model {model} of the provider {name} in {countries}")
-            }
-            Self::Logged(destination) => write!(f, "log lines {destination}"),
-            Self::Traced(destination) => write!(f, "spans {destination}"),
-            Self::Key(Key { change, host, shared }) => {
-                let owner = if *shared { "the platform's wildcard key" } else { "the private key" };
-                let change = match change {
-                    KeyChange::Arrived => "arrived",
-                    KeyChange::Held => "was held",
-                    KeyChange::Deleted => "was deleted",
-                };
-                write!(f, "{owner} for {host} {change}")
-            }
-        }
-    }
-}
-
-impl fmt::Display for Destination {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node => f.write_str("kept on the node"),
-            Self::Local => f.write_str("sent to a collector in the same region"),
-            Self::Region(region) => write!(f, "sent to a collector in the region {region}"),
-            Self::Country(country) => write!(f, "sent to a collector in the country {country}"),
-        }
     }
 }

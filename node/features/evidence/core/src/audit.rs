@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::activity::Event;
+use crate::event::Event;
 use crate::period::{Period, Time};
 use crate::record::Subject;
 

@@ -16,7 +16,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 
 use crate::bytes::Blob;
-use crate::report::InputError;
+use crate::input_error::InputError;
 
 /// Why a record cannot be signed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

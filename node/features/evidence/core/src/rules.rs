@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_geo::Place;
-use graticule_node_policy::document::{WrittenPermission, WrittenTable};
-use graticule_node_policy::policy::{self, Policy, Residency, Tenant};
+use graticule_node_policy::policy::{self, Policy, Residency, Tenant, WrittenPermission, WrittenTable};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::bytes::{Digest, digest};

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use graticule_node_evidence_core::Entry;
 
-use super::{Directory, FILE_BYTES_MAX};
+use super::Directory;
 use crate::StoreError;
+use crate::files::FILE_BYTES_MAX;
 
 pub(crate) struct Records<'d> {
     pub(super) directory: &'d Directory,

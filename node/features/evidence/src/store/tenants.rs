@@ -7,8 +7,9 @@ use graticule_node_evidence_core::{Activity, Draft, Subject, TenantFile};
 use graticule_node_runtime::world::{Chance, sha256};
 use graticule_node_state::ErasedLives;
 
-use super::{Directory, new_secret, read_if_present};
+use super::{Directory, new_secret};
 use crate::StoreError;
+use crate::files::read_if_present;
 use crate::frames::{Reader, put_field, put_frame};
 use crate::period::TenantLife;
 

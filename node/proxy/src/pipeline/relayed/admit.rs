@@ -9,12 +9,13 @@ use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_http::{headers, path};
 use graticule_node_mesh::framing::RequestHead;
-use graticule_node_policy::policy::{Content, PoolIndex, Tenant, TenantIndex};
+use graticule_node_policy::policy::{Content, PoolIndex, TenantIndex};
 use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve, serve_portal};
 use graticule_node_state::AppliedRule;
 
 use super::gate::RelayedGate;
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot, Slot};
+use crate::pipeline::parse::is_for_another_life;
 use crate::pipeline::regional::CacheDuty;
 use crate::pipeline::{cache, evidence, firewall, idempotency, portal};
 use crate::relay::EdgeNode;
@@ -171,15 +172,6 @@ fn for_portal(
         is_deduplicated: false,
         record,
     })
-}
-
-/// Returns whether the edge has the successor of this node's tenant, or its predecessor.
-#[inline]
-pub(in crate::pipeline) fn is_for_another_life(tenant: &Tenant, head: &RequestHead) -> bool {
-    match headers::tenant_header::life(&head.headers) {
-        Some(life) => tenant.life.name().map(str::as_bytes) != Some(life),
-        None => tenant.follows_version(head.tenant_version),
-    }
 }
 
 /// Returns a pool for a request that residency permits here, but that only the cache can respond to.

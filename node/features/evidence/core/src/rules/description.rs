@@ -2,7 +2,7 @@
 
 use super::evaluation::Scope;
 use super::{ANY, Permission, Receive, Rules, RulesText, Table};
-use crate::activity::{Clients, Rule};
+use crate::event::{Clients, Rule};
 
 impl Rules {
     /// Returns a sentence for each rule and each set.

@@ -3,7 +3,7 @@
 //! This shares no code with the routing of nodes, so that a fault there cannot hide itself.
 
 use super::{ANY, Mode, Permission, Receive, Rules, RulesText, Table};
-use crate::activity::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
+use crate::event::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
 
 impl Rules {
     /// Returns whether a node of the region `here` may do this under a rule.

@@ -5,8 +5,8 @@ use graticule_node_policy::document::testing::{PROVIDERS, load_models, loaded, t
 use graticule_node_policy::policy::Permission as Resolved;
 
 use super::*;
-use crate::activity::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
 use crate::bytes::canonical;
+use crate::event::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
 use crate::testing::rules;
 
 const REGIONS: [&str; 5] = ["ch", "de", "fr", "gb", "us"];

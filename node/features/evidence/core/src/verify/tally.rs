@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::authenticity::{AuthenticChain, AuthenticRecord, Contents};
-use crate::activity::{Event, Row, RowKind};
+use crate::activity::{Row, RowKind};
 use crate::audit::{Finding, FindingKind, Recipient, RegionSummary, RulesInForce};
+use crate::event::Event;
 use crate::period::Period;
 use crate::rules::Rules;
 

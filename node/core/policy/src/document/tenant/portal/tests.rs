@@ -185,6 +185,7 @@ fn portal_is_only_where_the_calls_of_all_paths_and_clients_may_be() {
         let names: Vec<_> =
             regions.iter().map(|at| loaded.policy.fleet.region(at).unwrap().name.as_str()).collect();
         assert_eq!(names.join(" "), expected, "{rules}");
+        assert_eq!(loaded.policy.tenants[0].common_regions(), regions);
         let residency = &loaded.policy.tenants[0].portal.as_ref().unwrap().residency;
         assert_eq!((residency.reach(), residency.receive), (regions, receive), "{rules}");
         assert_eq!(shown(&loaded.warnings).contains("served nowhere"), expected.is_empty());

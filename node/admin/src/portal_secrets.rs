@@ -8,12 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use graticule_node_policy::policy::{SecretId, Tenant};
 use graticule_node_portal_core::seal::{FleetSecret, Keys};
 
-use super::background;
-use super::reply::Failure;
 use crate::AdminState;
 
 #[derive(Debug)]
-pub(super) struct Directory {
+pub(crate) struct Directory {
     path: Option<PathBuf>,
     /// Whether the last attempt to read `fleet/portal` has failed, which is logged once.
     is_failing: AtomicBool,
@@ -28,14 +26,8 @@ pub(super) struct Directory {
 pub(crate) struct NoFleetSecret;
 
 impl Directory {
-    pub(super) fn new(path: Option<PathBuf>) -> Self {
+    pub(crate) fn new(path: Option<PathBuf>) -> Self {
         Self { path, is_failing: AtomicBool::new(false) }
-    }
-}
-
-impl From<NoFleetSecret> for Failure {
-    fn from(error: NoFleetSecret) -> Self {
-        Self::new(503, format!("The portal is not set up yet. Tell its operator that {error}."))
     }
 }
 
@@ -57,7 +49,7 @@ pub(crate) async fn keys_of(state: &AdminState, tenant: &Tenant) -> Result<Keys,
 }
 
 /// Returns the secret with which a tenant's portal authenticates to its provider.
-pub(super) async fn client_secret(state: &AdminState, tenant: &Tenant, id: &SecretId) -> io::Result<String> {
+pub(crate) async fn client_secret(state: &AdminState, tenant: &Tenant, id: &SecretId) -> io::Result<String> {
     if id.tenant().is_some() && !tenant.owns_files() {
         return Err(io::Error::other("the files under this id may be those of an earlier tenant"));
     }
@@ -70,7 +62,7 @@ async fn read(state: &AdminState, id: &SecretId) -> io::Result<Vec<u8>> {
     let directory = state.portal.secrets.path.as_ref();
     let file = id.file(directory.ok_or_else(|| io::Error::other("node.toml has no `backends.secrets`"))?);
     let disk = Arc::clone(&state.world.disk);
-    let reading = background(state).run(move || {
+    let reading = state.portal.background(&state.background).run(move || {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
         disk.read(&file, FleetSecret::BYTES_MAX).map_err(named)
     });
