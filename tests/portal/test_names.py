@@ -98,7 +98,7 @@ class Names(PortalCase):
         self.assertGreaterEqual(len(self.holders(tenant)), 2)
 
         self.change("DELETE", tenant)
-        self.change("DELETE", f"{tenant}/texts")
+        eventually("the erasure is accepted", lambda: self.call("DELETE", f"{tenant}/texts")[0] in (200, 202))
         eventually("all nodes have erased", lambda: self.call("GET", f"{tenant}/erasure")[1]["complete"])
         self.assertEqual(self.holders(tenant), [])
         self.until_shown(neighbour, kept, self.american)
