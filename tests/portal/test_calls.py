@@ -1,10 +1,9 @@
 """The call log and the daily totals, through the tenant API: each call once, only where it may be, and within its room."""
 
 import itertools
+import socket
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
-from http.client import HTTPConnection
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -14,6 +13,8 @@ from fleet import Node
 from harness import TIMEOUT_S, eventually
 
 ROOM = 1 << 20
+# The requests that a flood sends without waiting for a response.
+BURST = 100
 IRISH_ONLY = {"allow": ["country:IE"]}
 PORTAL = 'match = [{ host = "{id}.api.test" }]\nresidency.allow = ["any"]\nportal.host = "{id}.portal.test"\n'
 PLANS = {
@@ -251,20 +252,20 @@ class Calls(PortalCase):
         quiet, flooding = self.sign_up(plan="open"), self.sign_up()
         self.send(quiet, "quiet", node=self.american)
         self.send(flooding, "first", node=self.american)
-        # Each call takes more than 128 bytes for its request id.
-        count = ROOM // 128
-
-        def flood(numbers: range) -> None:
-            with closing(HTTPConnection(self.american.address, timeout=TIMEOUT_S)) as connection:
-                for number in numbers:
-                    connection.request("GET", "/", headers={"host": f"{flooding}.api.test", "x-request-id": f"{number:0128}"})
-                    connection.getresponse().read()
-
-        with ThreadPoolExecutor() as threads:
-            list(threads.map(flood, (range(0, count, 2), range(1, count, 2))))
+        # Each call takes more than 160 bytes, most of them for its request id.
+        count = ROOM // 160 // BURST * BURST
+        with socket.create_connection((self.american.address, 80), TIMEOUT_S) as connection:
+            head = f"GET / HTTP/1.1\r\nhost: {flooding}.api.test\r\nx-request-id: "
+            for first in range(0, count, BURST):
+                connection.sendall("".join(f"{head}{number:0128}\r\n\r\n" for number in range(first, first + BURST)).encode())
+                responses = b""
+                while responses.count(b"HTTP/1.1 401") < BURST:
+                    received = connection.recv(1 << 16)
+                    self.assertTrue(received, responses[-500:])
+                    responses += received
         self.logged(flooding, 1, request_id=f"{count - 1:0128}")
         eventually("all calls are counted", lambda: self.total(flooding) == count + 1)
-        self.assertEqual(self.logged(flooding, 0, request_id="first"), [])
+        eventually("the first call is evicted", lambda: not self.logged(flooding, 0, request_id="first"))
         self.assertEqual([call["request_id"] for call in self.logged(quiet, 1)], ["quiet"])
         eventually("files are evicted", lambda: self.american.metric("graticule_call_log_evicted_files_total"))
         eventually("the files fit", lambda: sum(file.stat().st_size for file in files(self.american, "*")) <= ROOM)
