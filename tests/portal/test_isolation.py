@@ -5,6 +5,7 @@ import io
 import json
 import secrets
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from urllib.parse import urlencode
 
 import shop
@@ -15,7 +16,7 @@ from steps import create_application, decide, issue_key, opened, request_access,
 from visitor import OWN, Visitor
 
 PAGES = ("/apis", "/apis/orders", "/apis/orders/openapi.json", "/applications", "/keys", "/usage", "/usage.csv", "/calls")
-ADMIN_PAGES = ("/access", "/domains", "/locations", "/evidence.json")
+ADMIN_PAGES = ("/access", "/domains", "/locations", f"/evidence.json?month={datetime.now(UTC):%Y-%m}")
 DRAFT_PAGES = ("/apis/orders-next", "/apis/orders-next/openapi.json")
 # It would leave any attribute, text area or element, and add an element and attributes with the name `x-mark`.
 MARKUP = """' x-mark='" x-mark="></textarea></title><x-mark>&amp;"""
@@ -125,7 +126,8 @@ class Isolation(PortalCase):
         pages["own"] = opened(team.developer, team.application)
         linked = {href.partition("#")[0].partition("?")[0] for page in pages.values() for _, href in page.links}
         linked |= {form.action.partition("?")[0] for page in pages.values() for form in page.forms if form.method == "GET"}
-        self.assertEqual({path for path in linked if not path.startswith(("/apis/", "https://"))} - {"/"} - set(pages), set())
+        listed = {"/", *(path.partition("?")[0] for path in pages)}
+        self.assertEqual({path for path in linked if not path.startswith(("/apis/", "https://"))} - listed, set())
         actions = {form.action.partition("#")[0] for page in pages.values() for form in page.forms if form.method == "POST"}
         self.assertEqual(actions, {"/sign-out", *team.forms()})
 
@@ -247,7 +249,7 @@ class Isolation(PortalCase):
             self.assertEqual((page.headers.get_content_type(), page.headers["x-content-type-options"]), ("text/csv", "nosniff"))
             heading, row = csv.reader(io.StringIO(page.body.decode("utf-8-sig"), newline=""), strict=True)
             self.assertEqual(len(row), len(heading))
-            self.assertIn(name, [cell.removeprefix("'") for cell in row])
+            self.assertIn(row[heading.index("application")], (name, f"'{name}"))
             self.assertEqual([cell for cell in row if cell.startswith(("=", "+", "-", "@"))], [])
 
     def test_form_with_a_mistake_keeps_what_was_typed(self) -> None:
