@@ -65,7 +65,7 @@ class Routing(PortalCase):
         refused = visitor.post("/applications", {"name": "without the token of a form"})
         self.assertEqual((refused.status, refused.reason), (403, ""))
         self.assertEqual(visitor.post("/applications", {"name": "a" * 70_000}).reason, "body-too-large")
-        head = visitor.send("HEAD", "/")
+        head = visitor.send("HEAD", "/apis")
         self.assertEqual((head.status, head.body), (200, b""))
 
         def logs(node: Node) -> str:
@@ -111,7 +111,7 @@ class Routing(PortalCase):
             self.assertIn("portal", json.dumps(answer).replace(".portal.test", ""))
         self.change("PATCH", tenant, {"portal": {"host": "own.portal.test"}})
         _, domain = self.call("GET", f"{tenant}/domains/own.portal.test?check=false")
-        self.assertEqual(domain["status"], "pending")
+        self.assertEqual(domain["status"], "unproven")
         eventually("the host is not served", lambda: self.start_page("own", self.german).reason == "unknown-tenant")
         status, answer = self.call("DELETE", f"{tenant}/domains/own.portal.test")
         self.assertEqual((status, answer["type"]), (409, "urn:graticule:admin:domain-of-portal"))
