@@ -260,6 +260,28 @@ class SignIn(PortalCase):
         self.assertIn("access_denied", copy.get(provider.authorize(url, error="access_denied")).text)
         self.assertEqual(visitor.get(provider.authorize(url), follow=False).headers["location"], "/")
         self.assertEqual(list(visitor.cookies), [SESSION])
+        self.assertEqual(visitor.get(provider.authorize(url)).path, "/apis")
+
+    def test_another_account_can_be_chosen_after_a_refusal_and_after_signing_out(self) -> None:
+        tenant, provider = self.with_mock(claims={"org": "{id}"})
+        visitor = self.visitor(tenant)
+        self.assertNotIn("prompt=", visitor.click(visitor.get("/"), "Sign in").headers["location"])
+        refusal = self.assert_fails(tenant, provider, 403, "no access")
+        provider.claims = {"org": tenant}
+        visitor, page = self.through_mock(tenant, provider)
+        for shown in (refusal, visitor.submit(page.form("Sign out"))):
+            self.assertIn("prompt=login", visitor.click(shown, "Sign in").headers["location"])
+
+    def test_too_many_or_omitted_groups_stop_only_developers(self) -> None:
+        tenant, provider = self.with_mock(teams_claim="groups", admins={"claims": {"roles": "admin"}})
+        for claims, expected in [
+            ({"groups": [f"group-{number}" for number in range(65)]}, "at most 64 teams"),
+            ({"_claim_names": {"groups": "source"}}, "left out your groups"),
+        ]:
+            provider.claims = claims
+            self.assert_fails(tenant, provider, 403, expected)
+            provider.claims = claims | {"roles": ["admin"]}
+            opened(self.through_mock(tenant, provider)[0], "/access")
 
     def test_secret_is_sent_as_the_provider_wishes(self) -> None:
         basic = "Basic " + base64.b64encode(b"portal:word").decode()

@@ -132,7 +132,9 @@ async fn dispatch(
     match (route, member) {
         (Route::SignInLink, _) => sign_in::by_link(visit, keys).await,
         (Route::SignInStart, _) => sign_in::start(visit, keys, providers).await,
-        (Route::SignInCallback, _) => Box::pin(sign_in::complete(visit, keys, providers, request)).await,
+        (Route::SignInCallback, member) => {
+            Box::pin(sign_in::complete(visit, keys, member, providers, request)).await
+        }
         (Route::SignIn, None) => sign_in::page(visit).await,
         (Route::SignedOut, None) => sign_in::signed_out(visit).await,
         (Route::SignOut, None) => Ok(Reply::redirect(&Route::SignedOut.path())),

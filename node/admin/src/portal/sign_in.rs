@@ -1,5 +1,6 @@
 //! Begins and ends sessions: by a link from the operator's service, or by OIDC.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -66,7 +67,9 @@ pub(super) async fn by_link(visit: &Visit, keys: &Keys) -> Result<Reply, Failure
 pub(super) async fn start(visit: &Visit, keys: &Keys, providers: &Providers) -> Result<Reply, Failure> {
     let settings = settings(&visit.tenant).ok_or_else(Failure::not_found)?;
     let redirect_uri = visit.own_origin() + &Route::SignInCallback.path();
-    let attempt = Attempt::new(&settings.issuer, &settings.client_id, redirect_uri, next(visit), random()?);
+    let mut attempt =
+        Attempt::new(&settings.issuer, &settings.client_id, redirect_uri, next(visit), random()?);
+    attempt.is_fresh = !visit.query.get("fresh").is_empty();
     match providers.authorization_url(&issuer(settings), &attempt, &settings.scopes).await {
         Ok(url) => {
             let cookie = CookieName::SIGN_IN.set(&visit.seal(keys, &attempt)?, Attempt::LIFETIME_S);
@@ -80,6 +83,7 @@ pub(super) async fn start(visit: &Visit, keys: &Keys, providers: &Providers) -> 
 pub(super) async fn complete(
     visit: &Visit,
     keys: &Keys,
+    member: Option<&Member>,
     providers: &Providers,
     request: &PortalRequest,
 ) -> Result<Reply, Failure> {
@@ -94,6 +98,8 @@ pub(super) async fn complete(
             Err(Failure::new(403, format!("The provider has not signed you in. It reports: {error}"))),
             attempt,
         ),
+        // Another tab has signed in, or the browser has gone back.
+        _ if member.is_some() => return Ok(Reply::redirect(&Route::Home.path())),
         // The cookie stays, so that a request from another site cannot end an attempt.
         None | Some((Err(CallbackError::OtherAttempt), _)) => {
             let message = "This sign-in has expired, or began in another browser or tab. Sign in again.";
@@ -141,21 +147,31 @@ async fn identify(
         ));
     }
     let role = if settings.is_admin(&tenant.id, claims.members()) { Role::Admin } else { Role::Developer };
-    claims.user(role, teams).map_err(|error| {
-        Failure::new(
-            403,
-            format!("The portal cannot use what the provider says about your account: {error}."),
-        )
-    })
+    // An admin acts for all teams, and needs none.
+    if role == Role::Admin {
+        return claims.user(role, teams).or_else(|_| claims.user(role, None)).map_err(unusable);
+    }
+    if teams.is_none() && settings.teams_claim.as_ref().is_some_and(|claim| claims.omits(&claim.to_string()))
+    {
+        return Err(unusable(
+            "it has left out your groups, and should send only those assigned to the portal",
+        ));
+    }
+    claims.user(role, teams).map_err(unusable)
+}
+
+fn unusable(reason: impl Display) -> Failure {
+    Failure::new(403, format!("The portal cannot use what the provider says about your account: {reason}."))
 }
 
 async fn client_secret(visit: &Visit, settings: &SignIn) -> Result<Option<String>, Failure> {
     let Some(id) = settings.secret(&visit.tenant.id) else { return Ok(None) };
     portal_secrets::client_secret(&visit.state, &visit.tenant, &id).await.map(Some).map_err(|error| {
+        let fault = "cannot read the file of `portal.sign_in.secret`";
         if may_warn(visit) {
-        tracing::warn!(tenant = %visit.tenant.id, %error, "cannot read the file of `portal.sign_in.secret`");
+            tracing::warn!(tenant = %visit.tenant.id, %error, "{fault}");
         }
-        Failure::new(503, "Sign-in is not set up yet. Tell the operator that this node cannot read the file of `portal.sign_in.secret`.")
+        Failure::new(503, format!("Sign-in is not set up yet. Tell the operator that this node {fault}."))
     })
 }
 
@@ -172,13 +188,15 @@ fn begin_session(visit: &Visit, keys: &Keys, user: User, next: &LocalPath) -> Re
 }
 
 async fn show(visit: &Visit, next: &LocalPath, occasion: Occasion) -> Result<Reply, Failure> {
-    let start =
-        settings(&visit.tenant).map(|_| format!("{}?next={}", Route::SignInStart.path(), next.encoded()));
     let is_signed_out = matches!(occasion, Occasion::SignedOut);
     let (status, failure) = match occasion {
         Occasion::Failed(failure) => (failure.status, Some(failure.message)),
         Occasion::Visit | Occasion::SignedOut => (200, None),
     };
+    // Otherwise the provider would return the same account at once.
+    let fresh = if is_signed_out || status == 403 { "&fresh=1" } else { "" };
+    let start = settings(&visit.tenant)
+        .map(|_| format!("{}?next={}{fresh}", Route::SignInStart.path(), next.encoded()));
     let frame = visit.frame();
     let rendering = visit.in_background(move || {
         SignInPage { start: start.as_deref(), failure: failure.as_deref(), is_signed_out }.render(&frame)

@@ -61,8 +61,8 @@ pub enum SignInError {
     Status { url: String, status: StatusCode },
     #[error("the response of {url} is not {expected}")]
     Unexpected { url: String, expected: &'static str },
-    #[error("the discovery document names another issuer; `issuer` must be exactly the one that it names")]
-    OtherIssuer,
+    #[error("the discovery document names another issuer, {0:?}; `issuer` must be exactly that")]
+    OtherIssuer(String),
     #[error("`{0}` of the discovery document is not an https URL")]
     Endpoint(&'static str),
     #[error("the provider reports: {0}")]
@@ -171,7 +171,7 @@ impl Endpoints {
     /// A remote provider must not direct requests to the cleartext services of this machine, so only a local one may.
     fn check(metadata: Metadata, issuer: &str, is_local: bool) -> Result<Self, SignInError> {
         if metadata.issuer != issuer {
-            return Err(SignInError::OtherIssuer);
+            return Err(SignInError::OtherIssuer(metadata.issuer.chars().take(SHOWN_CHARS_MAX).collect()));
         }
         let url = |name: &'static str, text: &str| {
             let is_usable = |url: &IssuerUrl| text.len() <= URL_BYTES_MAX && (is_local || !url.is_cleartext);
@@ -217,6 +217,7 @@ fn unexpected(url: &IssuerUrl, expected: &'static str) -> SignInError {
 const DISCOVERIES_MAX: usize = 256;
 const DISCOVERY_LIFETIME: Duration = Duration::from_mins(10);
 const FAILURE_LIFETIME: Duration = Duration::from_secs(2);
+const SHOWN_CHARS_MAX: usize = 200;
 const URL_BYTES_MAX: usize = 2_048;
 
 #[cfg(test)]

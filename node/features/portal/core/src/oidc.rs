@@ -31,6 +31,8 @@ pub struct Attempt {
     pub issuer: String,
     pub client_id: String,
     pub next: LocalPath,
+    /// Whether the provider is to ask for credentials although it has a session, so that the user can change the account.
+    pub is_fresh: bool,
     redirect_uri: String,
     state: String,
     nonce: String,
@@ -78,6 +80,7 @@ impl Attempt {
             issuer: issuer.to_owned(),
             client_id: client_id.to_owned(),
             next,
+            is_fresh: false,
             redirect_uri,
             state: part(0),
             nonce: part(1),
@@ -98,6 +101,7 @@ impl Attempt {
             .append_pair("nonce", &self.nonce)
             .append_pair("code_challenge", &URL_SAFE_NO_PAD.encode(digest(&SHA256, self.verifier.as_bytes())))
             .append_pair("code_challenge_method", "S256")
+            .extend_pairs(self.is_fresh.then_some(("prompt", "login")))
             .finish();
         let endpoint = &metadata.authorization_endpoint;
         format!("{endpoint}{}{query}", if endpoint.contains('?') { '&' } else { '?' })

@@ -99,6 +99,12 @@ impl Claims {
         &self.members
     }
 
+    /// Returns whether the provider says that it has left out a claim, as Entra ID does with more than 200 groups.
+    pub fn omits(&self, name: &str) -> bool {
+        self.members.get("_claim_names").is_some_and(|names| names.get(name).is_some())
+            || name == "groups" && self.members.contains_key("hasgroups")
+    }
+
     /// Returns the user. `teams` is the claim with one team or a list. Groups that cannot be teams are left out.
     pub fn user(&self, role: Role, teams: Option<&Value>) -> Result<User, UserError> {
         let mut names = NAME_CLAIMS.iter().filter_map(|claim| text(&self.members, claim));
