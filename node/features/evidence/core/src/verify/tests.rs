@@ -150,8 +150,10 @@ fn absence_is_proven_at_every_place_in_trees_of_every_size() {
         let report = fleet.report_of(&tenant, hours(0..4));
         let demand = Demand { tenant: Some(tenant.id), life: Some(tenant.life), period: None };
         assert_consistent(&fleet.demand(&report, &demand));
-        let leaves = &report.parts[1].records[3].proof.as_ref().unwrap().leaves;
-        shapes.insert((leaves.len(), leaves[0].index == 0));
+        for signed in &report.parts[1].records[2..] {
+            let leaves = &signed.proof.as_ref().unwrap().leaves;
+            shapes.insert((leaves.len(), leaves[0].index == 0));
+        }
     }
     assert!(shapes.contains(&(1, true)) && shapes.contains(&(1, false)) && shapes.len() > 2, "{shapes:?}");
 }

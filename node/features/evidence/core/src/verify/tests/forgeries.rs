@@ -82,7 +82,7 @@ fn any_dropped_hour_is_a_gap() {
 }
 
 #[test]
-fn dropped_record_without_length_is_a_gap_at_either_end_of_a_period() {
+fn dropped_record_without_length_is_a_gap_even_at_the_start_of_a_period() {
     let mut fleet = Fleet::after(2);
     fleet.hour_of_us(0, &[(Event::Served, 1)]);
     fleet.run(2..3);
