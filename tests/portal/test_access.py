@@ -11,6 +11,7 @@ from steps import create_application, decide, issue_key, opened, request_access,
 from visitor import Visitor
 
 REFUSED = "consumer-not-permitted"
+ATTEMPTS_MAX = 10
 FROM_FILE = 'version = 1\nid = "from-file"\nplan = "pro"\n'
 
 
@@ -201,4 +202,14 @@ def entry_of(page: Page, scope: str) -> str:
 
 def at_once(submissions: list[tuple[Visitor, Form, dict[str, str]]]) -> list[Page]:
     with ThreadPoolExecutor(6) as pool:
-        return list(pool.map(lambda one: one[0].submit(one[1], **one[2]), submissions))
+        return list(pool.map(lambda one: submit(*one), submissions))
+
+
+def submit(visitor: Visitor, form: Form, values: dict[str, str]) -> Page:
+    """Tries again if the page says so, which it does when other nodes have come first for too long."""
+    for _ in range(ATTEMPTS_MAX):
+        page = visitor.submit(form, **values)
+        if "nothing has changed" not in page.text:
+            break
+    assert page.status != 503, page
+    return page

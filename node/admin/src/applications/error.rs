@@ -68,6 +68,7 @@ impl Error {
             PortalEditError::TenantGone => Self::TenantGone,
             PortalEditError::NotManaged => Self::ReadOnly,
             PortalEditError::DocumentFull => Self::full(),
+            PortalEditError::Busy => Self::unsaved(),
             PortalEditError::Application(error) => error.into(),
             PortalEditError::Unavailable => Self::Unavailable(
                 "The change was not confirmed in time, and may still take effect. Reload the page before you try again.".to_owned(),

@@ -41,6 +41,8 @@ pub(crate) enum PortalEditError {
     /// The document has no room for more applications, requests or keys.
     DocumentFull,
     Application(ApplicationError),
+    /// Other changes kept coming first, or there is no leader. Nothing was published.
+    Busy,
     /// The change may still take effect.
     Unavailable,
     /// The tenant API has refused. Its reason is for the operator, and can quote the plan.
@@ -82,7 +84,7 @@ impl PortalEdit {
                 result => return Ok(Published(Some(result?))),
             }
         }
-        Err(PortalEditError::Unavailable)
+        Err(PortalEditError::Busy)
     }
 
     /// Waits until the live nodes serve a change, and returns the nodes that have not confirmed it.
@@ -112,7 +114,7 @@ impl PortalEdit {
         if let Ok(derived) = self.derive_in_background(state, history.state()).await {
             return Ok(derived);
         }
-        let confirmed = history.confirmed_state().await.map_err(Refusal::from)?;
+        let confirmed = history.confirmed_state().await.map_err(|_| PortalEditError::Busy)?;
         self.derive_in_background(state, confirmed).await
     }
 
