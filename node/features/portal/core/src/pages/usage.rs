@@ -53,8 +53,8 @@ impl HtmlSafe for UsageHtml {}
 impl UsagePage<'_> {
     pub fn render(&self, frame: &Frame) -> String {
         let usage = self.usage;
-        let mut quotas: Vec<_> =
-            self.quotas.unwrap_or_default().iter().map(|quota| Quota::of(quota, self.names)).collect();
+        let counts = self.quotas.unwrap_or_default();
+        let mut quotas: Vec<_> = counts.iter().map(|quota| Quota::of(quota, counts, self.names)).collect();
         quotas.sort_by_key(|quota| std::cmp::Reverse(quota.used_per_mille));
         let more_quotas = quotas.len().saturating_sub(QUOTAS_MAX);
         quotas.truncate(QUOTAS_MAX);
@@ -218,7 +218,13 @@ fn charts(days: &[UsageRow]) -> [Chart; 3] {
 }
 
 impl Quota {
-    fn of(quota: &QuotaUsage, names: &Names) -> Self {
+    fn of(quota: &QuotaUsage, all: &[QuotaUsage], names: &Names) -> Self {
+        let is_per_consumer = |other: &QuotaUsage| other.budget == quota.budget && other.consumer.is_some();
+        let owner = match quota.consumer.as_deref() {
+            Some(id) => format::consumer(names, Some(id)),
+            None if all.iter().any(is_per_consumer) => "Anonymous requests",
+            None => "Quota",
+        };
         let used_per_mille = (u128::from(quota.used) * 1_000)
             .checked_div(quota.limit.into())
             .map_or(1_000, |used| used.min(1_000));
@@ -229,11 +235,7 @@ impl Quota {
         };
         Self {
             name: quota.budget.clone(),
-            owner: quota
-                .consumer
-                .as_deref()
-                .map_or("Shared", |id| format::consumer(names, Some(id)))
-                .to_owned(),
+            owner: owner.to_owned(),
             left,
             limit,
             used_per_mille: used_per_mille as u64,
