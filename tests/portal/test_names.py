@@ -108,7 +108,9 @@ class Names(PortalCase):
         application = self.fill(tenant)
         visitors = [self.sign_in(tenant, node=node) for node in self.fleet.nodes]
         write(self.secrets / "fleet/portal", secrets.token_hex(32))
-        eventually("all nodes have the secret", lambda: all(one.get("/applications", follow=False).status != 200 for one in visitors))
+        eventually(
+            "all nodes have the secret", lambda: all(one.get("/applications", follow=False).status != 200 for one in visitors)
+        )
         self.until_shown(tenant, application, self.irish)
         self.assertEqual(self.sign_in(tenant, teams=["blue"]).get(application).status, 404)
 
