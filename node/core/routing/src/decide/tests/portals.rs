@@ -9,6 +9,7 @@ use crate::review::{Edge, OpenRequest};
 use crate::termination::{self, Termination};
 
 // The regions of the fleet, in the order of their cost.
+const CHEAPEST: usize = 0;
 const GERMANY: usize = 1;
 const FRANCE: usize = 2;
 const USA: usize = 4;
@@ -53,7 +54,7 @@ fn of_all_policies_only_the_general_networks_and_suspension_apply_on_both_ends_o
         ("networks.deny = ['192.0.2.0/24']", Some(Reason::NetworkNotPermitted)),
         ("suspended = true", Some(Reason::TenantSuspended)),
     ] {
-        let snapshot = node(FRANCE, &format!("{ANYWHERE}\n{keys}"));
+        let snapshot = node(CHEAPEST, &format!("{ANYWHERE}\n{keys}"));
         let served = Decision::Local { tenant: TENANT, pool: PoolIndex::PORTAL };
         assert_eq!(visit(&snapshot), refusal.map_or(served, Decision::Refuse), "{keys}");
         let client = "192.0.2.1".parse().ok();
