@@ -4,7 +4,6 @@ import itertools
 import math
 from collections import Counter
 
-from evidence import evidence_bounds
 from features import FEATURES, PARTNER_REQUEST, PORTAL, stayed_open
 from invariants import usage_bounds
 from markers import APPLICATION, Marker, Name
@@ -52,12 +51,10 @@ def coverage(journal):
     places = Counter(place for _, place, kind, _ in journal.sightings if kind is Marker)
     goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span", "exported log")}
     goals["event by webhook"] = len(journal.event_ids), 1
-    possible = PossibleRules(journal.timelines, REGIONS)
-    least, most = usage_bounds(journal, possible)
+    least, most = usage_bounds(journal, PossibleRules(journal.timelines, REGIONS))
     goals["consumer whose usage is known exactly"] = sum(least[account] == count > 0 for account, count in most.items()), 3
-    bounds = (evidence_bounds(journal, possible, life, []) for life in journal.lives if not life.is_erased)
-    exact = sum(fewest[account] == count > 0 for fewest, known in bounds for account, count in known.items())
-    goals["edge whose evidence is known exactly"] = exact, 1
+    audited = {one.life for one in served if one.arrivals and not one.life.is_erased}
+    goals["served life whose evidence can be verified"] = len(audited), 3
     return goals
 
 
