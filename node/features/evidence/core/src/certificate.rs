@@ -165,9 +165,11 @@ pub(crate) fn sign(key: &CertifiedKey, message: &[u8]) -> Result<Vec<u8>, SignEr
 
 fn public_key(certificate: &X509Certificate<'_>) -> Option<ParsedPublicKey> {
     let key = certificate.public_key();
-    let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
-    let identifier =
-        curve.map_or_else(|| key.algorithm.algorithm.to_id_string(), |curve| curve.to_id_string());
+    let mut identifier = key.algorithm.algorithm.to_id_string();
+    // An elliptic curve is named by the parameters.
+    if identifier == "1.2.840.10045.2.1" {
+        identifier = key.algorithm.parameters.as_ref()?.as_oid().ok()?.to_id_string();
+    }
     let algorithm: &'static dyn VerificationAlgorithm = match identifier.as_str() {
         "1.3.101.112" => &signature::ED25519,
         "1.2.840.10045.3.1.7" => &signature::ECDSA_P256_SHA256_ASN1,
