@@ -423,7 +423,8 @@ fn shutdown_closes_idle_connections_and_announces_last_response() {
 
         running.phase.send_replace(Phase::Closing);
         eventually("no other client can connect", || std::net::TcpStream::connect(address).is_err()).await;
-        assert_eq!(running.open.count(), 3, "only connections are counted, and not the listener");
+        // The attempts that have succeeded count until the server has seen their end.
+        eventually("only connections are counted, and not the listener", || running.open.count() == 3).await;
         late.write_all(format!("{GET}\r\n").as_bytes()).await.unwrap();
         let last = answer(&mut late, "Ok(0)").await;
         assert!(last.contains("\r\nconnection: close\r\n"), "a request on its way gets a response: {last}");
