@@ -456,7 +456,10 @@ impl RequestRecord {
     fn count(&self, outcome: &Outcome) {
         // Indexes of tenants are valid only in the policy of the decision.
         match &self.decision {
-            Some((active, summary)) => self.recorder.count(active, summary.tenant, outcome),
+            // The errors and latency of a portal say nothing about the tenant's backends, and must not halt a rollout.
+            Some((active, summary)) => {
+                self.recorder.count(active, summary.tenant.filter(|_| !summary.is_portal), outcome);
+            }
             None => self.recorder.count(
                 &self.recorder.snapshots.active(&self.recorder.snapshots.newest()),
                 None,
