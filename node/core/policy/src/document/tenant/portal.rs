@@ -1,5 +1,6 @@
 //! `[portal]`: a tenant's developer portal, and the claim of its host.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use graticule_node_base::RegionSet;
@@ -10,7 +11,8 @@ use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{duration, mismatch, one_of, text};
 
 use super::plan::ID_PLACEHOLDER;
-use crate::policy::{Approval, Digest, HostPattern, Logo, Portal, TenantId, TenantMatch};
+use crate::policy::{Approval, Digest, Gate, HostPattern, Logo, Portal, TenantId, TenantMatch};
+use crate::rules::AccessRule;
 use crate::rules::shared::{GateReader, canonical_text};
 
 mod sign_in;
@@ -61,8 +63,19 @@ pub(super) fn read(reader: &GateReader<'_>, document: &Table<'_>, is_part: bool)
         regions: RegionSet::EMPTY,
     };
     let sign_in = table.entry("sign_in").filter(|_| portal.sign_in.is_some());
+    let host = if is_part { table.optional("host", text) } else { table.required("host", text) };
+    if let Some(host) = &host
+        && host.location.is_inherited()
+        && !host.value.contains(ID_PLACEHOLDER)
+    {
+        reader.diagnostics.warn(
+            host.location,
+            "the host does not depend on `{id}`, so only one tenant of this plan can have it",
+            "write a host such as \"{id}.portal.example\"",
+        );
+    }
     Some(PortalDocument {
-        host: if is_part { table.optional("host", text) } else { table.required("host", text) },
+        host,
         location: node.location,
         portal,
         sign_in_digest: sign_in.map(|entry| reader.canonical(&entry.node).digest()),
@@ -73,6 +86,23 @@ pub(super) fn read(reader: &GateReader<'_>, document: &Table<'_>, is_part: bool)
 }
 
 impl PortalDocument {
+    /// Warns if the scopes that the portal can grant are not enough to call an API.
+    pub(super) fn warn_about_scopes(&self, gate: &Gate, diagnostics: &Diagnostics) {
+        let offered: BTreeSet<&str> = gate.apis().flat_map(|(_, api)| api.scopes()).collect();
+        for (route, _) in gate.apis().filter(|(_, api)| api.scope.is_some()) {
+            let rule = route.access.as_ref().map(|access| &access.table.otherwise);
+            let Some(AccessRule::Consumers { scopes, .. }) = rule else { continue };
+            if let Some(scope) = scopes.iter().find(|scope| !offered.contains(&***scope)) {
+                let path = route.path_prefix.as_path();
+                diagnostics.warn(
+                    self.location,
+                    format!("`access` of {path} demands the scope `{scope}`, which the portal cannot grant"),
+                    "make it the route's `openapi.scope`, or give it to applications through the tenant API",
+                );
+            }
+        }
+    }
+
     /// Returns the claim of its host for the tenant `id`, which has the claims `of_api` too.
     pub(super) fn claim(
         &self,

@@ -94,6 +94,9 @@ pub(in crate::document) fn read(
     if !diagnostics.has_errors() && !origin.is_part {
         pools.warn_about_unused(diagnostics, policies);
     }
+    if let Some((portal, policies)) = portal.as_ref().zip(policies) {
+        portal.warn_about_scopes(policies, diagnostics);
+    }
     let mut settings = Settings::read(&table, policies);
     let values = values::read(&table, origin.plan.map(Arc::as_ref), origin.is_part, &mut settings.budgets);
     if table.or("within_plan", false, boolean) && table.entry("plan").is_none() {

@@ -240,3 +240,24 @@ fn issuer_counts_as_a_destination_and_earlier_releases_read_no_portal() {
     assert_eq!(DocumentFormat(5).unknown_key(&source).as_deref(), Some("portal"));
     assert!(only(&[source]).names_secret_files());
 }
+
+#[test]
+fn plan_is_warned_about_a_host_that_only_one_tenant_can_have() {
+    let plan = PLAN.replace("{id}.portal", "dev.portal");
+    let warnings = shown(&loaded(&planned(&plan, &[("a", "")])).warnings);
+    assert!(warnings.contains("only one tenant of this plan can have it"), "{warnings}");
+}
+
+#[test]
+fn scope_that_the_portal_cannot_grant_is_warned_about() {
+    let warnings = |scope: &str| {
+        let keys = format!(
+            "route = [{{ path_prefix = '/v1', openapi = {{ file = 'new.json', scope = 'orders' }}, access.scopes = ['{scope}'] }}]"
+        );
+        shown(&loaded(&planned(PLAN, &[("a", &keys)])).warnings)
+    };
+    assert!(
+        warnings("read").contains("`access` of /v1 demands the scope `read`, which the portal cannot grant")
+    );
+    assert!(!warnings("orders").contains("cannot grant"));
+}
