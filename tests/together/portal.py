@@ -114,7 +114,8 @@ class PortalUsers:
     async def sign_in(self, viewer: str) -> tuple[Session | None, Reply]:
         name = str(Name(self.life.number, viewer))
         person = {"subject": name, "name": name, "role": "admin" if viewer == ADMIN else "developer", "teams": [name]}
-        link = await repeat(self.run.fleet.nodes.values(), "POST", f"{self.life.tenant}/portal-links", person)
+        nodes = [node for region, node in self.run.fleet.nodes.items() if region in self.customers.rules.regions]
+        link = await repeat(nodes, "POST", f"{self.life.tenant}/portal-links", person)
         reply = await self.send(link["url"].removeprefix(f"https://{self.host}"), {})
         if cookie := reply.headers.get("set-cookie", "").partition(";")[0]:
             reply = await self.send("/apis", {"cookie": cookie})
