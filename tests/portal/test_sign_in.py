@@ -4,6 +4,7 @@ import base64
 import json
 import secrets
 import ssl
+import subprocess
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -106,11 +107,14 @@ class SignIn(PortalCase):
             ({"teams": [f"team-{number}" for number in range(65)]}, "/teams"),
             ({"path": "//other.test"}, "/path"),
             ({"port": 0}, "/port"),
-            ({"role": "root"}, ""),
-            ({"team": ["red"]}, ""),
+            ({"role": "root"}, "/role"),
+            ({"subject": 17}, "/subject"),
+            ({"team": ["red"]}, "/team"),
         ]:
             status, problem = self.call("POST", f"{tenant}/portal-links", PERSON | change)
             self.assertEqual((status, problem["pointer"]), (400, pointer), change)
+        self.change("PATCH", tenant, {"suspended": True})
+        eventually("links are refused", lambda: self.call("POST", f"{tenant}/portal-links", PERSON)[0] == 409)
 
     def test_users_without_teams_share_nothing(self) -> None:
         tenant = self.sign_up()
@@ -150,6 +154,9 @@ class SignIn(PortalCase):
         status, problem = self.call("POST", f"{tenant}/portal-links", PERSON)
         self.assertEqual((status, problem["type"]), (503, "urn:graticule:admin:no-portal-secret"))
         self.german.until("it is logged once", lambda: self.german.log.read_text().count("cannot serve portals") == 1)
+        self.assertEqual(self.german.metric(f'graticule_requests_total{{tenant="{tenant}"'), 0, "no backend has failed")
+        checked = subprocess.run(["graticule", "check", self.german.home / "node.toml"], capture_output=True, text=True, check=False)
+        self.assertIn("copy it from another node", checked.stderr)
 
         file.write_text(f"{first_line}\n{secrets.token_hex(32)}\n")
         self.assertEqual(visitor.get(application).status, 401)

@@ -99,6 +99,7 @@ pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 pub use name_servers::DelegationCheck;
 pub use portal::{PortalServer, serve_portals};
+pub use portal_secrets::portal_warnings;
 pub use problem_metrics::ProblemMetrics;
 pub use purge::{MissedPurgeStore, PurgeRetries};
 use server::{LIMITS, Server};

@@ -5,8 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use graticule_node_policy::policy::{SecretId, Tenant};
+use graticule_gossip_core::RegionName;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_policy::policy::{Policy, SecretId, Tenant};
 use graticule_node_portal_core::seal::{FleetSecret, Keys};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_runtime::world::Disk;
 
 use crate::AdminState;
 
@@ -20,8 +24,8 @@ pub(crate) struct Directory {
 /// The error of a node without a usable `fleet/portal`. Its log has the reason.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this node cannot use the file `fleet/portal` in the directory of `backends.secrets`; write the output of \
-     `openssl rand -hex 32` to it, the same on all nodes that serve portals"
+    "this node cannot use the file `fleet/portal` in the directory of `backends.secrets`; copy it from \
+     another node, or if none has it, write the output of `openssl rand -hex 32` to it"
 )]
 pub(crate) struct NoFleetSecret;
 
@@ -56,6 +60,31 @@ pub(crate) async fn client_secret(state: &AdminState, tenant: &Tenant, id: &Secr
     let contents = read(state, id).await?;
     let secret = str::from_utf8(&contents).map(str::trim).ok().filter(|secret| !secret.is_empty());
     secret.map(str::to_owned).ok_or_else(|| io::Error::other("expected one line of text"))
+}
+
+/// Returns what a node of `region` lacks for the portals that it has to serve, for `graticule check`.
+pub fn portal_warnings(
+    disk: &dyn Disk,
+    config: &NodeConfig,
+    policy: &Policy,
+    region: &RegionName,
+) -> Vec<Diagnostic> {
+    let here = policy.fleet.region_by_name(region);
+    let is_served = |tenant: &&Arc<Tenant>| here.is_some_and(|here| tenant.portal_regions().contains(here));
+    let Some(tenant) = policy.tenants.iter().find(is_served) else { return Vec::new() };
+    let file = config.backends.secrets.as_ref().zip(SecretId::new(None, FLEET_SECRET));
+    let contents =
+        file.and_then(|(directory, id)| disk.read(&id.file(directory), FleetSecret::BYTES_MAX).ok());
+    let mut warnings = Vec::new();
+    if contents.is_none_or(|contents| FleetSecret::parse(&contents).is_err()) {
+        let message = format!("this node cannot serve the portal of `{}`", tenant.id);
+        warnings.push(config.places.warning("backends.secrets", message, &NoFleetSecret.to_string()));
+    }
+    if config.calls.is_none() {
+        let message = format!("the portal of `{}` lacks the calls and usage of this node", tenant.id);
+        warnings.push(config.places.warning("calls", message, "add `[calls]`"));
+    }
+    warnings
 }
 
 async fn read(state: &AdminState, id: &SecretId) -> io::Result<Vec<u8>> {

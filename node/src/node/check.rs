@@ -58,6 +58,7 @@ impl Check<'_> {
         warnings.extend(self.dns_warning(loaded));
         warnings.extend(loaded.and_then(|loaded| self.collector_warning(&loaded.policy)));
         warnings.extend(own.into_iter().flat_map(|own| self.key_warnings(loaded, &own.own().region)));
+        warnings.extend(own.into_iter().flat_map(|own| self.portal_warnings(loaded, &own.own().region)));
         let (admin, unnamed) = self.admin_certificate_faults();
         let documents = documents.err().map(StartError::Documents);
         let region_error = region_error.map(StartError::Region);
@@ -138,6 +139,16 @@ impl Check<'_> {
             );
         }
         warnings
+    }
+
+    /// Warns about what portals need, by the documents of the history if the node has one.
+    fn portal_warnings(&self, loaded: Option<&LoadedDocuments>, region: &RegionName) -> Vec<Diagnostic> {
+        let disk = &*self.world.disk;
+        let saved = self.config.history.as_ref().and_then(|_| saved_policy(disk, &self.config.data).ok()?);
+        let policy = saved.as_ref().or(loaded.map(|loaded| &loaded.policy));
+        policy.map_or_else(Vec::new, |policy| {
+            graticule_node_admin::portal_warnings(disk, self.config, policy, region)
+        })
     }
 
     fn dns_warning(&self, loaded: Option<&LoadedDocuments>) -> Option<Diagnostic> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use graticule_gossip_core::View;
-use graticule_node_link::testing::{LOOPBACK, policy, tenant};
+use graticule_node_link::testing::{policy, tenant};
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_portal_core::names::{Record, Topic};
 use graticule_node_tls::identity::testing::{authority, identity};
@@ -43,7 +43,7 @@ fn shop() -> Names {
 }
 
 fn move_to_us(state: &AdminState) {
-    let moved = Arc::new(policy(&[tenant("acme", &["US"], &[("us", LOOPBACK)])]));
+    let moved = Arc::new(policy(&[tenant("acme", &["US"], &[("us", ([127, 0, 0, 1], 80).into())])]));
     state.shared.update(|snapshot| snapshot.policy = moved);
 }
 

@@ -113,14 +113,14 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_link::testing::{LOOPBACK, policy, tenant};
+    use graticule_node_link::testing::{policy, tenant};
 
     use super::*;
 
     #[test]
     fn rules_of_paths_precede_the_general_ones() {
         let route = "[[route]]\npath_prefix = \"/eu\"\nresidency = { allow = [\"country:DE\"] }\n";
-        let policy = policy(&[tenant("acme", &["DE", "US"], &[("eu", LOOPBACK)]) + route]);
+        let policy = policy(&[tenant("acme", &["DE", "US"], &[("eu", ([127, 0, 0, 1], 80).into())]) + route]);
         let rules = rules(&policy.fleet, &policy.tenants[0]);
         let shown: Vec<_> =
             rules.iter().map(|rule| format!("{}: {}", rule.applies_to, rule.serving.join(", "))).collect();

@@ -12,7 +12,7 @@ use graticule_node_policy::policy::{Policy, Portal, Tenant};
 use graticule_node_portal_core::route::Route;
 use graticule_node_portal_core::seal::Sealed;
 use graticule_node_portal_core::session::{Link, LocalPath, Role, User, UserError};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::call::{self, Call, random};
 use super::refusal::Refusal;
@@ -38,8 +38,11 @@ pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> 
     if !is_permitted(&policy, &tenant, &state.region) {
         return Err(elsewhere(state, &policy, &tenant));
     }
-    let new: NewPortalLink = serde_json::from_value(Value::Object(call::body(state, body, b"").await?))
-        .map_err(|error| bad_body("", error.to_string()))?;
+    if tenant.suspended {
+        let detail = format!("`{id}` is suspended, which also closes its portal");
+        return Err(Refusal::new(409, "no-portal", "No portal", detail));
+    }
+    let new = read_link(call::body(state, body, b"").await?)?;
     let origin = if Portal::is_local(host) {
         Origin { is_secure: false, port: new.port.or(Some(state.http.port())) }
     } else {
@@ -82,6 +85,18 @@ pub(crate) async fn domains(state: &AdminState, tenant: &Tenant) -> Option<Vec<D
         return None;
     }
     super::domains::of_document(state, history, &tenant.id, latest).await
+}
+
+fn read_link(body: Object) -> Result<NewPortalLink, Refusal> {
+    // Errors of serde do not name their member, so each is first read beside valid ones.
+    for (key, value) in &body {
+        let mut sample = json!({ "subject": "", "name": "", "role": "developer" });
+        sample[key] = value.clone();
+        serde_json::from_value::<NewPortalLink>(sample).map_err(|error| {
+            bad_body(&format!("/{}", key.replace('~', "~0").replace('/', "~1")), error.to_string())
+        })?;
+    }
+    serde_json::from_value(Value::Object(body)).map_err(|error| bad_body("", error.to_string()))
 }
 
 fn link(new: NewPortalLink) -> Result<Link, Refusal> {

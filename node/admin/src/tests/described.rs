@@ -75,6 +75,12 @@ fn every_response_matches_api_description() {
                 assert_eq!((status, &problem["title"]), (404, &"Unknown certificate".into()));
                 continue;
             }
+            // Neither do links.
+            if path == "/v1/tenants/{id}/portal-links" {
+                let (status, problem) = server.ask("POST", "/v1/tenants/acme/portal-links").await;
+                assert_eq!((status, &problem["title"]), (409, &"No portal".into()));
+                continue;
+            }
             if operation["tags"][0] == "tenants" {
                 let path =
                     path.replace("{change}", "1").replace("{host}", "shop.example").replace(['{', '}'], "");
