@@ -174,7 +174,7 @@ fn of_portal(
     let request = Request::read(query).map_err(bad_query)?;
     let mut decided = explain_portal(snapshot, tenant.portal_host.as_deref().unwrap_or_default(), query.ip);
     state.shared.confirmations.enforce(snapshot, &mut decided, &*state.clock);
-    let stage = match decided.decision {
+    let last = match decided.decision {
         Decision::Refuse(Reason::TenantSuspended) => suspension(),
         _ => why_portal::stage(&snapshot.policy.fleet, tenant),
     };
@@ -182,7 +182,7 @@ fn of_portal(
     let names = RegionNames { snapshot, own: &state.region };
     Ok(Why {
         plan: tenant.plan.as_ref().map(ToString::to_string),
-        stages: current_rules::stage(state, tenant).into_iter().chain([stage]).collect(),
+        stages: current_rules::stage(state, tenant).into_iter().chain([last]).collect(),
         ..describe(&names, &tunnels, &decided, &request)
     })
 }
