@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::document::changes::{Effect, changes, is_routine};
-use crate::document::testing::{Example, assert_rejected, errors, loaded, shown, tenant, tenant_known_by};
+use crate::document::testing::{
+    Example, assert_rejected, errors, key_digest, loaded, shown, tenant, tenant_known_by,
+};
 use crate::document::{DocumentFormat, check_tenant, exceeded_plan_limits};
 use crate::policy::{Receive, SecretId, Tenant};
 
@@ -252,7 +254,10 @@ fn plan_is_warned_about_a_host_that_only_one_tenant_can_have() {
 fn scope_that_the_portal_cannot_grant_is_warned_about() {
     let warnings = |scope: &str| {
         let keys = format!(
-            "route = [{{ path_prefix = '/v1', openapi = {{ file = 'new.json', scope = 'orders' }}, access.scopes = ['{scope}'] }}]"
+            "route = [{{ path_prefix = '/v1', openapi = {{ file = 'new.json', scope = 'orders' }}, access.scopes = ['{scope}'] }}]
+            access = 'consumers'
+            consumers.a.keys = ['{}']",
+            key_digest("key")
         );
         shown(&loaded(&planned(PLAN, &[("a", &keys)])).warnings)
     };
