@@ -35,7 +35,12 @@ host = "{{id}}.portal.test"
 approval = "admin"
 calls = "7d"
 """
-PLANS = {"pro": PLAN, "auto": PLAN.replace('approval = "admin"', 'approval = "automatic"'), "plain": PLAIN_PLAN}
+PLANS = {
+    "pro": PLAN,
+    "auto": PLAN.replace('approval = "admin"', 'approval = "automatic"'),
+    "plain": PLAIN_PLAN,
+    "bare": PLAIN_PLAN.removesuffix(shop.ROUTES),
+}
 
 
 class PortalCase(Case):

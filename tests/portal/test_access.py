@@ -4,7 +4,7 @@ import json
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
-from case import PortalCase, write
+from case import EU_ONLY, PortalCase, write
 from harness import TIMEOUT_S, eventually
 from page import Form, Page
 from steps import create_application, decide, issue_key, opened, request_access, succeeded
@@ -169,6 +169,39 @@ class Access(PortalCase):
         is_approved = approval.status == 200
         self.assertEqual("scopes" in self.consumer(tenant, application), is_approved)
         self.assertEqual(["Admin A" in entry, "Admin B" in entry], [is_approved, not is_approved])
+
+    def test_only_a_form_of_the_session_can_report_a_success(self) -> None:
+        tenant = self.sign_up()
+        developer, admin = self.sign_in(tenant), self.sign_in(tenant, "admin")
+        created = developer.submit(opened(developer, "/applications").form("Create application"), name="Shop")
+        self.assertIn("is created", created.text)
+        self.assertNotIn("is created", opened(admin, created.path).text)
+        self.assertNotIn("is revoked", opened(developer, "/keys?done=revoked").text)
+
+    def test_dry_run_warns_of_what_a_change_takes_away(self) -> None:
+        def warnings(tenant: str, patch: object) -> list[str]:
+            status, answer = self.call("PATCH", f"{tenant}?dry_run", patch)
+            self.assertLess(status, 300, answer)
+            return [warning["detail"] for warning in answer["rollout"].get("warnings", [])]
+
+        tenant = self.sign_up(plan="auto")
+        developer = self.sign_in(tenant)
+        application = create_application(developer, "Shop")
+        request_access(developer, application, "orders")
+        self.assertEqual(warnings(tenant, {"plan": "pro"}), [])
+        self.assertEqual(
+            warnings(tenant, {"residency": EU_ONLY}), [f"the call log and the daily totals in `{self.american.region}` are deleted"]
+        )
+        self.assertEqual(
+            warnings(tenant, {"plan": "bare"}),
+            [
+                f"no API has the scope `orders` any more, which locks out `{name_of(application)}`",
+                "without a portal, the call log and the daily totals are deleted",
+            ],
+        )
+        consumers = {"backoffice": {"keys": []}, "ready": {"keys": [], "scopes": ["orders"]}}
+        locked_out = warnings(self.sign_up(plan="bare", consumers=consumers), {"plan": "pro"})
+        self.assertIn("`/v1` now needs the scope `orders`, which locks out `backoffice`", locked_out)
 
     def test_history_names_nobody(self) -> None:
         tenant = self.sign_up()

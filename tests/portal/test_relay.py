@@ -1,5 +1,6 @@
 """Forms at a node without a signing key, which passes them to a node that has one."""
 
+import json
 import signal
 
 from case import EU_ONLY, PortalCase, write
@@ -55,6 +56,7 @@ class Relay(PortalCase):
         self.german.stop()
         try:
             refused = self.create(developers[0])
+            eventually("the operator is told", lambda: self.failing_portals() == [[european]])
             # The others first have to elect a leader.
             eventually("the American node signs", lambda: self.create(developers[1]).status == 200)
         finally:
@@ -65,6 +67,7 @@ class Relay(PortalCase):
         self.assertEqual(refused.form("Create application").fields["name"], "Shop")
         self.assertEqual(self.consumers(european), [])
         eventually("the restarted node signs", lambda: self.create(developers[0]).status == 200)
+        eventually("the problem has ended", lambda: self.failing_portals() == [])
 
     def test_tenant_from_a_file_is_read_only_at_every_node(self) -> None:
         for node in (self.german, self.irish):
@@ -77,6 +80,10 @@ class Relay(PortalCase):
 
     def create(self, developer: Visitor) -> Page:
         return developer.submit(opened(developer, "/applications").form("Create application"), name="Shop")
+
+    def failing_portals(self) -> list[list[str]]:
+        problems = json.loads(self.irish.get("/v1/problems"))
+        return [problem["tenants"] for problem in problems if problem["kind"] == "portal-failing"]
 
     def consumers(self, tenant: str) -> list[object]:
         return self.call("GET", f"{tenant}/consumers")[1]["items"]

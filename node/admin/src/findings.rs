@@ -11,7 +11,7 @@ use graticule_node_policy::policy::{MisplacedKey, Tenant, misplaced_keys};
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
 
-use super::{AdminState, current_rules, models, name_servers, pools, responses};
+use super::{AdminState, current_rules, models, name_servers, pools, portal, responses};
 
 /// The certificates that this node reads from files.
 #[derive(Debug, Default, Clone)]
@@ -90,6 +90,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(name_servers::findings(state));
     findings.extend(firewall(state));
     findings.extend(state.webhooks.reports.findings(now_s));
+    findings.extend(portal::finding(state));
     findings.extend(clock(state));
     findings
 }

@@ -30,10 +30,12 @@ mod reply;
 mod sign_in;
 mod tenant_pages;
 mod traffic;
+mod trouble;
 mod visit;
 
 pub(crate) use relay::answer_peer;
 use reply::{Failure, Reply};
+pub(crate) use trouble::finding;
 use visit::{Member, Visit};
 
 /// What a node needs to serve portals.
@@ -44,6 +46,7 @@ pub struct PortalServer {
     /// It starts with the first request, and keeps visitors from delaying the admin API.
     background: OnceLock<Option<Background>>,
     relay: relay::Relay,
+    unsigned: trouble::Unsigned,
     /// When a failed sign-in was last logged, in seconds since 1970.
     warned_s: AtomicU64,
 }
@@ -56,6 +59,7 @@ impl PortalServer {
             threads,
             background: OnceLock::new(),
             relay: relay::Relay::default(),
+            unsigned: trouble::Unsigned::default(),
             warned_s: AtomicU64::new(0),
         }
     }

@@ -1,7 +1,7 @@
 //! Reads the portal's files in `backends.secrets`. They are read for each request, so a change needs no reload.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -72,11 +72,8 @@ pub fn portal_warnings(
     let here = policy.fleet.region_by_name(region);
     let is_served = |tenant: &&Arc<Tenant>| here.is_some_and(|here| tenant.portal_regions().contains(here));
     let Some(tenant) = policy.tenants.iter().find(is_served) else { return Vec::new() };
-    let file = config.backends.secrets.as_ref().zip(SecretId::new(None, FLEET_SECRET));
-    let contents =
-        file.and_then(|(directory, id)| disk.read(&id.file(directory), FleetSecret::BYTES_MAX).ok());
     let mut warnings = Vec::new();
-    if contents.is_none_or(|contents| FleetSecret::parse(&contents).is_err()) {
+    if !is_usable(disk, config.backends.secrets.as_deref()) {
         let message = format!("this node cannot serve the portal of `{}`", tenant.id);
         warnings.push(config.places.warning("backends.secrets", message, &NoFleetSecret.to_string()));
     }
@@ -85,6 +82,17 @@ pub fn portal_warnings(
         warnings.push(config.places.warning("calls", message, "add `[calls]`"));
     }
     warnings
+}
+
+/// Returns whether this node can serve portals. It blocks.
+pub(crate) fn has_fleet_secret(state: &AdminState) -> bool {
+    is_usable(&*state.world.disk, state.portal.secrets.path.as_deref())
+}
+
+fn is_usable(disk: &dyn Disk, directory: Option<&Path>) -> bool {
+    let file = directory.zip(SecretId::new(None, FLEET_SECRET)).map(|(directory, id)| id.file(directory));
+    let contents = file.and_then(|file| disk.read(&file, FleetSecret::BYTES_MAX).ok());
+    contents.is_some_and(|contents| FleetSecret::parse(&contents).is_ok())
 }
 
 async fn read(state: &AdminState, id: &SecretId) -> io::Result<Vec<u8>> {

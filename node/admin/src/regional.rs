@@ -25,6 +25,11 @@ pub(crate) fn permits_all_data(policy: &Policy, tenant: &Tenant, region: &Region
     region.is_some_and(|region| tenant.common_regions().contains(region))
 }
 
+/// Returns whether a rule of a tenant permits a region, for some path and some client.
+pub(crate) fn permits_some_data(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
+    policy.fleet.region_by_name(region).is_some_and(|region| tenant.permitted_regions().contains(region))
+}
+
 /// Returns a path that only nodes of the regions which permit all of a tenant's requests may call. `rest` follows the id.
 pub(crate) fn regional_path(tenant: &TenantId, rest: &str) -> String {
     format!("{REGIONAL_PATH}{tenant}/{rest}")

@@ -21,6 +21,7 @@ mod draft;
 mod removals;
 mod restoration;
 mod selection;
+mod side_effects;
 
 use draft::Draft;
 use selection::Selection;
@@ -217,6 +218,7 @@ impl Comparison {
 
     fn plan(&self, before: &LoadedDocuments, after: &LoadedDocuments) -> Plan {
         self.warn_about_residency(after);
+        side_effects::warn(&before.policy, &after.policy);
         let joined: usize = self.selection.joined.values().map(Vec::len).sum();
         Plan {
             left: self.selection.others.iter().map(ToString::to_string).collect(),

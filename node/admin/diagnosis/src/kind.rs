@@ -99,6 +99,8 @@ kinds! {
         "Remove the certificate from these nodes and replace its key, or give the tenant another host.";
     SecretFilesWithheld: "secret-files-withheld", "secret-files-withheld",
         "Delete the directory on these nodes, or confirm that its files belong to the present tenant.";
+    PortalFailing: "portal-failing", "portal-fails",
+        "Give all nodes the same file `fleet/portal`, and a node in the tenant's regions `admin.signing_key`.";
     ClockSkew: "clock-skew", "clock-skew",
         "Set the node's clock, and repair its time service; no restart is needed.";
     CertificateExpires: "certificate-expires", "certificate-expires",

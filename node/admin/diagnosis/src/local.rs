@@ -260,6 +260,14 @@ pub fn withheld_files(withheld: &[(String, String)]) -> Option<Finding> {
     })
 }
 
+/// Returns the problem of a node at which the portals of `tenants` fail, or their forms.
+pub fn portal(node: &str, region: &str, cause: String, mut tenants: Vec<String>) -> Finding {
+    let summary = format!("the portal of {} fails at {node}", listed(&tenants));
+    tenants.truncate(NAMES_MAX);
+    let finding = Kind::PortalFailing.finding(Severity::Warning, node, summary, cause);
+    Finding { tenants, region: Some(region.to_owned()), ..finding }
+}
+
 /// Returns the problem of a feed whose last refresh has failed. `age` is that of the list in use, if there is one.
 pub fn feed(name: &str, error: &str, age: Option<Duration>) -> Finding {
     let consequence = match age {

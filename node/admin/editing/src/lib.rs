@@ -1,6 +1,6 @@
-//! Edits the documents of tenants as JSON, for the tenant API.
+//! Edits the documents of tenants as JSON, for the tenant API, and names the side effects of a change.
 //!
-//! Apart from consumers, their keys, domains, APIs and values, the crate knows no key of a document. The policy crate validates the result.
+//! Apart from consumers, their keys, domains, APIs and values, the edits know no key of a document. The policy crate validates the result.
 
 mod apis;
 mod applications;
@@ -10,6 +10,7 @@ mod json;
 mod pointer;
 mod precondition;
 mod revocation;
+mod side_effects;
 mod text;
 mod transplant;
 mod values;
@@ -22,6 +23,7 @@ pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;
 pub use precondition::{Precondition, entity_tag};
 pub use revocation::{digest_of, keep_expiries, key_digests, remove_keys, restrictions_of};
+pub use side_effects::{SideEffect, has_something_to_lose, side_effects};
 pub use text::{from_toml, is_managed, to_toml, unmanaged};
 pub use transplant::transplant;
 pub use values::{METADATA, OWNER, date_billing_day, date_top_ups};

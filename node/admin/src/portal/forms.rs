@@ -1,7 +1,7 @@
 //! Handles the forms that change applications: applies them here or at a node that can sign, and shows the result.
 
 use graticule_node_portal_core::applications::AccessState;
-use graticule_node_portal_core::form::{Attempt, Fields, Mistake};
+use graticule_node_portal_core::form::{Attempt, Done, Fields, Mistake};
 use graticule_node_portal_core::route::Action;
 use graticule_node_portal_core::view::IssuedKeyPage;
 use graticule_node_state::PortalRequest;
@@ -43,7 +43,11 @@ async fn conclude(
             return show_key(member, application, secret, is_confirmed).await;
         }
         Outcome::Applied { application, key: None, is_granted, is_confirmed } => {
-            return Ok(Reply::redirect(&action.next(&fields, &application, is_granted, is_confirmed)));
+            let page = action.next(&fields, &application).path();
+            let done = member.visit.seal(&member.keys, &action.done(&fields, is_granted, is_confirmed));
+            // The change is made, so it must not look like a failure.
+            let query = done.map(|done| format!("?{}={done}", Done::PARAMETER)).unwrap_or_default();
+            return Ok(Reply::redirect(&(page + &query)));
         }
         Outcome::Failed { status: status @ (401 | 403 | 404), message } => {
             return Err(Failure::new(status, message));

@@ -18,7 +18,7 @@ pub(super) async fn page(member: &Member, route: Route, attempt: Option<Attempt>
         _ => Box::pin(applications::list(state, &actor)).await?,
     };
     let rendering = member.render(move |_, frame| {
-        let frame = Frame { done: frame.done.filter(|_| attempt.is_none()), ..frame.clone() };
+        let frame = Frame { done: frame.done.clone().filter(|_| attempt.is_none()), ..frame.clone() };
         let listing = &listing;
         let attempt = attempt.as_ref();
         Some(match route {

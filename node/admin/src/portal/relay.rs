@@ -87,8 +87,10 @@ impl Sealed for Answer {
 pub(super) async fn submit(member: &Member, request: &PortalRequest) -> Result<Outcome, Failure> {
     let body = str::from_utf8(&request.body).ok().filter(|body| body.len() <= BODY_BYTES_MAX);
     let body = body.ok_or_else(|| Failure::new(413, "The form is too large. Nothing was changed."))?;
-    let found = timeout(SEARCH_TIME_MAX, find_signer(member)).await;
-    let (node, process) = found.ok().flatten().ok_or_else(|| Failure::new(503, NO_SIGNER))?;
+    let found = timeout(SEARCH_TIME_MAX, find_signer(member)).await.ok().flatten();
+    let Visit { state, tenant, .. } = &member.visit;
+    state.portal.unsigned.record(&tenant.id, found.is_some(), state.clock.now());
+    let (node, process) = found.ok_or_else(|| Failure::new(503, NO_SIGNER))?;
     let form = Form {
         id: random()?,
         process,

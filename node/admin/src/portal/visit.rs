@@ -154,7 +154,8 @@ impl Member {
             teams: self.session.user.teams().to_vec(),
             token: self.session.form_token().to_owned(),
         };
-        Frame { user: Some(user), done: Done::read(&self.visit.query), ..self.visit.frame() }
+        let done = Done::read(&self.visit.query, &self.keys, &self.session, self.visit.now_s);
+        Frame { user: Some(user), done, ..self.visit.frame() }
     }
 
     /// Renders a page off the control runtime.

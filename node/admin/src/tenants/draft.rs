@@ -26,6 +26,7 @@ use super::{owners, revocations, values};
 
 mod immediate;
 mod repeated;
+mod side_effects;
 mod uploads;
 
 /// Signs on behalf of callers.
@@ -232,6 +233,9 @@ impl Proposal<'_> {
         let is_access = is_domain || both.is_none_or(|(old, new)| Edit::changes_only_access(old, new));
         let is_routine =
             uploaded.is_none() && (is_access || self.may_amend && self.is_routine(&draft.latest, &revision));
+        if let Some((_, new)) = both.filter(|_| !is_routine) {
+            draft.warnings.extend(self.side_effects(tenant, &revision.document, new).unwrap_or_default());
+        }
         let mut amended = None;
         if is_routine
             && !is_domain

@@ -23,6 +23,7 @@ use super::refusal::Refusal;
 use crate::access::bearer;
 use crate::calls::{self, Days, Filter};
 use crate::problems::{bad_query, for_peer, panicked};
+use crate::regional::permits_some_data;
 use crate::{AdminState, confirmation, problem, remote};
 
 /// What one node asks another for.
@@ -47,7 +48,7 @@ pub(super) async fn respond(
     let id = call.tenant()?;
     let policy = Arc::clone(&state.shared.snapshot().policy);
     let tenant = find(&policy, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
-    if !is_permitted(&policy, tenant, &state.region) {
+    if !permits_some_data(&policy, tenant, &state.region) {
         return Err(elsewhere(state, &policy, tenant));
     }
     let inquiry = &Inquiry {
@@ -120,7 +121,7 @@ async fn here(state: &AdminState, inquiry: &Inquiry) -> Result<AdminAnswer, Prob
     let tenant = find(&policy, &inquiry.tenant).filter(is_same);
     let tenant = tenant.ok_or_else(|| unavailable("it does not have the tenant yet".to_owned()))?;
     let Some(log) = &state.usage else {
-        if is_permitted(&policy, tenant, &state.region) {
+        if permits_some_data(&policy, tenant, &state.region) {
             return Err(unavailable("it does not record usage; add `[usage]` to its node.toml".to_owned()));
         }
         return Ok(AdminAnswer { status: NOTHING, body: bytes::Bytes::new() });
@@ -177,15 +178,11 @@ fn find<'p>(policy: &'p Policy, id: &TenantId) -> Option<&'p Tenant> {
     policy.tenant(policy.tenant_by_id(id)?).map(Arc::as_ref)
 }
 
-fn is_permitted(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
-    policy.fleet.region_by_name(region).is_some_and(|region| tenant.permitted_regions().contains(region))
-}
-
 fn elsewhere(state: &AdminState, policy: &Policy, tenant: &Tenant) -> Refusal {
     let view = Arc::clone(&state.view.borrow());
     let live = view.members.values().filter(|member| member.alive).map(|member| &member.announcement);
     let nodes: Vec<_> = live
-        .filter(|node| is_permitted(policy, tenant, &node.region))
+        .filter(|node| permits_some_data(policy, tenant, &node.region))
         .take(NAMED_NODES_MAX)
         .map(|node| format!("{} in {}", node.node, node.region))
         .collect();

@@ -1,7 +1,11 @@
 //! What the forms of the portal send, and what is wrong with it.
 
+use serde::{Deserialize, Serialize};
+
 use crate::applications::{Command, Field, NAME_CHARS_MAX, TEXT_CHARS_MAX};
 use crate::route::{Action, Route, Verb};
+use crate::seal::{Keys, Sealed};
+use crate::session::Session;
 
 /// The fields of a form or a query, as they were typed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,12 +28,14 @@ pub struct Attempt {
     pub mistake: Mistake,
 }
 
-/// The result of a form, which the page after the redirect reports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The result of a form, which the page after the redirect reports. It is sealed, so that no link can claim a success.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {
-    pub(crate) message: &'static str,
+    pub(crate) message: String,
     /// Whether all nodes have confirmed the change.
     pub(crate) is_confirmed: bool,
+    /// The form token of the only session that sees it.
+    token: String,
 }
 
 impl Fields {
@@ -184,51 +190,52 @@ impl Action {
         }
     }
 
-    /// Returns the path and query of the page that reports the form's success for the application with this id.
-    pub fn next(&self, fields: &Fields, application: &str, is_granted: bool, is_confirmed: bool) -> String {
-        let code = match self {
-            Self::Create => "created",
-            Self::Edit { verb, .. } => match verb {
-                Verb::Rename => "saved",
-                Verb::Delete => "deleted",
-                Verb::Request if !is_granted => "requested",
-                Verb::Request | Verb::Approve => "granted",
-                Verb::Cancel => "cancelled",
-                Verb::Reject => "rejected",
-                Verb::Withdraw => "withdrawn",
-                Verb::IssueKey => "issued",
-                Verb::ExpireKey(_) => "expiring",
-                Verb::RevokeKey(_) => "revoked",
-            },
-        };
-        let route = match self {
+    /// Returns the page that reports the form's success for the application with this id.
+    pub fn next(&self, fields: &Fields, application: &str) -> Route {
+        match self {
             Self::Create => Route::Application(application.to_owned()),
             Self::Edit { verb: Verb::Delete, .. } => Route::Applications,
             Self::Edit { .. } => self.origin(fields),
+        }
+    }
+
+    /// Returns what that page says.
+    pub fn done(&self, fields: &Fields, is_granted: bool, is_confirmed: bool) -> Done {
+        let message = match self {
+            Self::Create => "The application is created. Next, request access to an API.",
+            Self::Edit { verb, .. } => match verb {
+                Verb::Rename => "The changes are saved.",
+                Verb::Delete => "The application and its keys are deleted.",
+                Verb::Request if !is_granted => {
+                    "Access is requested. The decision of an admin will appear on this page."
+                }
+                Verb::Request | Verb::Approve => "Access is granted.",
+                Verb::Cancel => "The request is cancelled.",
+                Verb::Reject => "The request is rejected.",
+                Verb::Withdraw => "Access is withdrawn.",
+                Verb::IssueKey => "The key is issued.",
+                Verb::ExpireKey(_) => "The expiry of the key is set.",
+                Verb::RevokeKey(_) => "The key is revoked.",
+            },
         };
-        format!("{}?done={code}{}", route.path(), if is_confirmed { "" } else { "&unconfirmed=1" })
+        Done { message: message.to_owned(), is_confirmed, token: fields.get("token").to_owned() }
     }
 }
 
 impl Done {
-    /// Reads the query that [`Action::next`] has made. It selects one of a few fixed messages.
-    pub fn read(query: &Fields) -> Option<Self> {
-        let message = match query.get("done") {
-            "created" => "The application is created. Next, request access to an API.",
-            "saved" => "The changes are saved.",
-            "deleted" => "The application and its keys are deleted.",
-            "requested" => "Access is requested. The decision of an admin will appear on this page.",
-            "granted" => "Access is granted.",
-            "cancelled" => "The request is cancelled.",
-            "rejected" => "The request is rejected.",
-            "withdrawn" => "Access is withdrawn.",
-            "issued" => "The key is issued.",
-            "expiring" => "The expiry of the key is set.",
-            "revoked" => "The key is revoked.",
-            _ => return None,
-        };
-        Some(Self { message, is_confirmed: query.get("unconfirmed").is_empty() })
+    /// The parameter of the query that has it.
+    pub const PARAMETER: &'static str = "done";
+
+    /// Returns the result in a query, if a form of this session has just had it.
+    pub fn read(query: &Fields, keys: &Keys, session: &Session, now_s: u64) -> Option<Self> {
+        let done: Self = keys.open(query.get(Self::PARAMETER), now_s).ok()?;
+        session.has_form_token(&done.token).then_some(done)
     }
+}
+
+impl Sealed for Done {
+    const PURPOSE: &'static str = "done";
+    const LIFETIME_S: u64 = 60;
 }
 
 /// Returns the name of a field in forms.
@@ -249,6 +256,8 @@ const EXPIRY_DAYS_MAX: u64 = 3_650;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::seal::FleetSecret;
+    use crate::session::{Role, User};
 
     fn edit(verb: Verb) -> Action {
         Action::Edit { application: "app-1".to_owned(), verb }
@@ -299,17 +308,26 @@ mod tests {
 
     #[test]
     fn a_form_leads_only_to_pages_of_the_portal() {
-        let next = |verb, body: &str| edit(verb).next(&Fields::parse(body.as_bytes()), "app-1", false, true);
-        assert_eq!(next(Verb::Reject, "from=access"), "/access?done=rejected");
-        assert_eq!(next(Verb::Request, "from=//other.example"), "/applications/app-1?done=requested");
-        assert_eq!(next(Verb::Delete, ""), "/applications?done=deleted");
+        let next = |verb, body: &str| edit(verb).next(&Fields::parse(body.as_bytes()), "app-1").path();
+        assert_eq!(next(Verb::Reject, "from=access"), "/access");
+        assert_eq!(next(Verb::Request, "from=//other.example"), "/applications/app-1");
+        assert_eq!(next(Verb::Delete, ""), "/applications");
     }
 
     #[test]
-    fn the_next_page_knows_of_unconfirmed_changes() {
-        let next = edit(Verb::Withdraw).next(&Fields::default(), "app-1", false, false);
-        let done = Done::read(&Fields::parse(next.split_once('?').unwrap().1.as_bytes()));
-        assert_eq!(done, Some(Done { message: "Access is withdrawn.", is_confirmed: false }));
-        assert_eq!(Done::read(&Fields::parse(b"done=anything")), None);
+    fn only_the_session_of_a_form_sees_its_result_and_only_for_a_minute() {
+        let keys = FleetSecret::parse(&[b'a'; 32]).unwrap().keys("acme", "first", 0);
+        let user = User::new("one".to_owned(), "Admin A".to_owned(), Role::Admin, Vec::new()).unwrap();
+        let [own, other] = [1, 2].map(|random| Session::new(user.clone(), [random; 18]));
+        let form = Fields::parse(format!("token={}", own.form_token()).as_bytes());
+        let sealed = keys.seal(&edit(Verb::Withdraw).done(&form, false, false), 1_000, [0; 24]).unwrap();
+        let read = |value: &str, session, now_s| {
+            let done = Done::read(&Fields::parse(format!("done={value}").as_bytes()), &keys, session, now_s);
+            done.map(|done| (done.message, done.is_confirmed))
+        };
+        assert_eq!(read(&sealed, &own, 1_059), Some(("Access is withdrawn.".to_owned(), false)));
+        assert_eq!(read(&sealed, &own, 1_060), None);
+        assert_eq!(read(&sealed, &other, 1_000), None);
+        assert_eq!(read("withdrawn", &own, 1_000), None);
     }
 }

@@ -80,8 +80,8 @@ impl<'a> Shell<'a> {
             missing_nodes,
             explorer: None,
         };
-        match frame.done {
-            Some(done) if done.is_confirmed => shell.notify(Tone::Good, "status", done.message),
+        match &frame.done {
+            Some(done) if done.is_confirmed => shell.notify(Tone::Good, "status", &done.message),
             Some(done) => shell.notify(Tone::Warning, "status", format!("{} {UNCONFIRMED}", done.message)),
             None => {}
         }

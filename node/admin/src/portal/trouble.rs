@@ -1,0 +1,55 @@
+//! Tells the operator what keeps portals from working at this node. Their users cannot mend it.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use graticule_node_api::Finding;
+use graticule_node_diagnosis::local;
+use graticule_node_policy::policy::TenantId;
+use graticule_node_shared::Moment;
+
+use crate::AdminState;
+use crate::portal_secrets::{NoFleetSecret, has_fleet_secret};
+
+/// The tenants for whose last form no signer was found, with the time of that search.
+#[derive(Debug, Default)]
+pub(super) struct Unsigned(Mutex<BTreeMap<TenantId, Moment>>);
+
+impl Unsigned {
+    pub(super) fn record(&self, tenant: &TenantId, has_signer: bool, now: Moment) {
+        let mut tenants = self.recent(now);
+        if has_signer {
+            tenants.remove(tenant);
+        } else if tenants.len() < TENANTS_MAX {
+            tenants.insert(tenant.clone(), now);
+        }
+    }
+
+    fn recent(&self, now: Moment) -> MutexGuard<'_, BTreeMap<TenantId, Moment>> {
+        let mut tenants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        tenants.retain(|_, failed| now.since(*failed) < MEMORY);
+        tenants
+    }
+}
+
+/// Reads a file if this node has a portal to serve: call this on the background thread.
+pub(crate) fn finding(state: &AdminState) -> Option<Finding> {
+    let snapshot = state.shared.snapshot();
+    let tenants = snapshot.policy.tenants.iter();
+    let mut served = tenants.filter(|tenant| tenant.portal_regions().contains(snapshot.here.region)).peekable();
+    served.peek()?;
+    let (cause, tenants): (_, Vec<_>) = if has_fleet_secret(state) {
+        let unsigned = state.portal.unsigned.recent(state.clock.now()).clone();
+        (NO_SIGNER.to_owned(), served.filter(|tenant| unsigned.contains_key(&tenant.id)).collect())
+    } else {
+        (NoFleetSecret.to_string(), served.collect())
+    };
+    let tenants: Vec<_> = tenants.iter().map(|tenant| tenant.id.to_string()).collect();
+    (!tenants.is_empty()).then(|| local::portal(state.node.as_str(), state.region.as_str(), cause, tenants))
+}
+
+const NO_SIGNER: &str = "forms are refused: it reaches no node in the tenant's regions that has `admin.signing_key` and the \
+    same file `fleet/portal`";
+const MEMORY: Duration = Duration::from_mins(10);
+const TENANTS_MAX: usize = 100;
