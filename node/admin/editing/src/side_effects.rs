@@ -37,7 +37,8 @@ fn locked_out_consumers(before: &Tenant, after: &Tenant) -> Vec<SideEffect> {
                 && !has_scope(consumer, scope)
                 && old_gate.consumers.named(consumer.name.as_str()).is_some()
         };
-        let names: Vec<_> = consumers(after).iter().filter(is_locked_out).map(|found| found.name.as_str()).collect();
+        let names: Vec<_> =
+            consumers(after).iter().filter(is_locked_out).map(|found| found.name.as_str()).collect();
         (!names.is_empty()).then(|| SideEffect {
             detail: format!(
                 "`{path}` now needs the scope `{scope}`, which locks out {}",
@@ -55,7 +56,8 @@ fn stranded_applications(before: &Tenant, after: &Tenant) -> Vec<SideEffect> {
         [before, after].map(|tenant| scoped_apis(tenant).into_iter().map(|(_, scope)| scope).collect());
     let effect = |scope: &&str| {
         let is_stranded = |consumer: &&Consumer| consumer.is_application() && has_scope(consumer, scope);
-        let names: Vec<_> = consumers(after).iter().filter(is_stranded).map(|found| found.name.as_str()).collect();
+        let names: Vec<_> =
+            consumers(after).iter().filter(is_stranded).map(|found| found.name.as_str()).collect();
         (!names.is_empty()).then(|| SideEffect {
             detail: format!(
                 "no API has the scope `{scope}` any more, which locks out {}",
@@ -79,7 +81,10 @@ fn deleted_calls(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> Option<
         Some(_) if left.is_empty() => return None,
         Some(_) => format!("the call log and the daily totals in {} are deleted", listed(left.into_iter())),
     };
-    Some(SideEffect { detail, help: "to keep the totals, download `usage.csv` in the portal before the change" })
+    Some(SideEffect {
+        detail,
+        help: "to keep the totals, download `usage.csv` in the portal before the change",
+    })
 }
 
 /// Returns the path and the scope of each API that has one.

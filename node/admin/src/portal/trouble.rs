@@ -37,7 +37,8 @@ impl Unsigned {
 pub(crate) fn finding(state: &AdminState) -> Option<Finding> {
     let snapshot = state.shared.snapshot();
     let tenants = snapshot.policy.tenants.iter();
-    let mut served = tenants.filter(|tenant| tenant.portal_regions().contains(snapshot.here.region)).peekable();
+    let mut served =
+        tenants.filter(|tenant| tenant.portal_regions().contains(snapshot.here.region)).peekable();
     served.peek()?;
     let (cause, tenants): (_, Vec<_>) = if has_fleet_secret(state) {
         let unsigned = state.portal.unsigned.recent(state.clock.now()).clone();
