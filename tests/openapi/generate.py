@@ -1,4 +1,4 @@
-"""Prints the requests that Schemathesis generates for the shop, one JSON object per line.
+"""Prints the requests that Schemathesis generates for the shop, each as a line of JSON with its operation.
 
 python3 generate.py positive|negative EXAMPLES SEED
 """
@@ -18,7 +18,7 @@ def show(case: schemathesis.Case) -> None:
     sent = requests.Request(**case.as_transport_kwargs(base_url="http://shop.test")).prepare()
     body = sent.body.decode("latin1") if isinstance(sent.body, bytes) else sent.body
     headers = [(name.lower(), value) for name, value in sent.headers.items() if name.lower() != "content-length"]
-    print(json.dumps({"method": sent.method, "target": sent.path_url, "headers": headers, "body": body}))
+    print(json.dumps([case.operation.label, {"method": sent.method, "target": sent.path_url, "headers": headers, "body": body}]))
 
 
 def main(mode: str, examples: str, seed: str) -> None:

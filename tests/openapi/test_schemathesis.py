@@ -48,7 +48,9 @@ class Generated(Case):
         environment = os.environ | {"PYTHONHASHSEED": SEED}
         lines = subprocess.check_output([sys.executable, "-Bm", "generate", mode, EXAMPLES, SEED], env=environment).splitlines()
         self.assertGreater(len(lines), 4 * int(EXAMPLES))
-        requests = [Request(**json.loads(line)) for line in lines]
+        operations, generated = zip(*map(json.loads, lines), strict=True)
+        self.assertEqual(len(set(operations)), 5, "each operation of the shop has requests")
+        requests = [Request(**fields) for fields in generated]
         for request in requests:
             request.body = None if request.body is None else request.body.encode("latin1")
         return [(request, http1(self.edge, "shop.test", request)) for request in requests]
