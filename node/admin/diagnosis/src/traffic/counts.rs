@@ -42,10 +42,17 @@ impl Counts {
 
     /// Returns the increase since `before`. If a counter has fallen, all have restarted at zero.
     pub(super) fn since(&self, before: &Self) -> Self {
-        if before.0.iter().any(|(counter, count)| self.get(*counter) < *count) {
-            return self.clone();
+        let mut earlier = before.0.iter().peekable();
+        let mut increases = Vec::new();
+        for &(counter, count) in &self.0 {
+            let old = earlier.next_if(|(other, _)| *other == counter).map_or(0, |(_, old)| *old);
+            match count.checked_sub(old) {
+                None => return self.clone(),
+                Some(0) => {}
+                Some(increase) => increases.push((counter, increase)),
+            }
         }
-        self.0.iter().map(|(counter, count)| (*counter, count - before.get(*counter))).collect()
+        if earlier.next().is_some() { self.clone() } else { Self(increases.into()) }
     }
 
     pub(super) fn get(&self, counter: Counter) -> u64 {
@@ -124,3 +131,19 @@ pub(super) fn rounded(value: f64) -> f64 {
 
 /// Fewer requests say more about their paths than about the backends.
 const MEDIAN_REQUESTS_MIN: u64 = 5;
+
+#[cfg(test)]
+mod tests {
+    use super::Counter::{Errors, Received, Served};
+    use super::*;
+
+    #[test]
+    fn increase_has_only_what_has_risen_unless_a_counter_has_fallen_or_vanished() {
+        let counts = |pairs: &[(Counter, u64)]| pairs.iter().copied().collect::<Counts>();
+        let now = counts(&[(Received, 9), (Served, 4)]);
+        assert_eq!(now.since(&counts(&[(Received, 9)])), counts(&[(Served, 4)]));
+        assert_eq!(now.since(&counts(&[(Served, 1)])), counts(&[(Received, 9), (Served, 3)]));
+        assert_eq!(now.since(&counts(&[(Received, 2), (Served, 5)])), now);
+        assert_eq!(now.since(&counts(&[(Received, 2), (Errors, 1), (Served, 1)])), now);
+    }
+}
