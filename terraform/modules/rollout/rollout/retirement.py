@@ -1,9 +1,10 @@
-"""Takes a node out of the fleet before its machine is destroyed: its vote, its traffic, its usage records and its keys."""
+"""Takes a node out of the fleet before its machine is destroyed: its vote, its traffic, its usage records, its evidence and its keys."""
 
 from __future__ import annotations
 
 import os
 import tempfile
+import time
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,7 @@ import certificates
 import history
 import tokens
 from commands import RolloutError, run
+from hosts import Host
 from inventory import Inventory
 from node import STATE, Node
 from settings import CONFIGURATION
@@ -80,6 +82,7 @@ def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> N
     try:
         for store in stores:
             export(node, store, usage.file, scratch)
+        save_evidence(node.host, data, usage.file.with_name(f"{node.name}-evidence-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.tar"))
     except (RolloutError, OSError) as error:
         if was_serving and not usage.accept_loss:
             with suppress(RolloutError):
@@ -91,7 +94,9 @@ def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> N
         # A later node on this machine would offer the records again.
         node.host.shell("xargs -0 rm -f --", "\0".join(stores).encode())
     state = " ".join(f"{quote(data)}/{name}" for name in ("history.redb*", "buckets", "cordons", "members"))
-    node.host.shell(f"rm -f {state}; rm -rf {quote(data)}/acme")
+    # No erasure of a tenant reaches this machine any more, and a later node cannot continue this one's evidence.
+    directories = " ".join(f"{quote(data)}/{name}" for name in ("acme", "calls", "portal-names", EVIDENCE))
+    node.host.shell(f"rm -f {state}; rm -rf {directories}")
     shipped = [f"{CONFIGURATION}/{name}" for name in ("documents", "files", "files.new", "ingress", "node.toml", "renew.env")]
     # An interrupted write can have left a copy of the key.
     node.host.shell(f"rm -f {node.host.path(certificates.DIRECTORY)}/node.*")
@@ -122,6 +127,20 @@ def export(node: Node, store: str, file: Path, scratch: Path) -> None:
         print(f"{node.name}: usage {run('graticule', 'usage', 'export', file, '--data', copy).strip()}")
 
 
+def save_evidence(host: Host, data: str, archive: Path) -> None:
+    """Copies the evidence of a stopped node, without which every month that it has run in is incomplete."""
+    if not host.test(f"[ -d {quote(data)}/{EVIDENCE} ]"):
+        return
+    contents = host.shell_binary(f"tar -cf - -C {quote(data)} {EVIDENCE}")
+    archive.parent.mkdir(parents=True, exist_ok=True)
+    with os.fdopen(os.open(archive, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        file.write(contents)
+        file.flush()
+        os.fsync(file.fileno())
+    print(f"evidence saved to {archive}")
+
+
 ACCEPT_LOSS = "GRATICULE_ACCEPT_USAGE_LOSS"
 CONNECT_SECONDS_MAX = 10
+EVIDENCE = "evidence"
 STORE = "usage.redb"
