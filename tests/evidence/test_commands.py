@@ -58,6 +58,17 @@ class Commands(TwoNodes):
         self.expect_output(self.verify(self.path), 1, "is too large: expected at most 256 MiB")
         self.expect_output(self.verify(self.home / "absent.json"), 2, "cannot read")
 
+    def test_files_as_shells_leave_them(self) -> None:
+        report = self.auditor.write("utf-16.json", json.dumps(self.report).encode("utf-16"))
+        authority = self.auditor.write("notepad.pem", self.auditor.authority.read_text().replace("\n", "\r\n").encode("utf-8-sig"))
+        empty = self.auditor.write("empty.json", b"")
+        done = graticule("evidence", "verify", report, "--ca", authority, "--checkpoints", empty)
+        self.expect_output(done, 0, "empty.json is empty")
+        self.expect_output(self.verify(empty), 1, "empty.json is empty")
+        self.expect_output(graticule("evidence", "verify", report, "--ca", report), 2, "is not a list of 1 to 64 certificates")
+        self.expect_output(self.verify(report, "--html", report), 2, "--html would overwrite")
+        self.expect_output(self.verify(report), 0, "verdict consistent")
+
     def test_directory_of_a_stopped_node_closes_its_gap(self) -> None:
         self.german.stop()
         self.assertEqual(self.auditor.audit("acme", missing=[self.german]).verdict, "incomplete")

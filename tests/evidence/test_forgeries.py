@@ -25,7 +25,7 @@ class Forgeries(Case):
         fleet.start()
         cls.auditor = Auditor(fleet)
         cls.checkpoints = []
-        for _ in range(3):
+        for _ in range(4):
             assert [visit(cls.american, "acme.test"), visit(cls.german, "acme.test")] == [200, 200]
             assert {visit(node, "neighbour.test", "/hidden") for node in fleet.nodes for _ in range(4)} == {200}
             cls.checkpoints.append(cls.auditor.checkpoint())
@@ -40,7 +40,7 @@ class Forgeries(Case):
 
     def test_genuine_report_is_consistent_with_its_checkpoints(self) -> None:
         audit = self.auditor.verify(self.report, self.checkpoints)
-        self.assertEqual((audit.verdict, audit.counts(self.german)["served"]), ("consistent", 6))
+        self.assertEqual((audit.verdict, audit.counts(self.german)["served"]), ("consistent", 8))
 
     def test_changed_count_is_noticed(self) -> None:
         next(row for row in self.rows(part_of(self.report, self.american)) if row["event"] == "cleartext")["count"] += 1
@@ -52,6 +52,14 @@ class Forgeries(Case):
                 report = copy.deepcopy(self.genuine)
                 del part_of(report, self.american)["records"][position]
                 self.assertIn(("missing-records", self.american.name), self.auditor.verify(report).findings)
+
+    def test_report_must_lead_to_the_next_checkpoint(self) -> None:
+        self.report["period"]["to"] = min(head["record"]["end"] for head in self.checkpoints[0]["heads"])
+        self.assertEqual(self.auditor.verify(self.report, self.checkpoints[3:]).verdict, "consistent")
+        records = part_of(self.report, self.american)["records"]
+        del records[1 + next(at for at, entry in enumerate(records) if entry["record"]["end"] >= self.report["period"]["to"]) :]
+        audit = self.auditor.verify(self.report, self.checkpoints[3:])
+        self.assertEqual(audit.findings, {("missing-records", self.american.name)})
 
     def test_dropped_node_is_a_gap_even_without_checkpoints(self) -> None:
         self.report["parts"].remove(part_of(self.report, self.american))
@@ -86,5 +94,5 @@ class Forgeries(Case):
             self.assertNotIn(secret, json.dumps(self.checkpoints))
         # Every count is in a row, and these add up to the tenant's own requests.
         arrivals = [row["count"] for part in self.report["parts"] for row in self.rows(part) if row["event"] == "cleartext"]
-        self.assertEqual(sum(arrivals), 6)
+        self.assertEqual(sum(arrivals), 8)
         self.assertIn("hidden", json.dumps(self.auditor.report("neighbour")))

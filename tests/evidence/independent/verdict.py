@@ -86,6 +86,10 @@ class Verification:
         heads = [head for head in self.heads if head["chain"] == last["chain"]]
         has_more = last["ending"] != "stop" or any(head["sequence"] > last["sequence"] for head in heads)
         self.gap("missing-records", last["end"] < self.end and has_more)
+        closing = [head["sequence"] for head in heads if head["end"] >= self.end and head["start"] < self.end + 259200]
+        after = [record["sequence"] for record in chain if record["end"] >= self.end]
+        if closing and after:
+            self.gap("missing-records", sum(sequence < min(closing) for sequence in after) < min(closing) - after[0])
         for head in heads:
             for record in chain:
                 step = record["sequence"] - head["sequence"]
@@ -93,6 +97,7 @@ class Verification:
                 require(step >= 0 or record["end"] <= head["start"], "fork")
                 require(step <= 0 or record["start"] >= head["end"], "fork")
                 require(step != 1 or record["previous"] == hash_of(head), "fork")
+                require(step != -1 or head["previous"] == hash_of(record), "fork")
 
     def check_record(self, part: Json, entry: Json) -> None:
         record = entry["record"]
@@ -104,6 +109,7 @@ class Verification:
         self.gap("missing-node", not all(self.is_accounted_for(one, record) for one in seen))
         self.gap("lost-counts", record["lossy"])
         self.gap("clock", record["end"] - record["start"] > 7200)
+        self.gap("clock", record["ending"] != "crash" and record["signed"] - record["end"] > 172800)
         moment = max(record["signed"], record["end"])
         self.gap("certificate", not any(first <= moment <= last for first, last in signer.validities))
         rules = {digest(one): one for one in part["rules"]}

@@ -96,10 +96,11 @@ fn authorize(state: &AdminState, token: Option<&str>, inquiry: &Inquiry) -> Resu
 fn refuse_other_name(state: &AdminState, id: &TenantId, life: &Life) -> Result<(), Problem> {
     let policy = &state.shared.snapshot().policy;
     match policy.tenant_by_id(id).and_then(|index| policy.tenant(index)) {
-        Some(tenant) if !tenant.is_life_written && tenant.life != *life => Err(not_provided(
-            "it knows a tenant with this id by another life, and cannot tell whether it is the same; name the life in the \
-             tenant's document",
-        )),
+        Some(tenant) if !tenant.is_life_written && tenant.life != *life => Err(not_provided(&format!(
+            "it knows a tenant with this id by another life, `{}`; ask for that one, or if both are the same, name the \
+             life in the tenant's document",
+            tenant.life
+        ))),
         _ => Ok(()),
     }
 }

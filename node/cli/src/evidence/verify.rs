@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use graticule_node_evidence_core::{Authorities, Checkpoint, Demand, InputError, Report, Verdict, verify};
 use graticule_node_policy::policy::{Life, TenantId};
+use graticule_node_reader::encoding::decode;
 
 use super::Month;
 use crate::output::{print, print_error, print_json};
@@ -39,17 +40,27 @@ pub(crate) struct VerifyOptions {
 }
 
 pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
+    options.refuse_overwriting()?;
     let mut authorities = Authorities::default();
     for path in &options.ca {
-        authorities.extend(read(path, AUTHORITIES_BYTES_MAX, Authorities::from_pem)?);
+        let parsed = read(path, AUTHORITIES_BYTES_MAX, Authorities::from_pem)?;
+        authorities
+            .extend(parsed.map_err(|error| Failure::Failed(format!("{} {error}", display_path(path))))?);
     }
     let mut checkpoints = Vec::new();
     for path in &options.checkpoints {
         for file in checkpoint_files(path)? {
-            checkpoints.push(read(&file, Checkpoint::BYTES_MAX, Checkpoint::parse)?);
+            match read(&file, Checkpoint::BYTES_MAX, Checkpoint::parse)? {
+                // It proves nothing, and cannot be made again.
+                Err(error @ InputError::Empty) => {
+                    print_error(format_args!("warning: {} {error}", display_path(&file)))
+                }
+                parsed => checkpoints.push(parsed.map_err(|error| altered(&file, &error))?),
+            }
         }
     }
     let report = read(&options.report, Report::BYTES_MAX, Report::parse)?;
+    let report = report.map_err(|error| altered(&options.report, &error))?;
     let demand = Demand {
         tenant: options.tenant.as_ref().map(ToString::to_string),
         life: options.life.as_ref().map(ToString::to_string),
@@ -73,14 +84,39 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
     }
 }
 
-/// Reads and parses a file, which may be a pipe. One that is refused counts as altered.
-fn read<T>(path: &Path, bytes_max: usize, parse: fn(&[u8]) -> Result<T, InputError>) -> Result<T, Failure> {
+impl VerifyOptions {
+    fn refuse_overwriting(&self) -> Result<(), Failure> {
+        let Some(page) = self.html.as_ref().and_then(|path| path.canonicalize().ok()) else { return Ok(()) };
+        let mut inputs = self.ca.iter().chain(&self.checkpoints).chain([&self.report]);
+        match inputs.find(|input| input.canonicalize().is_ok_and(|input| input == page)) {
+            Some(input) => {
+                let what = format!("--html would overwrite {}", display_path(input));
+                Err(Failure::with_cause(what, "name another file"))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Reads and parses a file, which may be a pipe, or in UTF-16, as some shells of Windows write it.
+fn read<T>(
+    path: &Path,
+    bytes_max: usize,
+    parse: fn(&[u8]) -> Result<T, InputError>,
+) -> Result<Result<T, InputError>, Failure> {
     let contents = contents(path, bytes_max as u64).map_err(|error| unreadable(path, &error))?;
     let contents = contents.ok_or(InputError::TooLarge { max: bytes_max >> 20, unit: "MiB" });
-    contents.and_then(|contents| parse(&contents)).map_err(|error| {
-        print_error(format_args!("graticule: {} {error}", display_path(path)));
-        Failure::Found
-    })
+    Ok(contents.and_then(|contents| match decode(&contents) {
+        Ok(text) if text.trim().is_empty() => Err(InputError::Empty),
+        Ok(text) => parse(text.as_bytes()),
+        Err(error) => Err(InputError::Damaged(error.problem.to_owned())),
+    }))
+}
+
+/// A file of the operator that is refused counts as altered.
+fn altered(path: &Path, error: &InputError) -> Failure {
+    print_error(format_args!("graticule: {} {error}", display_path(path)));
+    Failure::Found
 }
 
 /// Returns `None` if the file is too large.

@@ -12,48 +12,56 @@ use crate::period::HOUR_S;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asker {
     Operator,
-    /// Tenants together can use only half of the allowance.
+    /// Tenants together can use only half of a burst, and earn it again more slowly.
     Tenant,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Allowance {
-    /// The time that it takes to earn the used records again, as of the moment.
-    debt: (Duration, Moment),
+    operators: Debt,
+    /// A node cannot tell who has asked its peer, so every record counts here too.
+    tenants: Debt,
     /// The latest time up to which a record was signed on request.
     granted_s: u64,
 }
 
+/// The time that it takes to earn the used records again, as of a moment.
+#[derive(Debug, Default)]
+struct Debt(Duration, Moment);
+
 impl Allowance {
     /// Returns the latest time up to which all nodes have records, or will sign them.
     pub(crate) fn horizon_s(&self, asker: Asker, now_s: u64, now: Moment) -> u64 {
-        let records_max = match asker {
-            Asker::Operator => RECORDS_MAX - MARGIN_RECORDS,
-            Asker::Tenant => RECORDS_MAX / 2,
+        let has_record = match asker {
+            Asker::Operator => self.operators.is_below(RECORDS_MAX - MARGIN_RECORDS, RECORD_INTERVAL, now),
+            Asker::Tenant => self.tenants.is_below(TENANT_RECORDS_MAX, TENANT_RECORD_INTERVAL, now),
         };
-        if self.has_less_than(records_max, now) {
-            now_s + 1
-        } else {
-            self.granted_s.max(now_s - now_s % HOUR_S)
-        }
+        if has_record { now_s + 1 } else { self.granted_s.max(now_s - now_s % HOUR_S) }
     }
 
     /// Returns whether a record up to `to_s` may be signed, and counts it if so.
     pub(crate) fn take(&mut self, to_s: u64, now: Moment) -> bool {
-        let is_granted = self.has_less_than(RECORDS_MAX, now);
+        let is_granted = self.operators.is_below(RECORDS_MAX, RECORD_INTERVAL, now);
         if is_granted {
-            self.debt = (self.debt(now) + RECORD_INTERVAL, now);
+            self.operators.add(RECORDS_MAX, RECORD_INTERVAL, now);
+            self.tenants.add(TENANT_RECORDS_MAX, TENANT_RECORD_INTERVAL, now);
             self.granted_s = to_s.max(self.granted_s);
         }
         is_granted
     }
+}
 
-    fn has_less_than(&self, records: u32, now: Moment) -> bool {
-        self.debt(now) + RECORD_INTERVAL <= RECORD_INTERVAL * records
+impl Debt {
+    fn is_below(&self, records: u32, interval: Duration, now: Moment) -> bool {
+        self.at(now) + interval <= interval * records
     }
 
-    fn debt(&self, now: Moment) -> Duration {
-        self.debt.0.saturating_sub(now.since(self.debt.1))
+    fn add(&mut self, records_max: u32, interval: Duration, now: Moment) {
+        *self = Self((self.at(now) + interval).min(interval * records_max), now);
+    }
+
+    fn at(&self, now: Moment) -> Duration {
+        self.0.saturating_sub(now.since(self.1))
     }
 }
 
@@ -63,6 +71,9 @@ const RECORDS_MAX: u32 = 120;
 const MARGIN_RECORDS: u32 = 10;
 /// The time in which one record is earned. A month then has at most three times its hourly records.
 const RECORD_INTERVAL: Duration = Duration::from_mins(30);
+const TENANT_RECORDS_MAX: u32 = 60;
+/// Every record enlarges the reports of all tenants. At this rate, they add a quarter to a month.
+const TENANT_RECORD_INTERVAL: Duration = Duration::from_hours(6);
 
 #[cfg(test)]
 mod tests {
@@ -92,6 +103,8 @@ mod tests {
         assert_eq!(exhaust(&mut allowance, Asker::Operator, &mut now_s), 50);
         now_s += HOUR_S;
         assert_eq!(exhaust(&mut allowance, Asker::Operator, &mut now_s), 2);
+        now_s += 25 * HOUR_S;
+        assert_eq!(exhaust(&mut allowance, Asker::Tenant, &mut now_s), 4);
     }
 
     #[test]

@@ -106,10 +106,11 @@ impl KeyWatch {
 }
 
 impl Holder {
-    /// Adopts other rules after [`REMOVAL_S_MAX`].
+    /// Adopts other rules, after [`REMOVAL_S_MAX`] if it has a key that they could forbid.
     fn follow(&mut self, rules: Rules, version: u64, now_s: u64) {
         let is_changed = rules != self.rules;
-        if !is_changed || now_s >= *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX {
+        let has_own = self.keys.iter().any(|key| !key.is_shared);
+        if !is_changed || !has_own || now_s >= *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX {
             self.rules = rules;
             self.version = version;
             self.changed_s = None;

@@ -39,6 +39,8 @@ pub(crate) struct Heading {
     /// The digest of the documents.
     pub(crate) documents: String,
     pub(crate) country: String,
+    /// That of the certificate with which the process has counted.
+    pub(crate) region: String,
 }
 
 impl OpenPeriod {

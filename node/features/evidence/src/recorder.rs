@@ -75,6 +75,7 @@ impl Recorder {
             complete_s: started_s,
             run: setup.generation.0,
             release: env!("CARGO_PKG_VERSION").to_owned(),
+            region: identity.own().region.to_string(),
             ..Heading::default()
         };
         let node = identity.own().node;

@@ -54,7 +54,11 @@ struct Listed {
 
 impl Activity {
     /// Counts events under these rules and this version of the tenant's document.
-    pub fn add(&mut self, rules: &Rules, version: u64, rule: Rule, event: Event, count: u64) {
+    pub fn add(&mut self, rules: &Rules, version: u64, rule: Rule, mut event: Event, count: u64) {
+        // Other labels have no effect, and can be named after other tenants.
+        if let Event::Provider(provider) = &mut event {
+            provider.labels.retain(|label| rules.names_label(label));
+        }
         if count > 0 {
             self.rules.entry(rules.digest()).or_insert_with(|| rules.clone());
             self.add_count(version, RowKind { rules: rules.digest(), rule, event }, count);

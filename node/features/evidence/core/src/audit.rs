@@ -130,12 +130,17 @@ impl Audit {
         "It does not prove that no undisclosed node exists. A node is missed only if another node or a checkpoint names it.",
         "It does not show what backends, model providers, collectors, or proxies in front of the nodes did with the data.",
         "It does not prove that the rules are those that you agreed on. Compare them with your contract.",
+        "It covers one id and life, and does not prove that your hosts belonged to them throughout. Requests that were counted for another are not in it.",
         "Without checkpoints, the operator can rewrite everything. Only records before a checkpoint that you keep are protected.",
     ];
 
     /// Returns a sentence that says what the verdict means.
     fn explanation(&self) -> &'static str {
         match self.verdict {
+            Verdict::Consistent if self.regions.iter().all(|region| region.saw_nothing) => {
+                "The records are authentic and complete, and no node has handled anything of this tenant. If that \
+                 surprises you, check its id and life."
+            }
             Verdict::Consistent => {
                 "The records are authentic and complete, and all that they count is permitted by the rules."
             }
@@ -153,6 +158,9 @@ impl Audit {
         let unprotected = with_records().filter(|node| node.checkpointed_until < Some(node.period.to));
         let since = unprotected.map(|node| node.checkpointed_until.unwrap_or(node.period.from)).min();
         match since {
+            _ if self.verdict == Verdict::Altered => {
+                "Nothing in it counts as confirmed by a checkpoint.".to_owned()
+            }
             _ if with_records().all(|node| node.checkpointed_until.is_none()) => {
                 "No checkpoint confirms these records, so the operator could have rewritten them.".to_owned()
             }
@@ -160,6 +168,9 @@ impl Audit {
                 "Checkpoints confirm all records until {} UTC. The operator could have rewritten later ones.",
                 Time(since)
             ),
+            None if self.findings.iter().any(|finding| finding.kind != FindingKind::Violation) => {
+                "Checkpoints confirm the records that the report has of the period.".to_owned()
+            }
             None => "Checkpoints confirm all records of the period.".to_owned(),
         }
     }
@@ -256,7 +267,7 @@ impl RulesInForce {
 
     fn title(&self) -> String {
         format!(
-            "Document {}, applied from {}",
+            "Document {}, as applied in the records from {}",
             Self::versions(self.first_version, self.last_version),
             self.period
         )

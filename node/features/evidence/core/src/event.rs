@@ -150,7 +150,7 @@ impl fmt::Display for Event {
                 let change = match change {
                     KeyChange::Arrived => "arrived",
                     KeyChange::Held => "was held",
-                    KeyChange::Deleted => "was deleted",
+                    KeyChange::Deleted => "was deleted, or its host ceased to be the tenant's",
                 };
                 write!(f, "{owner} for {host} {change}")
             }

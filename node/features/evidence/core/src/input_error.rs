@@ -9,6 +9,8 @@ pub enum InputError {
         "has the format `{found}`, but `{expected}` was expected; check the file, or use a later release"
     )]
     Format { found: String, expected: &'static str },
+    #[error("is empty, so the command that should have written it has failed")]
+    Empty,
     #[error("is damaged: {0}; get the file again")]
     Damaged(String),
     #[error("is not a list of 1 to {0} certificates of CAs in PEM; use the ca.pem of the fleet")]

@@ -176,4 +176,4 @@ impl PartBuilder {
 }
 
 /// How far a part goes beyond its period, so that it reaches the next checkpoint even after a weekend.
-const TRAILING_S: u64 = 3 * DAY_S;
+pub(crate) const TRAILING_S: u64 = 3 * DAY_S;

@@ -10,7 +10,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::bytes::{Digest, digest};
 
 mod description;
+mod effort;
 mod evaluation;
+
+pub(crate) use effort::{Effort, sum};
 
 /// The rules of a tenant in a fleet. Cheap to clone and to compare.
 #[derive(Debug, Clone)]
@@ -115,6 +118,11 @@ impl Rules {
     /// Returns the regions of the fleet with their countries.
     pub(crate) fn regions(&self) -> impl Iterator<Item = (&String, &String)> {
         self.text().regions.iter().map(|(name, region)| (name, &region.country))
+    }
+
+    pub(crate) fn names_label(&self, label: &str) -> bool {
+        let mut places = self.text().tables.iter().flat_map(Table::places);
+        places.any(|place| place.strip_prefix("label:") == Some(label))
     }
 
     fn text(&self) -> &RulesText {

@@ -51,7 +51,11 @@ pub fn verify(
     if is_authentic {
         findings.extend(gaps::find(report, &chains, &heads, demand));
     }
-    let tally = Tally::of(&chains, period);
+    let tally = Tally::of(&chains, period).unwrap_or_else(|| {
+        let text = "The rules in the report are too large to be evaluated for all its counts.".to_owned();
+        findings.push(Finding::new(FindingKind::Altered, None, period, text));
+        Tally::default()
+    });
     findings.extend(tally.violations());
     let findings = Finding::merged(findings);
     Audit {
@@ -77,8 +81,8 @@ fn mismatches(report: &Report, demand: &Demand) -> Vec<Finding> {
         texts.push(format!("The report is about the tenant {}, and not about {id}.", tenant.id));
     } else if let Some(life) = life.filter(|life| *life != tenant.life) {
         texts.push(format!(
-            "The report is about the life {} of this id, and not about the life {life}. Several tenants have had the \
-             id; name the life that you mean.",
+            "The report is about the life {} of this id, and not about the life {life}. If several tenants have had \
+             the id, name the life that you mean.",
             tenant.life
         ));
     }

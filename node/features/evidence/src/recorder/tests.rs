@@ -243,6 +243,35 @@ async fn key_that_new_rules_forbid_is_a_violation_only_if_it_stays() {
 }
 
 #[tokio::test]
+async fn key_that_new_rules_permit_may_arrive_at_once_beside_the_wildcard_of_the_platform() {
+    let mut machine = Machine::new("us");
+    lock(&machine.automatic_keys).push("*.example");
+    let process = machine.start().await;
+    process.wait(1).await;
+    let widened = Arc::new(loaded(&[tenant("acme", "allow = [\"any\"]\nreceive = \"allowed\"")]).policy);
+    process.recorder.shared.update(|snapshot| snapshot.policy = widened);
+    lock(&machine.automatic_keys).push("acme.example");
+    process.wait(1).await;
+    let audit = machine.audit(start_s(), process.sign().await);
+    assert_eq!(audit.verdict, Verdict::Consistent, "{audit}");
+    assert!(key_changes(&audit).contains(&KeyChange::Arrived), "{audit}");
+}
+
+#[tokio::test]
+async fn counts_before_a_crash_are_not_signed_for_another_region() {
+    let mut machine = Machine::new("de");
+    let process = machine.start().await;
+    process.serve(2, 0);
+    process.wait(1).await;
+    drop(process);
+    machine.region = "us";
+    machine.issue_certificate();
+    let end_s = machine.start().await.sign().await;
+    let audit = machine.audit(start_s(), end_s);
+    assert_eq!((audit.verdict, count(&audit, "served")), (Verdict::Incomplete, 0), "{audit}");
+}
+
+#[tokio::test]
 async fn second_process_does_not_write_to_the_chain_of_a_running_one() {
     let mut machine = Machine::new("de");
     let _first = machine.start().await;

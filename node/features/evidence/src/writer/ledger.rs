@@ -177,7 +177,9 @@ impl Ledger {
         has_stopped: bool,
         own: &Heading,
     ) -> Result<Option<(OpenPeriod, u64)>, StoreError> {
-        if let Some(saved) = self.journal.read()?.filter(|saved| saved.follows == tip.sequence()) {
+        // The certificate of another region would move the counts there.
+        let saved = self.journal.read()?.filter(|saved| saved.period.heading.region == own.region);
+        if let Some(saved) = saved.filter(|saved| saved.follows == tip.sequence()) {
             let end_s = saved.period.heading.complete_s;
             return Ok(Some((saved.period, end_s)));
         }

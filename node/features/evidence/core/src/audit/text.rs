@@ -9,10 +9,11 @@ impl fmt::Display for Audit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "tenant   {}", self.tenant)?;
         writeln!(f, "period   {}", self.period)?;
-        writeln!(f, "mesh     {}", self.mesh.as_deref().unwrap_or("unknown"))?;
+        writeln!(f, "mesh     {}", escaped(self.mesh.as_deref().unwrap_or("unknown")))?;
         writeln!(f, "verdict  {}\n\n{}\n{}", self.verdict.name(), self.explanation(), self.protection())?;
         for finding in &self.findings {
-            let node = finding.node.as_ref().map(|node| format!(", node {node}")).unwrap_or_default();
+            let node =
+                finding.node.as_ref().map(|node| format!(", node {}", escaped(node))).unwrap_or_default();
             writeln!(
                 f,
                 "\n{}{node}, {}\n  {}",
@@ -31,7 +32,7 @@ impl fmt::Display for Audit {
         for recipient in &self.recipients {
             let (event, count) = (escaped(&recipient.event.to_string()), grouped(recipient.count));
             let mark = if recipient.permitted { "" } else { ", not permitted" };
-            writeln!(f, "  {}: {event} ({count}{mark})", recipient.region)?;
+            writeln!(f, "  {}: {event} ({count}{mark})", escaped(&recipient.region))?;
         }
         for rules in &self.rules {
             writeln!(f, "\n{}:", rules.title())?;
@@ -59,7 +60,7 @@ impl Audit {
             lines.push(
                 texts
                     .into_iter()
-                    .map(escaped)
+                    .map(|text| escaped(text).chars().take(CELL_CHARS_MAX).collect())
                     .chain([region.nodes.len().to_string()])
                     .chain(counts)
                     .collect(),
@@ -77,7 +78,11 @@ impl Audit {
     }
 }
 
-/// Tenants choose the names of models and paths, which must not control the auditor's terminal.
+/// Tenants and the operator choose names, which must neither control the auditor's terminal nor reverse its text.
 fn escaped(text: &str) -> String {
-    text.replace(char::is_control, "?")
+    let is_directional = |found| matches!(found, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.replace(|found: char| found.is_control() || is_directional(found), "?")
 }
+
+/// Longer than any name of a region.
+const CELL_CHARS_MAX: usize = 64;

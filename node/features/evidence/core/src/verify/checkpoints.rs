@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::FAULTS_MAX;
 use super::authenticity::{AuthenticChain, AuthenticRecord, Authenticator};
 use crate::audit::{Finding, FindingKind, NodeSummary};
-use crate::bytes::{Bytes, digest};
+use crate::bytes::{Bytes, Digest, digest};
 use crate::period::Period;
 use crate::record::Head;
 use crate::report::Checkpoint;
@@ -62,6 +62,7 @@ fn contradicts(chain: &AuthenticChain<'_>, head: &AuthenticRecord<'_>) -> bool {
     let at = chain.records.partition_point(|own| own.record.sequence < sequence);
     chain.records.iter().skip(at.saturating_sub(1)).take(3).any(|own| {
         match own.record.sequence.checked_sub(sequence) {
+            None if own.record.sequence + 1 == sequence && own.hash != head.record.previous => true,
             None => own.record.end > head.record.start,
             Some(0) => own.hash != head.hash,
             Some(1) if own.record.previous != head.hash => true,
@@ -74,11 +75,14 @@ fn contradicts(chain: &AuthenticChain<'_>, head: &AuthenticRecord<'_>) -> bool {
 pub(super) fn summary(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Period) -> NodeSummary {
     let unbroken = chain.records.chunk_by(|one, next| one.record.sequence + 1 == next.record.sequence).next();
     let unbroken = unbroken.unwrap_or_default();
-    let is_reached = |head: &&AuthenticRecord<'_>| {
-        let at = unbroken.binary_search_by_key(&head.record.sequence, |own| own.record.sequence);
-        at.is_ok_and(|at| unbroken[at].hash == head.hash)
+    let find = |sequence: u64, hash: Digest| {
+        let at = unbroken.binary_search_by_key(&sequence, |own| own.record.sequence).ok()?;
+        (unbroken[at].hash == hash).then_some(unbroken[at].record)
     };
-    let reached = heads.get(&chain.first.chain).into_iter().flatten().filter(is_reached);
+    let confirmed = heads.get(&chain.first.chain).into_iter().flatten().filter_map(|head| {
+        let sequence = head.record.sequence;
+        find(sequence, head.hash).or_else(|| find(sequence.checked_sub(1)?, head.record.previous))
+    });
     let in_period = || chain.records.iter().filter(|own| own.contents.is_some());
     let latest = in_period().next_back().or(chain.records.last());
     let mut releases: Vec<String> = in_period().map(|own| own.record.release.clone()).collect();
@@ -89,6 +93,6 @@ pub(super) fn summary(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Per
         releases,
         records: in_period().count() as u64,
         period: period.clip(chain.first.start, chain.last.end),
-        checkpointed_until: reached.map(|head| head.record.end.min(period.to)).max(),
+        checkpointed_until: confirmed.map(|record| record.end.min(period.to)).max(),
     }
 }

@@ -6,8 +6,9 @@ use super::Demand;
 use super::authenticity::{AuthenticChain, AuthenticRecord, Contents};
 use super::checkpoints::Heads;
 use crate::audit::{Finding, FindingKind};
+use crate::part::TRAILING_S;
 use crate::period::Period;
-use crate::record::{Ending, Record, Sighting};
+use crate::record::{DAY_S, Ending, Record, Sighting};
 use crate::report::{Report, printable};
 
 pub(super) fn find(
@@ -50,7 +51,7 @@ impl Gaps {
             self.add(FindingKind::MissingRecords, &first.node, first.since, first.start, text);
         }
         if last.end >= to {
-            return;
+            return self.check_confirmation(chain, heads);
         }
         if heads.get(&last.chain).into_iter().flatten().any(|head| head.record.sequence > last.sequence) {
             let text = "A checkpoint shows that the node has later records, which are not in the report.";
@@ -59,6 +60,23 @@ impl Gaps {
             let text = "The node's records end without an orderly stop. It has crashed, could not write, or its later \
                         records were left out.";
             self.add(FindingKind::MissingRecords, &last.node, last.end, to, text);
+        }
+    }
+
+    /// The author must not escape the checkpoint after the period by leaving out the records that lead to it.
+    fn check_confirmation(&mut self, chain: &AuthenticChain<'_>, heads: &Heads<'_>) {
+        let Period { from, to } = self.period;
+        let heads = || heads.get(&chain.first.chain).into_iter().flatten().map(|head| head.record);
+        let closing = heads().filter(|head| head.end >= to && head.start < to.saturating_add(TRAILING_S));
+        let Some(closing) = closing.map(|head| head.sequence).min() else { return };
+        let after = &chain.records[chain.records.partition_point(|own| own.record.end < to)..];
+        let unbroken = after.chunk_by(|one, next| one.record.sequence + 1 == next.record.sequence).next();
+        let reached = unbroken.and_then(<[_]>::last).map_or(0, |own| own.record.sequence);
+        if reached.saturating_add(1) < closing {
+            let confirmed = heads().filter(|head| head.end < to).map(|head| head.end).max();
+            let text = "The report lacks the records that lead to the next checkpoint, which therefore cannot confirm \
+                        this time. Ask for a new report.";
+            self.add(FindingKind::MissingRecords, &chain.first.node, confirmed.unwrap_or(from), to, text);
         }
     }
 
@@ -74,7 +92,8 @@ impl Gaps {
             );
             self.add(FindingKind::MissingRecords, &later.node, earlier.end, later.start, &text);
         } else if earlier.ending != Ending::Stop && !is_seamless {
-            let text = "The node has crashed or could not write, so some of what it did is not recorded.";
+            let text = "The node has crashed, could not write, or has run without evidence, so some of what it did is not \
+                        recorded.";
             self.add(FindingKind::Crash, &later.node, earlier.end, later.start, text);
         }
     }
@@ -85,13 +104,20 @@ impl Gaps {
         if record.lossy {
             add(
                 FindingKind::LostCounts,
-                "The node has lost counts of this time, for example to a full disk.",
+                "The node lacks counts of this time, for example because its disk was full, or it ran without evidence.",
             );
         }
         if record.end - record.start > RECORD_S_MAX {
             add(
                 FindingKind::Clock,
                 "One record covers all this time. The node was suspended, or its clock has jumped.",
+            );
+        }
+        // Otherwise, today's key could sign a past whose keys are gone.
+        if record.ending != Ending::Crash && record.signed.saturating_sub(record.end) > SIGNING_DELAY_S_MAX {
+            add(
+                FindingKind::Clock,
+                "The node has signed for this time days later, or its clock was far ahead.",
             );
         }
         if !authentic.was_certified {
@@ -230,4 +256,6 @@ impl Runs {
 
 /// After a clock has jumped ahead and back, a node's records have later times than their events. So the jump is a gap.
 const RECORD_S_MAX: u64 = 7_200;
+/// A node whose disk fails keeps its counts for a day.
+const SIGNING_DELAY_S_MAX: u64 = 2 * DAY_S;
 const CLOCK_DIFFERENCE_S_MAX: u64 = 3_600;

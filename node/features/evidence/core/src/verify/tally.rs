@@ -7,9 +7,10 @@ use crate::activity::{Row, RowKind};
 use crate::audit::{Finding, FindingKind, Recipient, RegionSummary, RulesInForce};
 use crate::event::Event;
 use crate::period::Period;
-use crate::rules::Rules;
+use crate::rules::{Effort, Rules, sum};
 
 /// All rows of a report's period.
+#[derive(Default)]
 pub(super) struct Tally<'a> {
     totals: BTreeMap<Source<'a>, Total<'a>>,
     /// The records of the period by region.
@@ -45,8 +46,9 @@ struct Usage {
 }
 
 impl<'a> Tally<'a> {
-    pub(super) fn of(chains: &'a [AuthenticChain<'a>], period: Period) -> Self {
-        let mut tally = Self { totals: BTreeMap::new(), records: BTreeMap::new(), spans: Vec::new() };
+    /// Returns `None` if the rules would take too long to evaluate.
+    pub(super) fn of(chains: &'a [AuthenticChain<'a>], period: Period) -> Option<Self> {
+        let mut tally = Self::default();
         let mut versions = BTreeMap::<(u64, &Rules), Usage>::new();
         for authentic in chains.iter().flat_map(|chain| &chain.records) {
             let Some(contents) = &authentic.contents else { continue };
@@ -67,7 +69,30 @@ impl<'a> Tally<'a> {
                 _ => tally.spans.push(Span { rules, usage }),
             }
         }
-        tally
+        (tally.steps() <= STEPS_MAX).then_some(tally)
+    }
+
+    /// Estimates from above the steps of all other methods.
+    fn steps(&self) -> u64 {
+        let mut efforts = BTreeMap::<&Rules, Effort>::new();
+        let mut regions: BTreeSet<&str> = self.records.keys().copied().collect();
+        for span in &self.spans {
+            efforts.entry(span.rules).or_insert_with(|| {
+                regions.extend(span.rules.regions().map(|(name, _)| name.as_str()));
+                span.rules.effort()
+            });
+        }
+        if regions.len() > REGIONS_MAX {
+            return u64::MAX;
+        }
+        let regions = regions.len() as u64;
+        let of_rows = self.totals.iter().map(|(source, total)| {
+            efforts.get(total.rules).map_or(0, |effort| sum([effort.of_row(&source.kind), regions]))
+        });
+        let of_spans = self.spans.iter().filter_map(|span| efforts.get(span.rules));
+        let of_spans =
+            of_spans.map(|effort| sum([effort.description, effort.location.saturating_mul(regions)]));
+        sum(of_rows.chain(of_spans))
     }
 
     pub(super) fn violations(&self) -> Vec<Finding> {
@@ -176,3 +201,8 @@ impl Usage {
         self.last_version = self.last_version.max(other.last_version);
     }
 }
+
+/// A few seconds. A tenant with 100 routes at 50 nodes in 20 regions needs a few percent of it.
+const STEPS_MAX: u64 = 1 << 30;
+/// Of all rules together. A fleet has far fewer.
+const REGIONS_MAX: usize = 1_024;

@@ -25,9 +25,11 @@ pub(super) struct Machine {
     pub(super) disk: Arc<FailingDisk>,
     /// The names of the certificates in its directory.
     pub(super) keys: Arc<Mutex<Vec<&'static str>>>,
+    /// The names of those from ACME.
+    pub(super) automatic_keys: Arc<Mutex<Vec<&'static str>>>,
     pub(super) generation: u64,
     pub(super) policy: Policy,
-    region: &'static str,
+    pub(super) region: &'static str,
     authority: Authority,
     world: World,
 }
@@ -52,6 +54,7 @@ impl Machine {
             clock,
             disk,
             keys: Arc::default(),
+            automatic_keys: Arc::default(),
             generation: 0,
             policy: loaded(&[tenant("acme", EU_ONLY), tenant("beta", EU_ONLY)]).policy,
             region,
@@ -75,7 +78,8 @@ impl Machine {
     pub(super) async fn start(&mut self) -> Process {
         let (shared, _) = NodeState::new(snapshot(self.policy.clone(), ("node-1", self.region), &[]), 1);
         let identity = Identity::load(self.files(), &self.world).unwrap();
-        let keys = Arc::clone(&self.keys);
+        let [supplied, automatic] = [&self.keys, &self.automatic_keys].map(Arc::clone);
+        let names = |keys: &Mutex<Vec<&str>>| lock(keys).iter().map(|name| (*name).to_owned()).collect();
         self.generation += 1;
         let shared = Arc::new(shared);
         let starting = Recorder::start(RecorderSetup {
@@ -85,10 +89,7 @@ impl Machine {
             config: EvidenceConfig { retention: Duration::from_hours(62 * 24) },
             otlp: None,
             identity: identity.clone(),
-            keys: Box::new(move || KeyNames {
-                supplied: lock(&keys).iter().map(|name| (*name).to_owned()).collect(),
-                ..KeyNames::default()
-            }),
+            keys: Box::new(move || KeyNames { supplied: names(&supplied), automatic: names(&automatic) }),
             workers: 1,
             generation: Generation(self.generation),
             previous_generation: Generation(self.generation - 1),

@@ -58,6 +58,15 @@ fn record_of_a_crash_may_be_signed_with_a_later_certificate() {
 }
 
 #[test]
+fn other_records_cannot_be_signed_days_later() {
+    let mut fleet = Fleet::after(1);
+    fleet.de.certified = fleet.ca.issue("de-1", at(60)..at(99));
+    fleet.hour_of_de(1, |facts| facts.signed_s = at(60));
+    fleet.hour_of_us(1, &[]);
+    assert_only(&fleet.verify(&fleet.report(0..2)), FindingKind::Clock, "de-1", hours(1..2));
+}
+
+#[test]
 fn every_kind_of_key_signs() {
     let mut fleet = Fleet::after(0);
     let algorithms = [

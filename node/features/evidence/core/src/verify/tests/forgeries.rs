@@ -175,6 +175,30 @@ fn rewritten_hour_is_a_fork_against_later_records_and_checkpoints() {
 }
 
 #[test]
+fn rewritten_period_cannot_escape_the_next_checkpoint() {
+    let mut fleet = with_violation();
+    fleet.run(3..5);
+    let checkpoints = [fleet.checkpoint()];
+    fleet.us.entries.truncate(1);
+    for (hour, kind) in
+        [(1, FindingKind::MissingRecords), (2, FindingKind::MissingRecords), (3, FindingKind::Fork)]
+    {
+        fleet.hour_of_us(hour, &[]);
+        assert_eq!(kinds(&fleet.verify_with(&fleet.report(0..2), &checkpoints)), [kind], "until hour {hour}");
+    }
+}
+
+#[test]
+fn record_before_a_head_is_confirmed_by_it() {
+    let mut fleet = Fleet::after(2);
+    let report = fleet.report(0..2);
+    fleet.run(2..3);
+    let audit = fleet.verify_with(&report, &[fleet.checkpoint()]);
+    assert_consistent(&audit);
+    assert!(audit.nodes.iter().all(|node| node.checkpointed_until == Some(at(2))), "{audit}");
+}
+
+#[test]
 fn forged_checkpoint_is_altered() {
     let fleet = Fleet::after(2);
     let mut checkpoint = fleet.checkpoint();

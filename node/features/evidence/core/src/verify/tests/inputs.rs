@@ -93,6 +93,30 @@ fn oversized_input_is_refused_before_it_is_parsed() {
     assert!(matches!(too_many, InputError::TooLarge { unit: "values", .. }), "{too_many}");
 }
 
+#[test]
+fn signed_names_neither_control_the_terminal_nor_break_the_table() {
+    let mut fleet = Fleet::after(0);
+    let seen = crate::Sighting { node: "\u{1b}[2J\u{202e}".to_owned(), run: 1 };
+    fleet.us.seal(Facts { country: "X".repeat(70_000), ..fleet.us.hour(0, [seen]) }, &[]);
+    let text = fleet.verify(&fleet.report(0..1)).to_string();
+    assert!(text.contains("node ?[2J?,") && text.lines().all(|line| line.len() < 200), "{text}");
+}
+
+#[test]
+fn signed_rules_that_would_take_minutes_are_refused() {
+    let mut fleet = Fleet::after(0);
+    let mut text = serde_json::to_value(&fleet.rules).unwrap();
+    let regions = (0..1_000).map(|at| (format!("r{at}"), json!({ "country": "DE", "labels": [] })));
+    text["regions"] = regions.collect();
+    text["sets"] = json!({ "S": vec!["FR"; 3_000] });
+    text["tables"][0]["permission"]["allow"] = json!(vec!["set:S"; 3_000]);
+    fleet.rules = serde_json::from_value(text).unwrap();
+    fleet.run(0..1);
+    let audit = fleet.verify(&fleet.report(0..1));
+    assert_eq!(audit.verdict, Verdict::Altered);
+    assert!(audit.findings[0].text.contains("too large to be evaluated"), "{audit}");
+}
+
 /// Nothing in this report is redundant, so no change of its meaning may go unnoticed.
 #[test]
 fn no_mutation_is_consistent_or_panics() {

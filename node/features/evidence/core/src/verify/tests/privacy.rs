@@ -33,6 +33,20 @@ fn report_has_nothing_of_a_neighbour_but_a_position_and_a_commitment_that_change
 }
 
 #[test]
+fn provider_has_only_the_labels_that_the_rules_name() {
+    let mut fleet = Fleet::after(0);
+    let mut text = serde_json::to_value(&fleet.rules).unwrap();
+    text["tables"][0]["permission"]["allow"][0] = "label:audited".into();
+    fleet.rules = serde_json::from_value(text).unwrap();
+    let labels = vec!["approved-by-neighbour".to_owned(), "audited".to_owned()];
+    let provider =
+        crate::Provider { countries: Vec::new(), labels, model: "m".to_owned(), name: "p".to_owned() };
+    fleet.hour_of_us(0, &[(Event::Provider(provider), 1)]);
+    let json = String::from_utf8(fleet.report(0..1).to_json()).unwrap();
+    assert!(json.contains(r#""labels":["audited"],"model""#) && !json.contains("neighbour"), "{json}");
+}
+
+#[test]
 fn erasure_leaves_the_chain_and_other_reports_valid_and_no_claim_of_absence() {
     let mut fleet = with_neighbour();
     let (neighbour, checkpoints) = (subject("neighbour"), [fleet.checkpoint()]);

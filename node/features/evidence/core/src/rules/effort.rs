@@ -1,0 +1,94 @@
+//! Estimates from above how long rules take to evaluate and to describe. Whoever has a node's key can sign any rules.
+
+use super::{Permission, Rules, RulesText, Table};
+use crate::activity::RowKind;
+use crate::event::{Destination, Event};
+
+/// In steps, each of which compares about one byte.
+pub(crate) struct Effort {
+    regions: u64,
+    /// To find out whether each table permits one location.
+    tables: Vec<u64>,
+    /// The same for all tables.
+    pub(crate) location: u64,
+    pub(crate) description: u64,
+    /// To name the requests of any table.
+    name: u64,
+}
+
+impl Rules {
+    pub(crate) fn effort(&self) -> Effort {
+        let text = self.text();
+        let tables = text.table_efforts();
+        let regions = text.regions.len() as u64 + 1;
+        let location = sum(tables.iter().copied());
+        let names = length(text.regions.keys());
+        let sentences =
+            |table: &Table| (table.clients.len() as u64 + 2).saturating_mul(names + written_length(table));
+        let written =
+            sum(text.tables.iter().map(sentences).chain(text.sets.values().map(length)).chain([location]));
+        let description =
+            sum([location.saturating_mul(regions), written.saturating_mul(STEPS_PER_WRITTEN_BYTE)]);
+        let name = text.tables.iter().map(written_length).max().unwrap_or(0) * STEPS_PER_WRITTEN_BYTE;
+        Effort { regions, tables, location, description, name }
+    }
+}
+
+impl Effort {
+    /// Returns the steps to judge a row, and to say that it breaks its rule.
+    pub(crate) fn of_row(&self, kind: &RowKind) -> u64 {
+        let table = self.tables.get(usize::from(kind.rule.table)).copied().unwrap_or(0);
+        let judgement = match &kind.event {
+            Event::Key(_) => self.location.saturating_mul(self.regions),
+            Event::Decrypted
+            | Event::Received
+            | Event::Logged(Destination::Country(_))
+            | Event::Traced(Destination::Country(_)) => table.saturating_mul(self.regions),
+            Event::Provider(provider) => {
+                let locations =
+                    (provider.countries.len() as u64 + 1).saturating_mul(provider.labels.len() as u64 + 1);
+                table.saturating_mul(locations)
+            }
+            _ => table,
+        };
+        sum([judgement, self.name])
+    }
+}
+
+impl RulesText {
+    fn table_efforts(&self) -> Vec<u64> {
+        let labels = self.regions.values().map(|region| length(&region.labels)).max().unwrap_or(0);
+        let of_place = |place: &String| {
+            let members = match place.split_once(':') {
+                Some(("set", name)) => self.sets.get(name).map_or(0, |set| set.len() as u64),
+                Some(("label", _)) => labels,
+                _ => 0,
+            };
+            members + place.len() as u64 + 1
+        };
+        let of_table = |table: &Table| {
+            let denied = sum(table.permission.deny.iter().map(of_place));
+            let of_permission = |permission: &Permission| {
+                sum(permission.allowed().chain(&permission.deny).map(of_place).chain([denied, 1]))
+            };
+            sum(table.permissions().map(of_permission))
+        };
+        self.tables.iter().map(of_table).collect()
+    }
+}
+
+/// Returns the length of the words that name the requests of a table.
+fn written_length(table: &Table) -> u64 {
+    table.clients.iter().map(|rule| length(&rule.when)).max().unwrap_or(0) + table.path.len() as u64
+}
+
+fn length<'t>(texts: impl IntoIterator<Item = &'t String>) -> u64 {
+    sum(texts.into_iter().map(|text| text.len() as u64 + 2))
+}
+
+pub(crate) fn sum(steps: impl IntoIterator<Item = u64>) -> u64 {
+    steps.into_iter().fold(0, u64::saturating_add)
+}
+
+/// Text stays in memory until it is printed.
+const STEPS_PER_WRITTEN_BYTE: u64 = 16;
