@@ -7,7 +7,7 @@ import ssl
 import time
 
 from auditor import part_of
-from harness import TIMEOUT_S, run
+from harness import TIMEOUT_S, eventually, run
 from two_nodes import TwoNodes
 
 
@@ -54,6 +54,7 @@ class Gaps(TwoNodes):
         self.serve(2)
         self.expect({"missing-records"}, served=1)
         self.assertIn("graticule_evidence_writable 0", self.german.get("/metrics"))
+        eventually("it is a problem", lambda: "evidence-failing" in self.german.get("/v1/problems"))
         (self.evidence / "filling").unlink()
         self.expect(set(), served=3)
 

@@ -1,6 +1,7 @@
 //! Gathers this node's findings about itself and its backends.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::{Budget, Finding};
@@ -91,6 +92,10 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(firewall(state));
     findings.extend(state.webhooks.reports.findings(now_s));
     findings.extend(portal::finding(state));
+    let evidence = state.shared.accounting.evidence.get();
+    if evidence.is_some_and(|queue| queue.is_failing.load(Ordering::Relaxed)) {
+        findings.push(local::evidence(state.node.as_str(), state.region.as_str()));
+    }
     findings.extend(clock(state));
     findings
 }

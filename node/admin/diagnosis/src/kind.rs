@@ -101,6 +101,8 @@ kinds! {
         "Delete the directory on these nodes, or confirm that its files belong to the present tenant.";
     PortalFailing: "portal-failing", "portal-fails",
         "Give all nodes the same file `fleet/portal`, and a node in the tenant's regions `admin.signing_key`.";
+    EvidenceFailing: "evidence-failing", "evidence-fails",
+        "Read the node's log, and make room on its disk; after an hour, reports have a gap.";
     ClockSkew: "clock-skew", "clock-skew",
         "Set the node's clock, and repair its time service; no restart is needed.";
     CertificateExpires: "certificate-expires", "certificate-expires",

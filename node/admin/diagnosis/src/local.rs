@@ -268,6 +268,14 @@ pub fn portal(node: &str, region: &str, cause: String, mut tenants: Vec<String>)
     Finding { tenants, region: Some(region.to_owned()), ..finding }
 }
 
+/// Returns the problem of a node that cannot write or sign its evidence of residency.
+pub fn evidence(node: &str, region: &str) -> Finding {
+    let cause = "its disk is full or fails, or its chain or key is unusable".to_owned();
+    let finding =
+        Kind::EvidenceFailing.finding(Severity::Warning, node, format!("{node} signs no evidence"), cause);
+    Finding { region: Some(region.to_owned()), ..finding }
+}
+
 /// Returns the problem of a feed whose last refresh has failed. `age` is that of the list in use, if there is one.
 pub fn feed(name: &str, error: &str, age: Option<Duration>) -> Finding {
     let consequence = match age {

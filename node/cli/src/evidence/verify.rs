@@ -40,7 +40,7 @@ pub(crate) struct VerifyOptions {
 }
 
 pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
-    options.refuse_overwriting()?;
+    options.remove_earlier_page()?;
     let mut authorities = Authorities::default();
     for path in &options.ca {
         let parsed = read(path, AUTHORITIES_BYTES_MAX, Authorities::from_pem)?;
@@ -53,7 +53,7 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
             match read(&file, Checkpoint::BYTES_MAX, Checkpoint::parse)? {
                 // It proves nothing, and cannot be made again.
                 Err(error @ InputError::Empty) => {
-                    print_error(format_args!("warning: {} {error}", display_path(&file)))
+                    print_error(format_args!("warning: {} {error}", display_path(&file)));
                 }
                 parsed => checkpoints.push(parsed.map_err(|error| altered(&file, &error))?),
             }
@@ -85,16 +85,16 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
 }
 
 impl VerifyOptions {
-    fn refuse_overwriting(&self) -> Result<(), Failure> {
-        let Some(page) = self.html.as_ref().and_then(|path| path.canonicalize().ok()) else { return Ok(()) };
+    /// It would pass for the result if a file is refused.
+    fn remove_earlier_page(&self) -> Result<(), Failure> {
+        let page = self.html.as_ref().and_then(|path| path.canonicalize().ok());
+        let Some(page) = page.filter(|page| page.is_file()) else { return Ok(()) };
+        let name = display_path(&page);
         let mut inputs = self.ca.iter().chain(&self.checkpoints).chain([&self.report]);
-        match inputs.find(|input| input.canonicalize().is_ok_and(|input| input == page)) {
-            Some(input) => {
-                let what = format!("--html would overwrite {}", display_path(input));
-                Err(Failure::with_cause(what, "name another file"))
-            }
-            None => Ok(()),
+        if inputs.any(|input| input.canonicalize().is_ok_and(|input| input == page)) {
+            return Err(Failure::with_cause(format!("--html would overwrite {name}"), "name another file"));
         }
+        fs::remove_file(&page).map_err(|error| Failure::with_cause(format!("cannot replace {name}"), error))
     }
 }
 

@@ -14,6 +14,12 @@ pub enum StoreError {
         path.display()
     )]
     Unusable { path: PathBuf, problem: String },
+    #[error(
+        "{}: {problem}, and no record can be proven without it; restore this one file from a backup, or move the \
+         directory `evidence` away, and the node begins a new chain",
+        path.display()
+    )]
+    NoKey { path: PathBuf, problem: &'static str },
     #[error("{}: there is no evidence; expected the data directory of a node with `[evidence]`", .0.display())]
     Absent(PathBuf),
     #[error("cannot sign a record with the node's key: {0}")]

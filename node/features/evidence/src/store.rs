@@ -93,7 +93,7 @@ impl Directory {
                 Err(StoreError::unusable(&path, format!("the chain is that of the node `{owner}`")))
             }
             None if !self.records().list()?.is_empty() => {
-                Err(StoreError::unusable(&path, "the file is missing"))
+                Err(StoreError::NoKey { path, problem: "the file is missing" })
             }
             None => {
                 let secret = new_secret(random)?;
@@ -177,7 +177,7 @@ impl Directory {
             let owner = str::from_utf8(frame.field()?).ok()?.to_owned();
             Some((owner, ChainKey::new(frame.field()?.try_into().ok()?)))
         };
-        read().map(Some).ok_or_else(|| StoreError::unusable(&path, "it is damaged, or of a later release"))
+        read().map(Some).ok_or(StoreError::NoKey { path, problem: "it is damaged, or of a later release" })
     }
 }
 

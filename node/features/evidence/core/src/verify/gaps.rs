@@ -147,8 +147,8 @@ impl Gaps {
         let lacking = heads.iter().filter(|(key, _)| chains.iter().all(|chain| chain.first.chain != **key));
         for head in lacking.flat_map(|(_, heads)| heads).map(|head| head.record) {
             if head.since < self.period.to {
-                let text = "A checkpoint has a chain of this node that is not in the report. The node has lost its disk, or \
-                            was left out.";
+                let text = "A checkpoint has a chain of this node that is not in the report. The node is down, has lost its \
+                            disk, or was left out.";
                 self.add(FindingKind::MissingNode, &head.node, head.since, head.end, text);
             }
         }
