@@ -1,4 +1,4 @@
-"""A relay that asks a server to close each connection after one response, which the server then announces."""
+"""A relay that asks a server to close each connection after one response, and announces that to the client."""
 
 import contextlib
 import socket
@@ -16,6 +16,9 @@ def single_use_connections(port: int, server_port: int) -> Iterator[None]:
             with socket.create_connection(("127.0.0.1", server_port)) as server:
                 server.sendall(self.rfile.readline() + b"Connection: close\r\n")
                 threading.Thread(target=copy, args=(self.connection, server), daemon=True).start()
+                # llama.cpp does not announce it in every stream.
+                if status := server.makefile("rb", buffering=0).readline():
+                    self.connection.sendall(status + b"Connection: close\r\n")
                 copy(server, self.connection)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", port), Handler) as relay:
