@@ -1,8 +1,7 @@
 //! Estimates from above how long rules take to evaluate and to describe. Whoever has a node's key can sign any rules.
 
 use super::{Permission, Rules, RulesText, Table};
-use crate::activity::RowKind;
-use crate::event::{Destination, Event};
+use crate::event::{Destination, Event, Rule};
 
 /// In steps, each of which compares about one byte.
 pub(crate) struct Effort {
@@ -36,9 +35,9 @@ impl Rules {
 
 impl Effort {
     /// Returns the steps to judge a row, and to say that it breaks its rule.
-    pub(crate) fn of_row(&self, kind: &RowKind) -> u64 {
-        let table = self.tables.get(usize::from(kind.rule.table)).copied().unwrap_or(0);
-        let judgement = match &kind.event {
+    pub(crate) fn of_row(&self, rule: Rule, event: &Event) -> u64 {
+        let table = self.tables.get(usize::from(rule.table)).copied().unwrap_or(0);
+        let judgement = match event {
             Event::Key(_) => self.location.saturating_mul(self.regions),
             Event::Decrypted
             | Event::Received

@@ -87,7 +87,8 @@ impl<'a> Tally<'a> {
         }
         let regions = regions.len() as u64;
         let of_rows = self.totals.iter().map(|(source, total)| {
-            efforts.get(total.rules).map_or(0, |effort| sum([effort.of_row(&source.kind), regions]))
+            let RowKind { rule, event, .. } = &source.kind;
+            efforts.get(total.rules).map_or(0, |effort| sum([effort.of_row(*rule, event), regions]))
         });
         let of_spans = self.spans.iter().filter_map(|span| efforts.get(span.rules));
         let of_spans =
