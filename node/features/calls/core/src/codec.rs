@@ -130,6 +130,7 @@ impl<'b> Reader<'b> {
         self.number()?.try_into().ok()
     }
 
+    #[inline]
     pub(crate) fn bytes(&mut self) -> Option<&'b [u8]> {
         let length = self.narrow()?;
         self.take(length)
@@ -148,6 +149,16 @@ impl<'b> Reader<'b> {
             items.push(read(self)?);
         }
         Some(items)
+    }
+
+    /// Reads a list of numbers. Most lists have only numbers of one byte, which are widened all at once.
+    #[inline]
+    pub(crate) fn numbers(&mut self) -> Option<Vec<u64>> {
+        let mut rest = *self;
+        let small = rest.bytes().filter(|bytes| bytes.is_ascii());
+        let Some(bytes) = small else { return self.list(Self::number) };
+        *self = rest;
+        Some(bytes.iter().copied().map(u64::from).collect())
     }
 }
 
@@ -182,7 +193,19 @@ mod tests {
     }
 
     fn numbers_of(file: &[u8]) -> Result<Vec<u64>, FormatError> {
-        decode_file(MAGIC, file, |reader| reader.list(Reader::number))
+        decode_file(MAGIC, file, |reader| reader.numbers())
+    }
+
+    #[test]
+    fn lists_of_small_and_large_numbers_follow_each_other() {
+        let lists = [vec![0, 127], vec![], vec![1, 128], vec![128, 1], vec![5]];
+        let mut bytes = Vec::new();
+        for list in &lists {
+            put_list(list.iter().copied(), &mut bytes, put_number);
+        }
+        let mut reader = Reader(&bytes);
+        assert_eq!(std::iter::from_fn(|| reader.numbers()).collect::<Vec<_>>(), lists);
+        assert_eq!(Reader(&[2, 1]).numbers(), None);
     }
 
     #[test]

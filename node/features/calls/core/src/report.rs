@@ -1,5 +1,6 @@
 //! Groups the totals of several days at one node, and adds up the groups of all nodes.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::label::{Label, present};
 use crate::tally::{Tally, add};
+use crate::totals::Row;
 use crate::{Day, DayTotals, Days, Filter};
 
 /// What one node is asked for.
@@ -150,20 +152,35 @@ impl ReportBuilder {
             _ => None,
         });
         let names: Vec<_> = names.collect();
-        for row in &totals.rows {
-            let [Some([consumer, _]), Some([api, operation])] = row.labels.map(|label| names[label as usize])
-            else {
-                continue;
-            };
-            for (grouping, table) in &mut self.tables {
-                let Some(key) = grouping.key(day, [consumer, api, operation]) else { continue };
+        let named = |row: &Row| match row.labels.map(|label| names[label as usize]) {
+            [Some([consumer, _]), Some([api, operation])] => Some([consumer, api, operation]),
+            _ => None,
+        };
+        let rows = || totals.rows.iter().filter_map(|row| Some((named(row)?, row)));
+        let by_consumer = LazyCell::new(|| sums_by_label(rows(), names.len(), |row| row.labels[0]));
+        let by_operation = LazyCell::new(|| sums_by_label(rows(), names.len(), |row| row.labels[1]));
+        for (grouping, table) in &mut self.tables {
+            let mut add_to_group = |numbers: [u32; 3], more: &Tally| {
+                let Some(key) = grouping.key(day, numbers) else { return };
                 if table.len() >= GROUPS_MAX && !table.contains_key(&key) {
                     self.is_truncated = true;
-                    continue;
+                    return;
                 }
                 let (last_day, tally) = table.entry(key).or_default();
                 *last_day = day.max(*last_day);
-                tally.add(&row.tally);
+                tally.add(more);
+            };
+            let sums = match grouping {
+                Grouping::Days | Grouping::Operations => &*by_operation,
+                Grouping::Consumers => &*by_consumer,
+                Grouping::Callers | Grouping::Details => {
+                    rows().for_each(|(numbers, row)| add_to_group(numbers, &row.tally));
+                    continue;
+                }
+                Grouping::Locations => continue,
+            };
+            for (numbers, tally) in sums {
+                add_to_group(*numbers, tally);
             }
         }
     }
@@ -180,6 +197,21 @@ impl ReportBuilder {
         self.numbers.insert(name.to_owned(), number);
         number
     }
+}
+
+/// Adds up the rows that share one of their labels, which is much cheaper than looking up a group for each. A sum has the
+/// names of its first row.
+fn sums_by_label<'r>(
+    rows: impl Iterator<Item = ([u32; 3], &'r Row)>,
+    label_count: usize,
+    label_of: fn(&Row) -> u32,
+) -> Vec<([u32; 3], Tally)> {
+    let mut sums = vec![None; label_count];
+    for (numbers, row) in rows {
+        let (_, tally) = sums[label_of(row) as usize].get_or_insert_with(|| (numbers, Tally::default()));
+        tally.add(&row.tally);
+    }
+    sums.into_iter().flatten().collect()
 }
 
 impl Report {
@@ -333,6 +365,31 @@ mod tests {
         assert_eq!(report.total().requests, 1);
         assert_eq!(brief(report.rows(Grouping::Consumers)), ["1970-01-01 b 1"]);
         assert_eq!(brief(report.rows(Grouping::Operations)), ["1970-01-01 shop/list 1"]);
+    }
+
+    #[test]
+    fn consumers_that_share_operations_are_counted_apart() {
+        let calls = [
+            ("a", "get"),
+            ("b", "get"),
+            ("b", "list"),
+            ("b", "get"),
+            ("a", "list"),
+            ("c", "get"),
+            ("b", "get"),
+        ];
+        let calls = calls.iter().zip(1..).map(|((consumer, name), at)| Example::new(at, consumer, name, 200));
+        let totals = totals(&calls.collect::<Vec<_>>());
+        let rows = |filter: Filter, grouping| {
+            let mut builder =
+                ReportBuilder::new(UsageQuery { filter, days: days(), groupings: vec![grouping] });
+            builder.add(Day::default(), &totals);
+            brief(builder.finish().rows(grouping)).join(", ").replace("1970-01-01 ", "")
+        };
+        assert_eq!(rows(Filter::default(), Grouping::Consumers), "b 4, a 2, c 1");
+        assert_eq!(rows(Filter::default(), Grouping::Operations), "shop/get 5, shop/list 2");
+        let lists = Filter { operation: Some("list".to_owned()), ..Filter::default() };
+        assert_eq!(rows(lists, Grouping::Consumers), "a 1, b 1");
     }
 
     #[test]

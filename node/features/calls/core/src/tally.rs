@@ -92,7 +92,7 @@ impl Tally {
             server_errors: reader.number()?,
             latency_us_sum: reader.number()?,
             latency_us_max: reader.number()?,
-            buckets: reader.list(Reader::number)?,
+            buckets: reader.numbers()?,
         })
     }
 }
