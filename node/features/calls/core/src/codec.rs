@@ -193,7 +193,7 @@ mod tests {
     }
 
     fn numbers_of(file: &[u8]) -> Result<Vec<u64>, FormatError> {
-        decode_file(MAGIC, file, |reader| reader.numbers())
+        decode_file(MAGIC, file, |reader| reader.list(Reader::number))
     }
 
     #[test]
@@ -218,6 +218,13 @@ mod tests {
 
     proptest! {
         #![proptest_config(seeded())]
+
+        #[test]
+        fn both_ways_to_read_numbers_agree(bytes in prop::collection::vec(prop_oneof![0..4_u8, any::<u8>()], 0..8)) {
+            let (mut fast, mut plain) = (Reader(&bytes), Reader(&bytes));
+            prop_assert_eq!(fast.numbers(), plain.list(Reader::number));
+            prop_assert_eq!(fast.0, plain.0);
+        }
 
         #[test]
         fn file_is_read_back_unless_a_bit_has_changed(numbers: Vec<u64>, at: prop::sample::Index, bit in 0..8_u8) {

@@ -152,11 +152,11 @@ impl ReportBuilder {
             _ => None,
         });
         let names: Vec<_> = names.collect();
-        let named = |row: &Row| match row.labels.map(|label| names[label as usize]) {
+        let numbers_of = |row: &Row| match row.labels.map(|label| names[label as usize]) {
             [Some([consumer, _]), Some([api, operation])] => Some([consumer, api, operation]),
             _ => None,
         };
-        let rows = || totals.rows.iter().filter_map(|row| Some((named(row)?, row)));
+        let rows = || totals.rows.iter().filter_map(|row| Some((numbers_of(row)?, row)));
         let by_consumer = LazyCell::new(|| sums_by_label(rows(), names.len(), |row| row.labels[0]));
         let by_operation = LazyCell::new(|| sums_by_label(rows(), names.len(), |row| row.labels[1]));
         for (grouping, table) in &mut self.tables {
