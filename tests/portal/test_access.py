@@ -2,6 +2,7 @@
 
 import json
 import socket
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 from case import EU_ONLY, PortalCase, write
@@ -202,6 +203,18 @@ class Access(PortalCase):
         consumers = {"backoffice": {"keys": []}, "ready": {"keys": [], "scopes": ["orders"]}}
         locked_out = warnings(self.sign_up(plan="bare", consumers=consumers), {"plan": "pro"})
         self.assertIn("`/v1` now needs the scope `orders`, which locks out `backoffice`", locked_out)
+
+    def test_plan_warns_of_what_a_change_takes_away(self) -> None:
+        def warnings(document: str) -> str:
+            changed = self.directory / "changed/tenants/from-file.toml"
+            write(changed, document)
+            command = ["graticule", "plan", str(changed), "--admin", f"{self.german.address}:9901"]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=True)
+            return done.stderr
+
+        deleted = "warning: tenant from-file: without a portal, the call log and the daily totals are deleted; to keep the totals,"
+        self.assertIn(deleted, warnings(FROM_FILE.replace('"pro"', '"plain"')))
+        self.assertNotIn("deleted", warnings(FROM_FILE.replace('"pro"', '"auto"')))
 
     def test_history_names_nobody(self) -> None:
         tenant = self.sign_up()
