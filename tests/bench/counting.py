@@ -14,6 +14,8 @@ from load import ADDRESSES
 SHORT, LONG = 1_000, 4_000
 CONNECTIONS = 4
 ATTEMPTS_MAX = 4
+# callgrind first translates all code that a node runs. On one idle core, that takes two nodes up to 20 s.
+START_SECONDS_MAX = 120
 # Nodes are so slow under callgrind that a peer can seem to have failed for a moment.
 FAILURES_MAX = 0.01
 

@@ -63,9 +63,9 @@ class Chain:
         finally:
             connection.close()
 
-    def wait(self, processes, body_bytes):
+    def wait(self, processes, body_bytes, seconds_max=READY_SECONDS_MAX):
         """Waits for a valid response: status 200, the whole body, and the headers in `answer`."""
-        deadline, seen = time.monotonic() + READY_SECONDS_MAX, "nothing"
+        deadline, seen = time.monotonic() + seconds_max, "nothing"
         while time.monotonic() < deadline:
             processes.check()
             try:
@@ -78,7 +78,7 @@ class Chain:
                 seen = str(error)
             time.sleep(0.1)
         logs = "\n".join(process.tail() for process in self.processes)
-        raise Unable(f"{self.name} is not ready after {READY_SECONDS_MAX} s; last response: {seen}\n{logs}")
+        raise Unable(f"{self.name} is not ready after {seconds_max} s; last response: {seen}\n{logs}")
 
 
 @dataclass
