@@ -1,6 +1,6 @@
 //! Measures reading and verifying the report of a month with 50 nodes, each of which has 1,000 active tenants.
 //!
-//! The tenant is active on half of the nodes. Making the report takes about a minute.
+//! The tenant is active on half of the nodes. Making the report takes a few minutes.
 
 use divan::Bencher;
 use divan::counter::BytesCount;

@@ -10,6 +10,7 @@ use crate::report::{Checkpoint, Report};
 mod authenticity;
 mod checkpoints;
 mod gaps;
+mod parallel;
 mod tally;
 
 use authenticity::Authenticator;
@@ -35,8 +36,8 @@ pub fn verify(
     let mut findings = mismatches(report, demand);
     let mut authenticator = Authenticator::new(authorities, &report.tenant, period);
     let mut chains = Vec::new();
-    for part in &report.parts {
-        match authenticator.check_part(part) {
+    for checked in report.parts.chunks(FAULTS_MAX).flat_map(|parts| authenticator.check_parts(parts)) {
+        match checked {
             Ok(chain) => chains.push(chain),
             Err(finding) => findings.push(finding),
         }

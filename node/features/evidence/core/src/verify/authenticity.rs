@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::parallel;
 use crate::activity::Row;
 use crate::audit::{Finding, FindingKind};
 use crate::bytes::{Blob, Bytes, Digest, digest, first, sha256};
@@ -15,7 +16,7 @@ use crate::report::printable;
 use crate::rules::Rules;
 use crate::vrf;
 
-/// Checks the records of one report, and each certificate only once.
+/// Checks the records of one report, and each certificate only once in a part.
 pub(super) struct Authenticator<'a> {
     authorities: &'a Authorities,
     tenant: &'a Subject,
@@ -105,26 +106,24 @@ impl<'a> Authenticator<'a> {
         self.mesh.as_deref()
     }
 
-    /// Returns the first fault of a part, if it has any.
-    pub(super) fn check_part<'r>(&mut self, part: &'r Part) -> Result<AuthenticChain<'r>, Finding> {
-        let Some((first, last)) = part.first().zip(part.last()) else {
-            return Err(Finding::new(
-                FindingKind::Altered,
-                None,
-                self.period,
-                "A part has no records.".to_owned(),
-            ));
+    /// Returns the first fault of each part, if it has any.
+    pub(super) fn check_parts<'r>(&mut self, parts: &'r [Part]) -> Vec<Result<AuthenticChain<'r>, Finding>> {
+        let Self { authorities, tenant, period, .. } = *self;
+        let separately = parallel::map(parts, |part| {
+            let mut authenticator = Self::new(authorities, tenant, period);
+            (authenticator.check_part(part), authenticator.mesh)
+        });
+        let join = |(part, (checked, mesh)): (&Part, (_, Option<String>))| {
+            let Some(first) = part.first() else { return checked };
+            if !self.chains.insert(first.chain) {
+                return Err(Fault::Order.finding("Record", first));
+            }
+            if mesh.is_some_and(|mesh| *self.mesh.get_or_insert_with(|| mesh.clone()) != mesh) {
+                return Err(Fault::OtherName.finding("Record", first));
+            }
+            checked
         };
-        if !self.chains.insert(first.chain) {
-            return Err(Fault::Order.finding("Record", first));
-        }
-        let mut shared = Shared::of(part);
-        let mut records = Vec::new();
-        for signed in &part.records {
-            let record = self.check_record(signed, records.last(), &mut shared);
-            records.push(record.map_err(|fault| fault.finding("Record", &signed.record))?);
-        }
-        Ok(AuthenticChain { first, last, records })
+        parts.iter().zip(separately).map(join).collect()
     }
 
     /// Checks who has signed a record. `certificates` are those that it names, if they are present.
@@ -158,6 +157,24 @@ impl<'a> Authenticator<'a> {
             seen: &[],
             contents: None,
         })
+    }
+
+    fn check_part<'r>(&mut self, part: &'r Part) -> Result<AuthenticChain<'r>, Finding> {
+        let Some((first, last)) = part.first().zip(part.last()) else {
+            return Err(Finding::new(
+                FindingKind::Altered,
+                None,
+                self.period,
+                "A part has no records.".to_owned(),
+            ));
+        };
+        let mut shared = Shared::of(part);
+        let mut records = Vec::new();
+        for signed in &part.records {
+            let record = self.check_record(signed, records.last(), &mut shared);
+            records.push(record.map_err(|fault| fault.finding("Record", &signed.record))?);
+        }
+        Ok(AuthenticChain { first, last, records })
     }
 
     fn check_record<'r>(
