@@ -1,4 +1,4 @@
-"""Usage records survive the replacement and the removal of machines."""
+"""Usage records and evidence survive the replacement and the removal of machines."""
 
 import json
 import subprocess
@@ -34,6 +34,24 @@ class Removal(Scenario):
         self.bill("eu-1", 3)
         self.terraform("destroy", "-auto-approve")
         self.assertEqual(self.exported("records"), 10)
+
+    def test_evidence_of_a_removed_node_verifies_and_leaves_its_machine(self):
+        self.create("eu-1")
+        data = self.work / "data"
+        self.config.update(settings="[evidence]\n[calls]", data_directory=str(data))
+        self.apply()
+        self.bill("eu-1", 7)
+        directories = [data / name for name in ("evidence", "calls", "portal-names")]
+        for directory in directories:
+            directory.mkdir(exist_ok=True)
+        self.terraform("destroy", "-auto-approve")
+        self.assertEqual([directory for directory in directories if directory.exists()], [])
+
+        [archive] = self.work.glob("fleet/usage/eu-1-evidence-*.tar")
+        self.command("tar", "-xf", archive, "--one-top-level=saved")
+        (self.work / "shop.json").write_text(self.command("graticule", "evidence", "report", "shop", "--data", "saved"))
+        audit = json.loads(self.command("graticule", "evidence", "verify", "shop.json", "--ca", "authority/ca.pem", "--json"))
+        self.assertEqual([(region["region"], region["counts"]["served"]) for region in audit["regions"]], [("eu", 7)])
 
     def test_loss_of_a_machine_must_be_accepted(self):
         self.create("eu-1", "eu-2", "eu-3")
