@@ -22,6 +22,14 @@ run "text_is_that_of_release_0_2_0" {
   }
 }
 
+# The digest is that of the output of the released module. It covers the unit of the package, including its comments.
+run "user_data_is_that_of_release_0_2_0" {
+  assert {
+    condition     = sha256(output.cloud_init) == "bf50e99d6838950818fb4aa0b40d87722180ce92f6a97d5297d99a650fa758c2"
+    error_message = "Another graticule.service would restart every node, and many clouds replace a machine whose user data changes."
+  }
+}
+
 run "objects_are_merged" {
   variables {
     access_log     = true
