@@ -10,7 +10,6 @@ from pathlib import Path
 from machine import Unable
 
 STOP_SECONDS_MAX = 5
-TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 FILES_MAX = 65_536
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None)
@@ -96,6 +95,8 @@ def tasks(pid):
 
 
 def cpu_seconds(pid):
-    """Returns the sum of fields 14 and 15 of /proc/PID/stat in seconds. The name before them may contain spaces."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
+    """Returns the time of all threads of a process, also of ended ones. /proc/PID/stat would round it to 10 ms."""
+    clock = ctypes.c_int()
+    if error := LIBC.clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, f"cannot read the CPU time of process {pid}: {os.strerror(error)}")
+    return time.clock_gettime(clock.value)
