@@ -163,3 +163,6 @@ fn config(world: &World, secret: &TunnelSecret, port: u16, takes_jumbo_frames: b
 const RESET_INTERVAL: Duration = Duration::from_millis(1);
 /// The initial round trip of accepted connections, whose origin is unknown.
 const UNKNOWN_RTT: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests;
