@@ -103,7 +103,12 @@ fn drain_at_a_terminal_asks_only_before_the_last_node_of_a_tenant() {
 
 async fn start() -> Fleet {
     let rules = "[[match]]\nhost = \"bank.example\"\n[residency]\nallow = [\"set:EU\"]";
-    Plan::new([EU_CENTRAL, US_EAST]).tenant("bank", rules).start().await
+    let fleet = Plan::new([EU_CENTRAL, US_EAST]).tenant("bank", rules).start().await;
+    // The tests take readiness as proof that a node was not drained, and a connected node may still be joining.
+    for node in &fleet.nodes {
+        node.until_ready().await;
+    }
+    fleet
 }
 
 /// Runs `drain` with `script` of util-linux, which gives it a terminal, and returns its exit status and output.
