@@ -27,5 +27,5 @@ use_conformance_suite() (
 # Runs Python with the modules of tests/controller, in the surroundings of .ci/discovery.
 controller_python() { # ARGUMENT...
     .ci/discovery --exec env GATEWAY_API="$gateway_api_tools" \
-        PYTHONPATH="$PWD/tests/controller:$PWD/tests/discovery:$PWD/tests/edge:$PWD/tests/docs" python3 -u "$@"
+        PYTHONPATH="$PWD/tests/controller:$PWD/tests/discovery:$PWD/tests:$PWD/tests/docs" python3 -u "$@"
 }

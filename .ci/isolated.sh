@@ -12,7 +12,7 @@ run_isolated() { # DIRECTORY [NAME[.CLASS[.TEST]]...]
     [ $# -gt 1 ] || mapfile -t names < <(basename -s .py "$1"/test_*.py | sed 's/^test_//')
     for name in "${names[@]}"; do
         # An empty environment has no proxy, and no setting for nodes.
-        isolated env -i PATH="$PATH" HOME="$work" TMPDIR="$work" PYTHONPATH="$PWD/$1:$PWD/tests/edge:$PWD/tests/docs" \
+        isolated env -i PATH="$PATH" HOME="$work" TMPDIR="$work" PYTHONPATH="$PWD/$1:$PWD/tests:$PWD/tests/docs" \
             timeout --foreground 900 python3 -Bu -m unittest --verbose "test_$name" >"$work/$name.log" 2>&1 &
         processes+=($!)
     done

@@ -11,6 +11,7 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
+from harness import node_command
 from monitored import SCRAPE_SECONDS, SHIPPED, MonitoredDemo, get
 
 RECORDED_SECONDS_MIN = 270
@@ -50,7 +51,7 @@ class Healthy(MonitoredDemo):
         # It remains a child of the demo.
         self.until("the node has ended", lambda: ") Z " in Path(f"/proc/{node['pid']}/stat").read_text())
         configuration = Path(self.demo["authority"]).parents[1] / node["name"] / "node.toml"
-        process = self.spawn("graticule", "node", "--config", str(configuration))
+        process = self.spawn(*map(str, node_command("graticule", configuration)))
         self.addCleanup(process.kill)
         self.until("the node is ready", lambda: get(f"http://{node['admin']}/v1/ready"))
         time.sleep(SCRAPE_SECONDS)

@@ -23,8 +23,8 @@ FAILURES_MAX = 0.01
 class CountedFleet(Fleet):
     """Two nodes that run under callgrind."""
 
-    def command(self, configuration):
-        return [sys.executable, callgrind.__file__, *super().command(configuration)]
+    def command(self, configuration, settings):
+        return [sys.executable, callgrind.__file__, *super().command(configuration, settings)]
 
 
 def measured(counter, chain, directory, work):

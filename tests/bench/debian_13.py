@@ -2,10 +2,9 @@
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
-from machine import Unable, say
+from machine import Unable, run, say
 
 SUITE = "trixie"
 TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "graticule/tools")
@@ -46,11 +45,3 @@ def download(state: Path, names: tuple[str, ...]) -> list[Path]:
     run(*apt, "update", "--error-on=any")
     run(*apt, "install", "--download-only", *names)
     return sorted(state.glob("archives/*.deb"))
-
-
-def run(*command: object) -> str:
-    words = [str(word) for word in command]
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise Unable(f"`{' '.join(words)}` failed:\n{done.stderr[-2000:]}")
-    return done.stdout

@@ -2,10 +2,11 @@
 
 import hashlib
 import shutil
-import subprocess
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import machine
+from harness import Mesh, node_command
 from load import Chain
 from machine import Unable, tcp_port, udp_block
 
@@ -67,29 +68,25 @@ class Fleet:
         self.binary, self.workers, self.logs = binary, workers, logs
         self.home = processes.directory / f"fleet-{workers}{label}"
         self.admin, http, https = ({region: tcp_port() for region in REGIONS} for _ in range(3))
-        mesh = {region: udp_block(1 + workers) for region in REGIONS}
+        ports = {region: udp_block(1 + workers) for region in REGIONS}
         self.write_documents(work.backend)
         (self.home / "front").mkdir()
         for ending in ("pem", "key"):
             shutil.copy(work.certificate, self.home / "front" / f"front.{ending}")
-        self.graticule("ca", "init", self.home / "authority", "--mesh", "bench")
+        mesh = Mesh(self.home, "bench", binary, machine.run)
         nodes = []
         for region in REGIONS:
-            name, own = f"{region}-1", ("--region", region, "--node", f"{region}-1")
-            self.graticule("init", self.home, *own)
+            name = f"{region}-1"
+            configuration = mesh.init_node(region, name)
             # With HTTP/3, responses would have a header that those of the peers lack.
-            configuration = self.home / f"{name}.toml"
             configuration.write_text(configuration.read_text().replace("\nhttp3 = true\n", "\n"))
-            self.graticule("ca", "issue", "--ca", self.home / "authority", *own, "--out", self.home / "certificates")
             settings = {
                 "workers": workers, "ingress.http": local(http[region]), "ingress.https": local(https[region]),
                 "ingress.certificates": "front", "ingress.trusted": "127.0.0.0/8", "admin.listen": local(self.admin[region]),
-                "mesh.listen": local(mesh[region]), "mesh.advertise": local(mesh[region]),
-                "mesh.seeds": ",".join(local(port) for other, port in mesh.items() if other != region),
+                "mesh.listen": local(ports[region]), "mesh.advertise": local(ports[region]),
+                "mesh.seeds": ",".join(local(port) for other, port in ports.items() if other != region),
             } | self.settings(name)
-            command = self.command(configuration)
-            command += [word for key, value in settings.items() for word in ("--set", f"{key}={value}")]
-            nodes.append(processes.start(f"{name}-{workers}{label}", command, {core}))
+            nodes.append(processes.start(f"{name}-{workers}{label}", self.command(configuration, settings), {core}))
         name = f"Graticule{label}" + (f", {workers} workers" if workers > 1 else "")
         self.one_hop = Chain(name, http[EDGE], nodes, "near.test", {"x-graticule-region": EDGE})
         self.behind_tls = replace(self.one_hop, port=https[EDGE])
@@ -112,18 +109,13 @@ class Fleet:
             text = TENANT.format(id=tenant, home=home, backend=backend_port)
             (self.home / "tenants" / f"{tenant}.toml").write_text(text)
 
-    def command(self, configuration):
+    def command(self, configuration, settings):
         """Returns the command that starts a node."""
-        return [self.binary, "node", "--config", configuration]
+        return node_command(self.binary, configuration, settings)
 
     def settings(self, node):
         """Returns additional settings of a node."""
         return {"access_log.path": f"{node}-access.log"} if self.logs else {}
-
-    def graticule(self, *words):
-        done = subprocess.run([str(self.binary), *map(str, words)], capture_output=True, text=True)
-        if done.returncode != 0:
-            raise Unable(f"`graticule {' '.join(map(str, words))}` failed:\n{done.stdout}{done.stderr}")
 
 
 def local(port):

@@ -2,14 +2,15 @@
 
 import json
 import socket
-import subprocess
 import time
 import urllib.request
 from dataclasses import dataclass
 
+import machine
 import peers
 from fleet import local
-from machine import Unable, cores, tcp_port, udp_block, until
+from harness import Mesh, new_signer, node_command
+from machine import cores, tcp_port, udp_block, until
 from processes import Process
 
 REGIONS = ("a", "b", "c")
@@ -36,32 +37,22 @@ class Node:
 def graticule(processes, backend, binary, budgets, size=3, pools=3):
     """Starts a fleet with three voters. `budgets` has the keys of a budget for each tenant, which is served at /ID."""
     home = processes.directory / "fleet"
-
-    def run(*words):
-        done = subprocess.run([binary, *words], cwd=home, capture_output=True, text=True)
-        if done.returncode != 0:
-            raise Unable(f"`graticule {' '.join(words)}` failed:\n{done.stderr[-2000:]}")
-        return done.stdout.strip()
-
     write_documents(home, backend, budgets, REGIONS[:pools])
-    run("ca", "init", "authority", "--mesh", "bench")
-    root, nodes, mesh = run("signer", "new", "root.key"), [], [udp_block(2) for _ in range(size)]
+    mesh = Mesh(home, "bench", binary, machine.run)
+    root, nodes, ports = new_signer(home / "root.key", binary), [], [udp_block(2) for _ in range(size)]
     for number in range(size):
         name, port, admin = f"node-{number}", tcp_port(), tcp_port()
-        own = ("--region", REGIONS[number % 3], "--node", name)
-        run("init", ".", *own)
-        run("ca", "issue", "--ca", "authority", *own, "--out", "certificates")
         settings = {"workers": 1, "ingress.http": local(port), "admin.listen": local(admin), "history.root": root,
-                    "mesh.listen": local(mesh[number]), "mesh.advertise": local(mesh[number]), "mesh.seeds": local(mesh[0])}
-        command = [binary, "node", "--config", home / f"{name}.toml", *(f"--set={key}={value}" for key, value in settings.items())]
+                    "mesh.listen": local(ports[number]), "mesh.advertise": local(ports[number]), "mesh.seeds": local(ports[0])}
+        command = node_command(binary, mesh.init_node(REGIONS[number % 3], name), settings)
         nodes.append(Node(processes.start(name, command, set(cores())), port, admin))
     until("all nodes run", lambda: all(node.get("/v1/health") for node in nodes))
-    run("history", "found", ".", "--key", "root.key", "--admin", local(nodes[0].admin))
+    machine.run(binary, "history", "found", home, "--key", home / "root.key", "--admin", local(nodes[0].admin))
     # A node cannot become a voter while it verifies thousands of documents.
     until("all nodes have the history", lambda: all(json.loads(node.get("/v1/history"))["voters"] for node in nodes))
     until("all nodes are ready", lambda: all(node.get("/v1/ready") for node in nodes))
     for voter in ("node-1", "node-2"):
-        run("voter", "add", voter, "--admin", local(nodes[0].admin))
+        machine.run(binary, "voter", "add", voter, "--admin", local(nodes[0].admin))
     for node in nodes:
         node.process.move({cores()[1]})
     return settled(nodes)

@@ -18,6 +18,9 @@ PORT_FIRST, PORT_LAST = 20_000, 30_000
 UDP_BLOCK_ATTEMPTS_MAX = 200
 POLICY = Path("/usr/sbin/policy-rc.d")
 
+# Benchmarks run without PYTHONPATH, and can import `harness` after this module.
+sys.path.append(str(REPOSITORY / "tests"))
+
 
 class Unable(Exception):
     """An error that prevents a benchmark. The message says what to do."""
@@ -90,6 +93,15 @@ def build(command):
     if done.returncode != 0:
         raise Unable(f"`{' '.join(command)}` failed")
     return done.stdout.strip()
+
+
+def run(*command):
+    """Returns the standard output of a command, and raises an error with all its output if it fails."""
+    words = [str(word) for word in command]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise Unable(f"`{' '.join(words)}` failed:\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
+    return done.stdout
 
 
 def until(what, holds, seconds_max=300):

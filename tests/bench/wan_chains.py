@@ -6,8 +6,10 @@ from functools import partial
 from pathlib import Path
 
 import certificates
+import machine
+from harness import Mesh, node_command
 from machine import find
-from wan_network import BACKEND_PORT, EDGE, FRONT_PORT, ORIGIN, run
+from wan_network import BACKEND_PORT, EDGE, FRONT_PORT, ORIGIN
 
 TENANTS = ["a", "b"]
 MESH_PORT, TLS_PORT = 7400, 8443
@@ -53,27 +55,13 @@ def graticule(setup, congestion_control=None):
     (home / "documents/fleet.toml").write_text(FLEET)
     for tenant in TENANTS:
         (home / f"documents/tenants/{tenant}.toml").write_text(TENANT.format(id=tenant, backend=BACKEND_PORT))
-    run(setup.edge_binary, "ca", "init", home / "ca", "--mesh", "bench")
+    mesh = Mesh(home, "bench", setup.edge_binary, machine.run)
+    settings = f'documents = "../documents"\nworkers = {setup.workers}\ndrain.delay = "0s"\ningress.http = "127.0.0.1:{FRONT_PORT}"'
+    overrides = {"mesh.congestion_control": congestion_control} if congestion_control else {}
     commands = []
     for region, binary, address, seed in (("us", setup.edge_binary, EDGE, ORIGIN), ("eu", setup.origin_binary, ORIGIN, EDGE)):
-        run(setup.edge_binary, "ca", "issue", "--ca", home / "ca", "--region", region, "--node", region, "--out", home / region)
-        (home / f"{region}.toml").write_text(f"""
-        name = "{region}"
-        data = "data-{region}"
-        documents = "documents"
-        workers = {setup.workers}
-        drain.delay = "0s"
-        ingress.http = "127.0.0.1:{FRONT_PORT}"
-
-        [mesh]
-        listen = "{address}:{MESH_PORT}"
-        seeds = ["{seed}:{MESH_PORT}"]
-        certificate = "{region}/{region}.pem"
-        key = "{region}/{region}.key"
-        authorities = "{region}/ca.pem"
-        {f'congestion_control = "{congestion_control}"' if congestion_control else ""}
-        """)
-        commands.append([binary, "node", "--config", home / f"{region}.toml"])
+        config = mesh.write_node(region, region, f"{address}:{MESH_PORT}", [f"{seed}:{MESH_PORT}"], settings)
+        commands.append(node_command(binary, config, overrides))
     return commands
 
 

@@ -7,7 +7,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from machine import Unable, find, until
+from machine import find, run, until
 
 EDGE, ORIGIN = "10.77.0.1", "10.77.0.2"
 # A second address of the edge. TCP flows to it keep their own congestion control, whatever the chain uses.
@@ -98,11 +98,3 @@ def dropped_percent(before, after):
     """Returns the share of packets that the queue dropped between two readings of `counters`, in the worse direction."""
     return max(100 * (dropped - dropped_before) / max(1, offered - offered_before)
                for (offered_before, dropped_before), (offered, dropped) in zip(before, after))
-
-
-def run(*command):
-    """Runs a command to its end, and raises an error with its output if it fails."""
-    words = [str(word) for word in command]
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise Unable(f"`{' '.join(words)}` failed:\n{done.stdout}{done.stderr}")

@@ -8,13 +8,20 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from customers import Customer, add_voter, call, data_files, erase, prepare_history, reasons, start_history, until_erased
-from fleet import Fleet, Node, backend
-from harness import Case, eventually, run, self_signed
-from pebble import NameServer, Pebble, acme_settings, certificate_file
-from residue import encodings
-from test_ownership import request
-from test_uploads import upload
+from harness import Case, Fleet, Node, backend, eventually, run, self_signed
+from harness.clients import request
+from harness.customers import (
+    Customer,
+    call,
+    data_files,
+    erase,
+    prepare_history,
+    reasons,
+    until_erased,
+    upload,
+)
+from harness.pebble import NameServer, Pebble, acme_settings, certificate_file
+from harness.residue import encodings
 
 
 class Erasure(Case):
@@ -41,7 +48,7 @@ class Erasure(Case):
             for region in (node.region for node in cls.nodes):
                 plan.write(f'[named_pools.{region}.{region}]\nbackends = ["127.0.0.1:3000"]\n')
                 plan.write(f'[[content]]\npath_prefix = "/{region}"\npool = "{region}"\n')
-        start_history(cls.fleet)
+        cls.fleet.start_history()
 
     def test_nothing_remains_also_on_a_node_that_was_down_and_others_lose_nothing(self) -> None:
         first, second, away = self.nodes
@@ -140,7 +147,7 @@ class Erasure(Case):
         first, former, _ = self.nodes
         customer = self.active("voted")
         first.admin("voter", "remove", former.name)
-        self.addCleanup(add_voter, first, former)
+        self.addCleanup(first.add_voter, former)
         former.stop()
         self.assertIn("marker in history.redb", customer.traces(former))
         first.admin("tenant", "remove", "voted")

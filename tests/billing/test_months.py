@@ -64,7 +64,7 @@ class TwoMonths(Case):
         (self.directory / "secret").write_text(self.receiver.secret)
         destination = '{ name = "billing", url = "http://127.0.0.1:4000/events", secret_file = "../secret" }'
         self.saas = self.enterContext(Saas(self.directory, f"webhooks.destinations = [{destination}]"))
-        self.saas.start()
+        self.saas.start_history()
         self.germany, self.ireland, self.america = self.saas.nodes
         self.keys: dict[str, str] = {}
 
@@ -147,7 +147,7 @@ class TwoMonths(Case):
     def move(self) -> None:
         both = {"residency": {"allow": ["country:DE", "country:IE"]}}
         change = self.api("PATCH", "acme", both)["rollout"]["change"]
-        self.saas.cli(self.germany, "history", "halt", str(change))
+        self.germany.admin("history", "halt", str(change))
         self.receiver.until("change.halted", tenant="acme", change=change)
 
         self.api("PATCH", "acme?wait", {"residency": {"allow": ["country:IE"]}})
@@ -157,13 +157,13 @@ class TwoMonths(Case):
         self.assertEqual(self.receiver.until("domain.failing", tenant="acme", host=DOMAIN)["status"], "moved")
 
         eventually("the new region adds up both", lambda: self.usage("2031-02", node=self.ireland) == {"pro": 50})
-        status, problem = self.saas.call(self.germany, "GET", "/v1/tenants/acme/usage", role="tenants")
+        status, problem = self.saas.call(self.germany, "GET", "/v1/tenants/acme/usage")
         self.assertEqual((status, self.ireland.name in problem["detail"]), (409, True))
 
     def invoice(self) -> None:
         self.begin_month("2031-03-01T00:10:00Z")
         for node in self.germany, self.ireland:
-            eventually("the last period has ended", lambda node=node: self.saas.get(node, "/v1/usage")["unexported"])
+            eventually("the last period has ended", lambda node=node: node.get_json("/v1/usage")["unexported"])
         self.metering.loses_responses = True
         self.assertRaisesRegex(AssertionError, "502", self.send_to_metering)
         self.metering.loses_responses = False
@@ -211,7 +211,7 @@ class TwoMonths(Case):
         self.saas.restart(self.america)
         eventually("all nodes have erased", lambda: self.api("GET", "acme/erasure")["complete"])
         for node in self.saas.nodes:
-            metrics = self.saas.get(node, "/metrics").encode()
+            metrics = node.get("/metrics").encode()
             self.assertEqual([(marker, node.files_with(marker)) for marker in markers if node.files_with(marker)], [])
             self.assertEqual(([marker for marker in markers if marker in metrics], self.pending(node)), ([], 0))
 
@@ -245,7 +245,7 @@ class TwoMonths(Case):
         return next(count["used"] for count in self.api("GET", "acme/quotas") if count["budget"] == "monthly")
 
     def pending(self, node: Node) -> int:
-        return self.saas.get(node, "/v1/webhooks")[0]["pending"]
+        return node.get_json("/v1/webhooks")[0]["pending"]
 
     def usage(self, month: str, tenant: str = "acme", node: Node | None = None) -> dict[str, int]:
         usage = self.saas.api(node or self.germany, "GET", f"{tenant}/usage?month={month}")
@@ -253,7 +253,7 @@ class TwoMonths(Case):
         return {total["plan"]: total["requests"] for total in usage["totals"]}
 
     def send_to_metering(self) -> None:
-        nodes = ",".join(node.admin for node in self.saas.nodes)
+        nodes = ",".join(node.admin_address for node in self.saas.nodes)
         token = self.saas.tokens["operator"]
         self.follow_guide("Send records to a metering service", nodes=nodes, GRATICULE_TOKEN=token, METERING_URL="127.0.0.1:4001")
 

@@ -26,7 +26,7 @@ class Webhooks(Case):
         for _, _, port in REGIONS.values():
             cls.enterClassContext(Backend(port))
         cls.saas = cls.enterClassContext(Saas(cls.directory, SETTINGS))
-        cls.saas.start()
+        cls.saas.start_history()
         cls.first = cls.saas.nodes[0]
 
     @classmethod
@@ -52,14 +52,14 @@ class Webhooks(Case):
         self.receiver.until("quota.exhausted", 2, tenant="open", budget="each")
 
         eventually("the problem is listed", lambda: self.failing() == ["dead"])
-        metrics = self.saas.get(self.first, "/metrics")
+        metrics = self.first.get("/metrics")
         self.assertIn('graticule_webhook_failing{destination="dead"} 1\n', metrics)
         self.assertIn('graticule_webhook_failing{destination="billing"} 0\n', metrics)
 
     def test_payloads_have_the_fields_of_their_description(self) -> None:
         self.use("described", 10)
-        description = self.saas.get(self.first, "/openapi.json")
-        self.saas.cli(self.first, "webhooks", "test", "billing")
+        description = self.first.get_json("/openapi.json")
+        self.first.admin("webhooks", "test", "billing")
         for kind in "quota.warning", "quota.exhausted", "webhook.test":
             schema = description["webhooks"][kind]["post"]["requestBody"]["content"]["application/json"]["schema"]
             fields = description["components"]["schemas"][schema["properties"]["data"]["$ref"].split("/")[-1]]["properties"]
@@ -96,7 +96,7 @@ class Webhooks(Case):
         time.sleep(3)
         throttled, gone = self.receiver.matching("quota.warning", tenant="paused")
         self.assertGreaterEqual(gone.time - throttled.time, 3)
-        self.saas.cli(self.first, "webhooks", "test", "billing")
+        self.first.admin("webhooks", "test", "billing")
         self.receiver.until("quota.warning", tenant="paused")
 
     def test_secret_is_rotated_without_a_restart(self) -> None:
@@ -105,12 +105,12 @@ class Webhooks(Case):
         for secrets, accepted in ((old, new), old), ((old, new), new), ((new,), new):
             self.write_secrets(*secrets)
             self.receiver.secret = accepted
-            self.assertIn("billing has accepted evt_", self.saas.cli(self.first, "webhooks", "test", "billing"))
+            self.assertIn("billing has accepted evt_", self.first.admin("webhooks", "test", "billing"))
         for secret, error in (old, "status 401"), ("whsec_c2hvcnQ=", "24 to 64 random bytes"):
             self.write_secrets(secret)
-            self.assertRaisesRegex(AssertionError, error, self.saas.cli, self.first, "webhooks", "test", "billing")
+            self.assertRaisesRegex(AssertionError, error, self.first.admin, "webhooks", "test", "billing")
         self.write_secrets(new)
-        self.assertEqual(self.saas.call(self.first, "POST", "/v1/webhooks/test", role="tenants")[0], 403)
+        self.assertEqual(self.saas.call(self.first, "POST", "/v1/webhooks/test")[0], 403)
 
     def test_waiting_event_survives_the_crash_of_all_nodes_although_it_is_no_longer_true(self) -> None:
         self.receiver.behaviour = lambda _: (500, {}, b"")
@@ -121,9 +121,8 @@ class Webhooks(Case):
         for node in self.saas.nodes:
             node.kill()
         self.receiver.behaviour = lambda _: ACCEPTED
-        for node in self.saas.nodes:
-            node.start()
-        self.saas.until_connected()
+        self.saas.launch()
+        self.saas.until_ready()
         self.receiver.until("quota.warning", tenant="crashed")
         self.assertEqual({attempt.id for attempt in self.receiver.matching("quota.warning", tenant="crashed")}, {failed[0].id})
 
@@ -136,12 +135,12 @@ class Webhooks(Case):
         return key
 
     def status(self, node: object) -> dict:
-        return self.saas.get(node, "/v1/webhooks")[1]
+        return node.get_json("/v1/webhooks")[1]
 
     def until_settled(self) -> None:
         eventually("no event waits", lambda: not any(self.status(node)["pending"] for node in self.saas.nodes))
 
     def failing(self) -> list[str]:
         return [
-            problem["subject"] for problem in self.saas.get(self.first, "/v1/problems") if problem["kind"] == "webhook-failing"
+            problem["subject"] for problem in self.first.get_json("/v1/problems") if problem["kind"] == "webhook-failing"
         ]

@@ -4,8 +4,7 @@ import hashlib
 import http.client
 import time
 
-from fleet import ANYWHERE, Fleet
-from harness import TIMEOUT_S, Case, eventually
+from harness import ANYWHERE, TIMEOUT_S, Case, Fleet, eventually
 from origin import Origin
 
 ONLY_EU = 'residency.allow = ["set:EU"]'

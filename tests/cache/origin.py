@@ -5,8 +5,7 @@ import secrets
 import threading
 from http.server import BaseHTTPRequestHandler
 
-from fleet import EchoServer
-from harness import TIMEOUT_S
+from harness import TIMEOUT_S, EchoServer
 
 FRESH = "max-age=3600"
 

@@ -7,8 +7,7 @@ from collections.abc import Iterator
 from unittest import mock
 
 from case import CacheCase
-from fleet import Node
-from harness import eventually, run
+from harness import Node, eventually, new_token, run
 from origin import Request, Resource
 from test_purging import graticule
 
@@ -18,12 +17,11 @@ class AbsenceCase(CacheCase):
 
     @classmethod
     def prepare(cls) -> None:
-        created = graticule("token", "--name", "operator", "--role", "operator")
-        cls.token = created.stderr.split()[-1]
+        cls.token, table = new_token("operator")
         cls.enterClassContext(mock.patch.dict(os.environ, GRATICULE_TOKEN=cls.token))
         for node in cls.fleet.nodes:
             with (node.home / "node.toml").open("a") as settings:
-                settings.write(created.stdout)
+                settings.write(table)
 
     def setUp(self) -> None:
         for node in self.fleet.nodes:

@@ -4,8 +4,7 @@ import json
 import tomllib
 from pathlib import Path
 
-from fleet import ANYWHERE, Fleet
-from harness import Case, Process, run
+from harness import ANYWHERE, Case, Fleet, Process, run
 
 HERE = Path(__file__).parent
 

@@ -8,8 +8,7 @@ import time
 from pathlib import Path
 
 from case import ONLY_EU, CacheCase
-from fleet import EchoServer
-from harness import eventually
+from harness import EchoServer, eventually
 from origin import Request
 
 GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/cache.md"

@@ -9,7 +9,7 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 from case import ONLY_EU, CacheCase, settle
-from harness import TIMEOUT_S, eventually
+from harness import TIMEOUT_S, eventually, new_token
 
 
 class PurgeCase(CacheCase):
@@ -22,12 +22,11 @@ class PurgeCase(CacheCase):
 
     @classmethod
     def add_token(cls, role, *options):
-        created = graticule("token", "--name", role, "--role", role, *options)
-        assert created.returncode == 0, created.stderr
+        token, table = new_token(role, *options)
         for node in cls.fleet.nodes:
             with (node.home / "node.toml").open("a") as settings:
-                settings.write(created.stdout)
-        return created.stderr.split()[-1]
+                settings.write(table)
+        return token
 
     def purge(self, *arguments):
         self.edge.admin("purge", *arguments)

@@ -3,8 +3,7 @@
 import random
 
 from case import ONLY_EU, CacheCase
-from fleet import ANYWHERE
-from harness import eventually
+from harness import ANYWHERE, eventually
 
 GERMAN = "192.0.2.1"
 AMERICAN = "198.51.100.1"

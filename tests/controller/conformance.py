@@ -12,8 +12,7 @@ from pathlib import Path
 from cluster import ROOT
 from container import create_bridge
 from controlled import sites
-from fleet import REGIONS
-from harness import Process, run, tail
+from harness import REGIONS, Process, run, tail
 
 TOOLS = Path(os.environ["GATEWAY_API"])
 REPORT = ROOT / "docs/reference/gateway-api-conformance.yaml"

@@ -14,8 +14,7 @@ from pathlib import Path
 from urllib.request import Request, urlopen
 
 from cluster import TOKEN, Cluster
-from fleet import Echo, Fleet
-from harness import TIMEOUT_S, Case, Process, eventually, run
+from harness import TIMEOUT_S, Case, Echo, Fleet, Process, eventually, new_signer, run
 from traffic import App, route_apps
 
 CONTROLLER_NAME = "graticule.example/controller"
@@ -60,7 +59,7 @@ class ControllerCase(Case):
 @contextlib.contextmanager
 def sites(directory, regions, flags):
     """Starts a fleet with a history, whose only voter is the first node."""
-    keys = {name: re.search(r"ed25519:\w+", run("graticule", "signer", "new", directory / name))[0] for name in ("root", "signer")}
+    keys = {name: new_signer(directory / name) for name in ("root", "signer")}
     tokens = [token("operator", 'role = "operator"'), *(token(name, f'role = "tenants", owner = "{name}"') for name in regions)]
     settings = f'history.root = ["{keys["root"]}"]\nadmin.signing_key = "../signer"\nadmin.tokens = [{", ".join(tokens)}]'
     os.environ.update(GRATICULE_TOKEN="operator", GRATICULE_KEY=str(directory / "root"))

@@ -13,7 +13,7 @@ from urllib.request import Request, urlopen
 
 from cluster import EXAMPLES, kubectl
 from guided import CHART, HOST, NAME, Guided
-from harness import eventually, run, self_signed
+from harness import eventually, new_signer, run, self_signed
 from kubelet import AppPod
 from traffic import Load, post, receive, send
 
@@ -140,7 +140,7 @@ class Chart(Guided):
         self.assertIn("created", kubectl("create", "--dry-run=server", "-f", EXAMPLES / "hpa.yaml"))
 
     def test_api_server_and_node_accept_other_values(self):
-        root = run("graticule", "signer", "new", self.directory / "root.key").strip()
+        root = new_signer(self.directory / "root.key")
         settings = {
             "limits": {"requests_in_flight_max": 1_000_000},
             "geo": {"embedded": False, "overrides": {"10.0.0.0/8": "DE"}},

@@ -3,8 +3,7 @@
 import json
 from urllib.request import Request, urlopen
 
-from fleet import ANYWHERE, Fleet
-from harness import TIMEOUT_S, Case, Process, eventually
+from harness import ANYWHERE, TIMEOUT_S, Case, Fleet, Process, eventually
 from traffic import App, Load, post, route_apps, source, until_backends, until_served
 
 URL = "http://127.0.0.1:8761/eureka"

@@ -3,8 +3,7 @@
 import time
 
 from cluster import EXAMPLES, Cluster, endpoint, kubectl
-from fleet import ANYWHERE, Fleet
-from harness import Case, eventually
+from harness import ANYWHERE, Case, Fleet, eventually
 from kubelet import Kubelet
 from traffic import App, Load, demand, receive, route_apps, send, source, until_backends, until_served
 

@@ -6,8 +6,7 @@ import threading
 from http.server import BaseHTTPRequestHandler
 from urllib.error import HTTPError
 
-from fleet import ANYWHERE, EchoServer, Fleet, Node
-from harness import Case, eventually, run
+from harness import ANYWHERE, Case, EchoServer, Fleet, Node, eventually
 from traffic import App, demand, post, receive, route_apps, send, source, until_backends
 
 WAIT = 'wait_for_backends = "5m"'
@@ -70,17 +69,8 @@ class Outages(Case):
 
     def second_node(self) -> Node:
         """Starts another node in the region of the first."""
-        home = self.directory / self.id().rsplit(".", 1)[1]
-        home.mkdir()
-        for name in "authority", "documents":
-            (home / name).symlink_to(self.directory / name)
-        node = Node(home, "eu-central", ["eu-central", "us-east"], settings("second"))
-        node.name, node.address = f"second-{len(list(self.directory.glob('test_*')))}", "127.0.0.21"
-        run("graticule", "ca", "issue", f"--ca={home}/authority", "--region=eu-central", f"--node={node.name}", f"--out={node.home}")
-        config = node.home / "node.toml"
-        text = config.read_text().replace("eu-central-1", node.name).replace('= "127.0.0.11:', f'= "{node.address}:')
-        config.write_text(text)
-        return self.enterContext(node)
+        name = f"second-{len(list(self.directory.glob('second-*'))) + 1}"
+        return self.enterContext(self.fleet.extra_node("eu-central", "127.0.0.21", name, settings("second")))
 
     def reasons(self, node: Node) -> list[str]:
         try:

@@ -7,8 +7,7 @@ import socket
 import threading
 from http.client import HTTPConnection, HTTPException
 
-from fleet import Echo, EchoServer
-from harness import TIMEOUT_S, eventually, run
+from harness import TIMEOUT_S, Echo, EchoServer, eventually, run
 
 
 def route_apps():

@@ -3,8 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from fleet import Fleet
-from harness import Process, run
+from harness import Fleet, Process, run
 
 RESOLVER = "127.0.0.1"
 ROOT = "127.0.0.2"

@@ -1,10 +1,8 @@
 """Pebble validates DNS-01 challenges through Unbound, the customer's CNAME and the fleet's name servers."""
 
-from clients import curl, serial
-from faulty_case import until_cause
-from fleet import ANYWHERE, RESTRICTED, backend
-from harness import Case, eventually, run
-from pebble import Pebble, acme_settings, domain
+from harness import ANYWHERE, RESTRICTED, Case, backend, eventually, run
+from harness.clients import curl, serial
+from harness.pebble import Pebble, acme_settings, domain, until_cause
 from resolvers import ZONE, delegated_fleet, dig
 
 # Nothing listens here, so only DNS-01 can succeed for a host with this address.

@@ -7,10 +7,9 @@ import re
 import ssl
 from pathlib import Path
 
-from clients import curl, serial
-from fleet import backend
-from harness import TIMEOUT_S, Case, eventually, run, self_signed
-from pebble import Pebble, acme_settings
+from harness import TIMEOUT_S, Case, backend, eventually, new_signer, run, self_signed
+from harness.clients import curl, serial
+from harness.pebble import Pebble, acme_settings
 from resolvers import ZONE, delegated_fleet, dig
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/saas.md"
@@ -38,13 +37,7 @@ class CustomDomains(Case):
             document.write(f'[signers.signup]\nkey = "{signup_key}"\nplans = ["pro"]\n')
         (fleet.documents / "plans").mkdir()
         (fleet.documents / "plans/pro.toml").write_text(PLAN)
-        for node in cls.nodes:
-            node.start()
-        for node in cls.nodes:
-            node.until("all tunnels are usable", lambda node=node: node.usable_peers() == 2)
-        cls.nodes[0].admin("history", "init", fleet.documents, "--key", cls.directory / "root.key")
-        for node in cls.nodes:
-            node.until_ready()
+        fleet.start_history(all_vote=False)
 
     def setUp(self) -> None:
         section = GUIDE.read_text().partition("\n## Custom domains\n")[2].partition("\n## ")[0]
@@ -149,7 +142,3 @@ def call(node, method: str, path: str, body: dict | None = None) -> tuple[int, d
         connection.request(method, f"/v1/tenants/{path}", *content)
         response = connection.getresponse()
         return response.status, json.load(response)
-
-
-def new_signer(file: Path) -> str:
-    return re.search(r"ed25519:[0-9a-f]{64}", run("graticule", "signer", "new", file))[0]

@@ -4,8 +4,7 @@ import itertools
 import shutil
 import time
 
-from fleet import ANYWHERE, RESTRICTED, backend
-from harness import Case, eventually, run
+from harness import ANYWHERE, RESTRICTED, Case, backend, eventually, run
 from resolvers import ZONE, Root, delegated_fleet, dig
 
 # The first two bytes of networks that the embedded database locates. They appear only inside queries.

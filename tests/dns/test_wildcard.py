@@ -6,10 +6,9 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-from clients import curl, serial
-from fleet import ANYWHERE, backend
-from harness import TIMEOUT_S, Case, eventually, run
-from pebble import Pebble, acme_settings, domain
+from harness import ANYWHERE, TIMEOUT_S, Case, backend, eventually, new_signer
+from harness.clients import curl, serial
+from harness.pebble import Pebble, acme_settings, domain
 from resolvers import ZONE, delegated_fleet
 
 WILDCARD = "*.app.test"
@@ -20,7 +19,7 @@ class Wildcard(Case):
     def setUp(self) -> None:
         self.enterContext(backend())
         self.pebble = self.enterContext(Pebble(self.directory))
-        root, signup = (run("graticule", "signer", "new", self.directory / f"{name}.key").strip() for name in ("root", "signup"))
+        root, signup = (new_signer(self.directory / f"{name}.key") for name in ("root", "signup"))
         settings = f'history.root = ["{root}"]\nadmin.signing_key = "../signup.key"\n{acme_settings(self.pebble.authority())}'
         self.fleet, self.zone = delegated_fleet(type(self), ("eu-central", "us-east"), settings)
         self.nodes = self.fleet.nodes
@@ -32,13 +31,7 @@ class Wildcard(Case):
             f'pools = "app"\nmatch = [{{ host = "{{id}}.app.test" }}]\n{ANYWHERE}\n'
         )
         self.fleet.add_tenant("site", match=f'host = "{WILDCARD}"')
-        for node in self.nodes:
-            node.start()
-        for node in self.nodes:
-            node.until("the tunnels are usable", lambda node=node: node.usable_peers() == 1)
-        self.nodes[0].admin("history", "init", self.fleet.documents, "--key", self.directory / "root.key")
-        for node in self.nodes:
-            node.until_ready()
+        self.fleet.start_history(all_vote=False)
 
     def test_thousand_sign_ups_cause_one_order(self) -> None:
         inside, outside = self.nodes

@@ -14,10 +14,9 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any, Self
 
-from clients import trusting
-from fleet import EchoServer
-from harness import TIMEOUT_S
-from pebble import Pebble
+from harness import TIMEOUT_S, EchoServer
+from harness.clients import trusting
+from harness.pebble import Pebble
 
 # The first segment of each of Pebble's paths.
 STEPS = {

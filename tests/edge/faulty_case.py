@@ -1,13 +1,11 @@
 """The base class of tests in which each has its own fleet and CAs that misbehave."""
 
-import json
 from collections.abc import Iterable
 from typing import Any
 
 from faulty_ca import FaultyCa
-from fleet import ANYWHERE, Fleet, Node
-from harness import Case, eventually
-from pebble import NameServer, acme_settings
+from harness import ANYWHERE, Case, Fleet, Node
+from harness.pebble import NameServer, acme_settings
 
 HOST = "shop.test"
 
@@ -49,15 +47,3 @@ def restart(node: Node) -> None:
     node.stop()
     node.start()
     node.until_ready()
-
-
-def until_cause(node: Node, host: str, code: str) -> tuple[str, int | None]:
-    """Waits for an error with this code, and returns who must act and the CA's status."""
-
-    def cause() -> dict[str, Any]:
-        entries = [entry for entry in json.loads(node.get("/v1/domains"))["domains"] if entry["host"] == host]
-        assert [entry.get("cause", {}).get("code") for entry in entries] == [code], entries
-        return entries[0]["cause"]
-
-    found = eventually(f"{host} has the error {code}", cause)
-    return found["actor"], found["ca_status"]

@@ -5,11 +5,10 @@ import shutil
 import ssl
 import time
 
-from clients import CLIENT, chromium, curl, serial
-from fleet import ANYWHERE, RESTRICTED, Fleet, backend
-from harness import Case, Process, eventually
-from pebble import DAY_S, NameServer, Pebble, acme_settings, certificate_file, domain
-from residue import assert_only_inside
+from harness import ANYWHERE, RESTRICTED, Case, Fleet, Process, backend, eventually
+from harness.clients import CLIENT, chromium, curl, serial
+from harness.pebble import DAY_S, NameServer, Pebble, acme_settings, certificate_file, domain
+from harness.residue import assert_only_inside
 
 ISSUED = 'graticule_acme_orders_total{result="issued"}'
 # Each of these rules would refuse or redirect an ordinary request of the CA, which sends three for each challenge.

@@ -4,12 +4,11 @@ import json
 import secrets
 import time
 
-from clients import serial
 from faulty_ca import FaultyCa, web_page
 from faulty_case import HOST, FaultyCase, reconfigure, restart
-from fleet import Node
-from harness import eventually, self_signed
-from pebble import domain
+from harness import Node, eventually, self_signed
+from harness.clients import serial
+from harness.pebble import domain
 
 REGIONS = ("eu-central", "eu-west", "us-east")
 # With this many, each region orders some.

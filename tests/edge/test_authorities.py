@@ -4,10 +4,9 @@ import secrets
 import signal
 import time
 
-from clients import serial
-from fleet import REGIONS, Fleet
-from harness import Case, eventually, self_signed
-from pebble import DAY_S, NameServer, Pebble, acme_settings, certificate_file, domain
+from harness import REGIONS, Case, Fleet, eventually, self_signed
+from harness.clients import serial
+from harness.pebble import DAY_S, NameServer, Pebble, acme_settings, certificate_file, domain
 
 HOST = "shop.test"
 

@@ -6,10 +6,9 @@ from dataclasses import replace
 from urllib.request import urlopen
 
 from faulty_ca import failed_challenge, problem, web_page
-from faulty_case import HOST, FaultyCase, reconfigure, restart, until_cause
-from fleet import RESTRICTED, Node
-from harness import TIMEOUT_S, eventually
-from pebble import certificate_file, domain
+from faulty_case import HOST, FaultyCase, reconfigure, restart
+from harness import RESTRICTED, TIMEOUT_S, Node, eventually
+from harness.pebble import certificate_file, domain, until_cause
 
 
 class Orders(FaultyCase):

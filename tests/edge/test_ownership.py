@@ -2,26 +2,15 @@
 
 import json
 import subprocess
-from http.client import HTTPConnection
 from typing import Any
 from urllib.parse import quote
 
-from fleet import Fleet, Node, backend
-from harness import TIMEOUT_S, Case, eventually, run
-from pebble import NameServer, Pebble, acme_settings
+from harness import TIMEOUT_S, Case, Fleet, Node, backend, eventually, new_signer
+from harness.clients import request
+from harness.pebble import NameServer, Pebble, acme_settings
 
 PLAN = 'pools = "app"\nmatch = [{ host = "{id}.app.test" }]\nresidency.allow = ["any"]\n'
 DEMAND = "prove_domains = true\n"
-
-
-def request(address: str, port: int, method: str, path: str, body: object = None, **headers: str) -> tuple[int, bytes]:
-    connection = HTTPConnection(address, port, timeout=TIMEOUT_S)
-    try:
-        connection.request(method, path, None if body is None else json.dumps(body), headers)
-        response = connection.getresponse()
-        return response.status, response.read()
-    finally:
-        connection.close()
 
 
 def codes(domain: dict[str, Any]) -> list[str]:
@@ -40,7 +29,7 @@ class Ownership(Case):
         cls.enterClassContext(backend())
         cls.enterClassContext(NameServer(cls.directory))
         cls.pebble = cls.enterClassContext(Pebble(cls.directory))
-        root, signup = (run("graticule", "signer", "new", cls.directory / f"{name}.key").strip() for name in ("root", "signup"))
+        root, signup = (new_signer(cls.directory / f"{name}.key") for name in ("root", "signup"))
         settings = f'history = {{ root = ["{root}"], stage_time = "1s" }}\ningress.public = ["{{address}}"]\n'
         cls.fleet = cls.enterClassContext(Fleet(cls.directory, settings + acme_settings(cls.pebble.authority())))
         cls.reader, *cls.signers = cls.fleet.nodes
@@ -55,14 +44,7 @@ class Ownership(Case):
         for name, text in ("open", PLAN), ("later", PLAN), ("pro", PLAN + DEMAND):
             (documents / f"plans/{name}.toml").write_text(text)
         cls.fleet.add_tenant("operator", match='host = "www.operator.test"')
-        for node in cls.fleet.nodes:
-            node.start()
-        for node in cls.fleet.nodes:
-            node.until("the nodes meet", lambda node=node: node.usable_peers() == 2)
-        cls.reader.admin("history", "init", documents, "--key", cls.directory / "root.key")
-        for node in cls.fleet.nodes:
-            node.until("it has the history", lambda node=node: json.loads(node.get("/v1/history"))["index"])
-            node.until_ready()
+        cls.fleet.start_history(all_vote=False)
 
     def call(self, method: str, path: str, body: object = None, expected: int = 200, node: Node | None = None) -> Any:
         status, text = request((node or self.signers[0]).address, 9901, method, f"/v1/tenants/{path}", body)

@@ -9,10 +9,9 @@ import socketserver
 import ssl
 import threading
 
-from clients import CLIENT, chromium, curl
-from fleet import ANYWHERE, RESTRICTED, Fleet, backend
-from harness import Case, Process, eventually, run, self_signed
-from residue import assert_only_inside
+from harness import ANYWHERE, RESTRICTED, Case, Fleet, Process, backend, eventually, run, self_signed
+from harness.clients import CLIENT, chromium, curl
+from harness.residue import assert_only_inside
 
 FORWARDED = 'graticule_passthrough_connections_total{role="forwarding"}'
 RELAY = "127.0.0.50"

@@ -5,15 +5,13 @@ import shutil
 import unittest
 from typing import Any
 
-from clients import serial
-from customers import Customer, erase, prepare_history, start_history, until_erased
 from faulty_case import HOST, FaultyCase, restart
-from fleet import RESTRICTED, Node, backend
-from harness import eventually, run, self_signed
-from pebble import certificate_file
-from residue import encodings, files, search
-from test_ownership import DEMAND, PLAN, request
-from test_uploads import upload
+from harness import RESTRICTED, Node, backend, eventually, new_signer, self_signed
+from harness.clients import request, serial
+from harness.customers import Customer, erase, prepare_history, until_erased, upload
+from harness.pebble import certificate_file
+from harness.residue import encodings, files, search
+from test_ownership import DEMAND, PLAN
 
 PREVIOUS = "graticule-previous"
 # With this many, each region orders some.
@@ -54,7 +52,7 @@ class Previous(FaultyCase):
     def test_domains_wait_until_all_nodes_know_them(self) -> None:
         self.enterContext(backend())
         ca = self.ca()
-        root, signup = (run("graticule", "signer", "new", self.directory / f"{name}.key").strip() for name in ("root", "signup"))
+        root, signup = (new_signer(self.directory / f"{name}.key") for name in ("root", "signup"))
         new, old = nodes = self.prepare(ca.authority(), regions=("eu-central", "eu-west"))
         for node in nodes:
             config = node.home / "node.toml"
@@ -67,13 +65,7 @@ class Previous(FaultyCase):
             fleet.write(f'signers.signup = {{ key = "{signup}", plans = ["pro"] }}\n')
         (documents / "plans").mkdir()
         (documents / "plans/pro.toml").write_text(PLAN)
-        for node in nodes:
-            node.start()
-        old.until("the nodes meet", lambda: old.usable_peers() == 1)
-        new.admin("history", "init", documents, "--key", self.directory / "root.key")
-        for node in nodes:
-            node.until("it has the history", lambda node=node: json.loads(node.get("/v1/history"))["index"])
-            node.until_ready()
+        self.fleet.start_history(all_vote=False)
 
         for host in HOSTS[:2]:
             self.names.add(host, new.address)
@@ -100,7 +92,7 @@ class Previous(FaultyCase):
         old, new, _ = nodes = self.prepare(self.ca().authority(), regions=("eu-central", "eu-west", "us-east"))
         old.command = (PREVIOUS, *old.command[1:])
         prepare_history(self.fleet)
-        start_history(self.fleet)
+        self.fleet.start_history()
         customer, successor = Customer("shop"), Customer("shop")
         customer.sign_up(new)
         for node in nodes:

@@ -5,10 +5,9 @@ import contextlib
 import threading
 import time
 
-from clients import serial
-from fleet import RESTRICTED, Fleet, backend
-from harness import Case, eventually
-from pebble import NameServer, Pebble, acme_settings, domain
+from harness import RESTRICTED, Case, Fleet, backend, eventually
+from harness.clients import serial
+from harness.pebble import NameServer, Pebble, acme_settings, domain
 
 HOSTS = ("open.test", "sealed.test")
 LIFETIME_S = 60

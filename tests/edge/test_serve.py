@@ -4,9 +4,9 @@ import contextlib
 from pathlib import Path
 
 import tutorial
-from clients import curl, serial
 from harness import Case, eventually
-from pebble import NameServer, Pebble
+from harness.clients import curl, serial
+from harness.pebble import NameServer, Pebble
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/tutorial.md"
 HOST = "app.example.com"

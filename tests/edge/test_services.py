@@ -6,9 +6,8 @@ import socket
 import ssl
 import warnings
 
-from clients import CLIENT, curl
-from fleet import ANYWHERE, RESTRICTED, Fleet, backend
-from harness import TIMEOUT_S, Case, eventually, self_signed
+from harness import ANYWHERE, RESTRICTED, TIMEOUT_S, Case, Fleet, backend, eventually, self_signed
+from harness.clients import CLIENT, curl
 
 CHALLENGE = "/.well-known/acme-challenge/token"
 FORWARDING = 'forward_http = "web"\nnamed_pools.web.eu-central.backends = ["127.0.0.1:3000"]'

@@ -8,11 +8,11 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-from clients import serial
-from fleet import REGIONS, RESTRICTED, Fleet, Node, backend
-from harness import TIMEOUT_S, Case, eventually, run, self_signed
-from pebble import NameServer, Pebble, acme_settings, domain
-from residue import assert_only_inside, encodings, files, memory, search
+from harness import REGIONS, RESTRICTED, TIMEOUT_S, Case, Fleet, Node, backend, eventually, run, self_signed
+from harness.clients import serial
+from harness.customers import upload
+from harness.pebble import NameServer, Pebble, acme_settings, domain
+from harness.residue import assert_only_inside, encodings, files, memory, search
 
 
 class WithoutAcme(Case):
@@ -185,10 +185,6 @@ class WithAcme(Case):
             *("-startdate", start, "-enddate", end, "-in", home / "csr", "-out", certificate),
         )
         return certificate, key
-
-
-def upload(node: Node, tenant: str, certificate: Path, key: Path) -> tuple[int, Any]:
-    return call(node, "PUT", tenant, {"certificate": certificate.read_text(), "key": key.read_text()})
 
 
 def call(node: Node, method: str, tenant: str, body: dict[str, str] | None = None) -> tuple[int, Any]:

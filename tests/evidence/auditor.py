@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from fleet import Fleet, Node
-from harness import TIMEOUT_S, eventually, run
+from harness import TIMEOUT_S, Fleet, Node, eventually, run
 from independent import verdict as independent
 
 EXIT_STATUS = {"consistent": 0, "violated": 1, "altered": 1, "incomplete": 2}

@@ -6,8 +6,7 @@ import threading
 from http.server import BaseHTTPRequestHandler
 
 from auditor import Auditor
-from fleet import RESTRICTED, EchoServer, Fleet, backend
-from harness import TIMEOUT_S, Case, self_signed
+from harness import RESTRICTED, TIMEOUT_S, Case, EchoServer, Fleet, backend, self_signed
 from visits import send, visit
 
 SETTINGS = """evidence = {}

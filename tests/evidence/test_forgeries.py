@@ -6,8 +6,7 @@ import ssl
 from typing import Any
 
 from auditor import Auditor, part_of
-from fleet import Fleet, backend
-from harness import Case, run, self_signed
+from harness import Case, Fleet, backend, self_signed
 from independent.signatures import digest
 from visits import visit
 
@@ -76,8 +75,7 @@ class Forgeries(Case):
 
     def test_forged_region_is_noticed_even_with_a_genuine_certificate(self) -> None:
         forged = self.directory / "forged"
-        names = "--region", self.german.region, "--node", self.american.name
-        run("graticule", "ca", "issue", "--ca", self.directory / "authority", *names, "--out", forged)
+        self.american.mesh.issue(self.german.region, self.american.name, forged)
         chain = [ssl.PEM_cert_to_DER_cert((forged / f"{self.american.name}.pem").read_text()).hex()]
         part = part_of(self.report, self.american)
         part["certificates"] = [chain]

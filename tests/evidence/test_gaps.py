@@ -18,8 +18,7 @@ class Gaps(TwoNodes):
         self.german.stop()
         self.restart()
         self.serve(3)
-        names = "--region", self.german.region, "--node", self.german.name
-        run("graticule", "ca", "issue", "--ca", self.home / "authority", *names, "--out", self.home / "renewed")
+        self.fleet.mesh.issue(self.german.region, self.german.name, self.home / "renewed")
         for suffix in "key", "pem":
             (self.home / f"renewed/{self.german.name}.{suffix}").rename(self.german.home / f"{self.german.name}.{suffix}")
         renewed = ssl.PEM_cert_to_DER_cert((self.german.home / f"{self.german.name}.pem").read_text()).hex()

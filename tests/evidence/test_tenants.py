@@ -10,8 +10,8 @@ sys.path.append(str(Path(__file__).parent.with_name("portal")))
 
 from auditor import Auditor
 from case import EU_ONLY, PortalCase
-from customers import data_files, erase, until_erased
 from harness import eventually
+from harness.customers import data_files, erase, until_erased
 from visits import call_admin
 
 

@@ -3,8 +3,8 @@
 import hashlib
 import json
 
-from customers import prepare_history
 from harness import eventually, run
+from harness.customers import prepare_history
 from two_nodes import TwoNodes
 from visits import call_admin
 

@@ -4,8 +4,7 @@ import tempfile
 from pathlib import Path
 
 from auditor import Auditor
-from fleet import Fleet, backend
-from harness import Case
+from harness import Case, Fleet, backend
 from visits import visit
 
 

@@ -5,8 +5,7 @@ import ssl
 from http.client import HTTPConnection
 from pathlib import Path
 
-from fleet import Node
-from harness import TIMEOUT_S
+from harness import TIMEOUT_S, Node
 
 
 def visit(node: Node, host: str, path: str = "/", roots: Path | None = None, server_name: str | None = None) -> int:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler
 
-from fleet import EchoServer
+from harness import EchoServer
 from messages import JSON, Request
 
 PORT = 3000

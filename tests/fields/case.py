@@ -7,8 +7,7 @@ import shutil
 from collections.abc import Callable, Iterable
 
 from backend import PORT, Backend
-from fleet import ANYWHERE, Fleet, Node
-from harness import Case, eventually
+from harness import ANYWHERE, Case, Fleet, Node, eventually
 from messages import Request, Response, http1
 
 # The clients are behind a proxy, which names these addresses.

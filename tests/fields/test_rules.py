@@ -11,10 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from backend import PORT, Call
 from case import AMERICAN, GERMAN, RULES, UNKNOWN, FieldsCase, Order, encoded
-from fleet import Node
-from harness import TIMEOUT_S, eventually
+from harness import TIMEOUT_S, Node, eventually
+from harness.residue import files, memory, search
 from messages import FORM, JSON, Request, chunked, head, http1, http2, post
-from residue import files, memory, search
 from tokens import ISSUER, Issuer
 
 PUBLIC = {"cache-control": "public, max-age=600"}

@@ -1,4 +1,4 @@
-"""HTTPS clients. All verify the certificate and its name against the file `roots`."""
+"""HTTP clients. Those for HTTPS verify the certificate and its name against the file `roots`."""
 
 import contextlib
 import functools
@@ -9,10 +9,38 @@ import socket
 import ssl
 import tempfile
 from pathlib import Path
+from typing import NamedTuple, Self
 
-from harness import TIMEOUT_S, run
+from .processes import TIMEOUT_S, run
 
 CLIENT = "127.0.0.77"
+
+
+class Response(NamedTuple):
+    status: int
+    # The names are in lower case.
+    headers: dict[str, str]
+    body: bytes
+
+    @classmethod
+    def read(cls, connection: http.client.HTTPConnection) -> Self:
+        response = connection.getresponse()
+        return cls(response.status, {name.lower(): value for name, value in response.getheaders()}, response.read())
+
+
+def exchange(
+    address: str, method: str, path: str, headers: dict[str, str], body: bytes | str | None = None, timeout_s: float = TIMEOUT_S
+) -> Response:
+    """Sends a request to HOST:PORT on a new connection without TLS."""
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=timeout_s)) as connection:
+        connection.request(method, path, body, headers)
+        return Response.read(connection)
+
+
+def request(address: str, port: int, method: str, path: str, body: object = None, **headers: str) -> tuple[int, bytes]:
+    """Sends `body` as JSON, and returns the status and the body of the response."""
+    response = exchange(f"{address}:{port}", method, path, headers, None if body is None else json.dumps(body))
+    return response.status, response.body
 
 
 def curl(address, url, roots, *options):

@@ -8,10 +8,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from fleet import Fleet, Node
-from harness import eventually, run
-from residue import search
-from test_ownership import request
+from .clients import request
+from .fleet import Fleet
+from .keys import new_signer
+from .node import ADMIN_PORT, Node
+from .processes import eventually
+from .residue import search
 
 PLAN = """pools = "app"
 match = [{ host = "{id}.app.test" }]
@@ -71,11 +73,10 @@ def data_files(node: Node) -> list[tuple[Path, bytes]]:
 
 def prepare_history(fleet: Fleet) -> None:
     """Gives all nodes a history, usage records and a key for the plan `pro`."""
-    directory = fleet.documents.parent
-    root, signup = (run("graticule", "signer", "new", directory / f"{name}.key").strip() for name in ("root", "signup"))
+    settings = fleet.create_root_key() + 'usage.period = "2s"\n'
+    signup = new_signer(fleet.directory / "signup.key")
     for node in fleet.nodes:
         config = node.home / "node.toml"
-        settings = f'admin.signing_key = "../signup.key"\nhistory.root = ["{root}"]\nusage.period = "2s"\n'
         config.write_text(settings + config.read_text())
     with (fleet.documents / "fleet.toml").open("a") as text:
         text.writelines(f'pools.app.{node.region}.backends = ["127.0.0.1:3000"]\n' for node in fleet.nodes)
@@ -84,33 +85,13 @@ def prepare_history(fleet: Fleet) -> None:
     (fleet.documents / "plans/pro.toml").write_text(PLAN)
 
 
-def start_history(fleet: Fleet) -> None:
-    """Starts all nodes as voters. The first one leads."""
-    first, *others = fleet.nodes
-    for node in fleet.nodes:
-        node.start()
-    for node in fleet.nodes:
-        node.until("the nodes meet", lambda node=node: node.usable_peers() == len(others))
-    first.admin("history", "init", fleet.documents, "--key", fleet.documents.parent / "root.key")
-    for node in fleet.nodes:
-        node.until("it has the history", lambda node=node: json.loads(node.get("/v1/history"))["index"])
-        node.until_ready()
-    for node in others:
-        add_voter(first, node)
-
-
-def add_voter(at: Node, node: Node) -> None:
-    def votes() -> bool:
-        if node.name not in json.loads(at.get("/v1/history"))["voters"]:
-            at.admin("voter", "add", node.name)
-        return True
-
-    eventually(f"{node.name} votes", votes)
-
-
 def call(node: Node, method: str, path: str, body: object = None) -> tuple[int, Any]:
-    status, text = request(node.address, 9901, method, f"/v1/tenants/{path}", body)
+    status, text = request(node.address, ADMIN_PORT, method, f"/v1/tenants/{path}", body)
     return status, json.loads(text)
+
+
+def upload(node: Node, tenant: str, certificate: Path, key: Path) -> tuple[int, Any]:
+    return call(node, "PUT", f"{tenant}/certificate", {"certificate": certificate.read_text(), "key": key.read_text()})
 
 
 def erase(node: Node, tenant: str) -> dict[str, str]:

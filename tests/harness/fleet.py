@@ -1,13 +1,14 @@
-"""Nodes on ports 80 and 443 of their own loopback addresses, their documents, and a backend."""
+"""What all fleets have in common, and the fleet that most suites use."""
 
 import contextlib
-import json
-import re
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.request import urlopen
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Generic, TypeVar
 
-from harness import TIMEOUT_S, Process, run
+from .keys import new_signer, new_token
+from .mesh import Mesh
+from .node import Node
+from .processes import eventually, run
 
 # The address of the node, the country and the coordinates of each region.
 REGIONS = {
@@ -18,132 +19,126 @@ REGIONS = {
 }
 ANYWHERE = 'residency.allow = ["any"]'
 RESTRICTED = 'residency = { allow = ["set:EU"], receive = "allowed" }'
+SETTINGS = """workers = 2
+drain.delay = "0s"
+access_log.path = "access.jsonl"
+ingress.https = "{address}:443"
+"""
+
+AnyNode = TypeVar("AnyNode", bound=Node)
 
 
-class Fleet(contextlib.AbstractContextManager):
-    """One node in each region. `settings` are lines of node.toml, in which {address} stands for the node's address."""
+class BaseFleet(contextlib.ExitStack, Generic[AnyNode]):
+    """Nodes with one CA and one directory of documents. They are killed at the end of the context."""
 
-    def __init__(self, directory, settings, regions=("eu-central", "eu-west", "us-east")):
+    def __init__(self, directory: Path, name: str) -> None:
+        super().__init__()
+        self.directory = directory
         self.documents = directory / "documents"
         (self.documents / "tenants").mkdir(parents=True)
+        self.root_key = directory / "root.key"
+        self.mesh = Mesh(directory, name)
+        self.nodes: list[AnyNode] = []
+        # The token of each role.
+        self.tokens: dict[str, str] = {}
+
+    def __getitem__(self, name: str) -> AnyNode:
+        return {node.name: node for node in self}[name]
+
+    def __iter__(self) -> Iterator[AnyNode]:
+        return iter(self.nodes)
+
+    def add(self, node: AnyNode) -> None:
+        self.nodes.append(node)
+        self.callback(node.kill)
+
+    def write(self, path: str, text: str) -> None:
+        """Writes a document. A node never reads half of it."""
+        (self.documents / path).parent.mkdir(parents=True, exist_ok=True)
+        draft = self.directory / "draft"
+        draft.write_text(text)
+        draft.rename(self.documents / path)
+
+    def create_root_key(self, signing_key: str = "signup.key") -> str:
+        """Returns the lines of node.toml for a history with this key, whose tenant API signs with the file `signing_key`."""
+        return f'admin.signing_key = "../{signing_key}"\nhistory.root = ["{new_signer(self.root_key)}"]\n'
+
+    def create_tokens(self, *other_roles: str) -> str:
+        """Returns the tables of node.toml for an operator and other roles. Calls of the nodes then have the operator's token."""
+        tables = ""
+        for role in "operator", *other_roles:
+            self.tokens[role], table = new_token(role)
+            tables += table
+        for node in self:
+            node.token = self.tokens["operator"]
+        return tables
+
+    def launch(self) -> None:
+        """Starts all nodes, and waits for their tunnels."""
+        for node in self:
+            node.start()
+        self.until_connected()
+
+    def start_history(self, all_vote: bool = True) -> None:
+        """Starts all nodes, and creates a history with `root_key`. The first node leads."""
+        first, *others = self
+        self.launch()
+        first.admin("history", "init", self.documents, "--key", self.root_key)
+        for node in self:
+            node.until("it has the history", lambda node=node: node.get_json("/v1/history")["index"])
+            node.until_ready()
+        if all_vote:
+            for node in others:
+                first.add_voter(node)
+
+    def until_connected(self) -> None:
+        for node in self:
+            node.until("all tunnels are usable", lambda node=node: node.usable_peers() == len(self.nodes) - 1)
+
+    def until_ready(self) -> None:
+        for node in self:
+            node.until_ready()
+
+    def leader(self) -> AnyNode:
+        first = self.nodes[0]
+        return self[eventually("there is a leader", lambda: first.get_json("/v1/history")["leader"], first.timeout_s)]
+
+
+class Fleet(BaseFleet[Node]):
+    """One node in each region, on ports 80 and 443 of its own loopback address. `settings` are as for `Node.configure`."""
+
+    def __init__(self, directory: Path, settings: str, regions: Sequence[str] = ("eu-central", "eu-west", "us-east")) -> None:
+        super().__init__(directory, "edge")
         text = 'version = 1\nmesh = "edge"\nsets.EU = ["DE", "IE"]\n'
         for region in regions:
-            _, country, latitude, longitude = REGIONS[region]
-            text += f'regions.{region} = {{ country = "{country}", latitude = {latitude}, longitude = {longitude} }}\n'
-        (self.documents / "fleet.toml").write_text(text)
-        run("graticule", "ca", "init", directory / "authority", "--mesh", "edge")
-        self.nodes = [Node(directory, region, [other for other in regions if other != region], settings) for region in regions]
+            address, country, latitude, longitude = REGIONS[region]
+            text += region_line(region, country, latitude, longitude)
+            self.add(Node(self.mesh, region, address))
+        self.write("fleet.toml", text)
+        for node in self:
+            node.configure(self, SETTINGS + settings)
 
-    def __exit__(self, *_):
-        for node in self.nodes:
-            node.kill()
-
-    def start(self):
-        for node in self.nodes:
+    def start(self) -> None:
+        for node in self:
             node.start()
-        for node in self.nodes:
-            node.until_ready()
-            node.until("all tunnels are usable", lambda node=node: node.usable_peers() == len(self.nodes) - 1)
+        self.until_ready()
+        self.until_connected()
+
+    def extra_node(self, region: str, address: str, name: str, settings: str) -> Node:
+        """Returns a node that joins the mesh when the caller starts it. It is not among `nodes`."""
+        node = Node(self.mesh, region, address, name)
+        node.configure(self, SETTINGS + settings)
+        return node
 
     def add_tenant(self, tenant, rules=ANYWHERE, match=None, backend="127.0.0.1:3000", version=1):
         """Writes a tenant with backends in the EU, by default for the host TENANT.test."""
         match = match or f'host = "{tenant}.test"'
         text = f'version = {version}\nid = "{tenant}"\nmatch = [{{ {match} }}]\n{rules}\n'
         text += "".join(f'pools.{node.region}.backends = ["{backend}"]\n' for node in self.nodes if node.region.startswith("eu-"))
-        draft = self.documents.with_name("draft")
-        draft.write_text(text)
-        draft.rename(self.documents / f"tenants/{tenant}.toml")
+        self.write(f"tenants/{tenant}.toml", text)
         run("graticule", "check", self.documents)
 
 
-class Node(Process):
-    """Everything that the node writes, including its logs, is below `home`."""
-
-    def __init__(self, directory, region, peers, settings):
-        self.name = f"{region}-1"
-        self.region = region
-        self.address = REGIONS[region][0]
-        self.home = directory / self.name
-        super().__init__(self.home / "node.log", "graticule", "node", "--config", self.home / "node.toml", TMPDIR=self.home)
-        run(
-            "graticule",
-            "ca",
-            "issue",
-            "--ca",
-            directory / "authority",
-            "--region",
-            region,
-            "--node",
-            self.name,
-            "--out",
-            self.home,
-        )
-        (self.home / "node.toml").write_text(f"""name = "{self.name}"
-data = "data"
-documents = "../documents"
-workers = 2
-drain.delay = "0s"
-access_log.path = "access.jsonl"
-admin.listen = "{self.address}:9901"
-ingress.http = "{self.address}:80"
-ingress.https = "{self.address}:443"
-{settings.replace("{address}", self.address)}
-[mesh]
-listen = "{self.address}:7400"
-seeds = {json.dumps([f"{REGIONS[peer][0]}:7400" for peer in peers])}
-certificate = "{self.name}.pem"
-key = "{self.name}.key"
-authorities = "ca.pem"
-""")
-
-    def until_ready(self):
-        self.until(f"{self.name} is ready", lambda: self.get("/v1/ready"))
-
-    def usable_peers(self):
-        return len(re.findall(r"alive +usable", self.admin("status")))
-
-    def admin(self, *arguments):
-        return run("graticule", *arguments, "--admin", f"{self.address}:9901")
-
-    def get(self, path):
-        with urlopen(f"http://{self.address}:9901{path}", timeout=TIMEOUT_S) as response:
-            return response.read().decode()
-
-    def metric(self, series):
-        return sum(float(line.split()[-1]) for line in self.get("/metrics").splitlines() if line.startswith(series))
-
-
-@contextlib.contextmanager
-def backend(port=3000, tls=None):
-    """Serves on 127.0.0.1, and responds with 200 and the path and headers of each request as JSON."""
-    with EchoServer(("127.0.0.1", port), Echo) as server:
-        if tls:
-            server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            yield
-        finally:
-            server.shutdown()
-
-
-class EchoServer(ThreadingHTTPServer):
-    request_queue_size = 128
-
-    def handle_error(self, *_):
-        """A killed node resets its connections."""
-
-
-class Echo(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def do_GET(self):
-        body = json.dumps({"path": self.path} | {name.lower(): value for name, value in self.headers.items()}).encode()
-        self.send_response(200)
-        self.send_header("content-type", "text/plain")
-        self.send_header("content-length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
+def region_line(name: str, country: str, latitude: float, longitude: float) -> str:
+    """Returns a line of fleet.toml."""
+    return f'regions.{name} = {{ country = "{country}", latitude = {latitude}, longitude = {longitude} }}\n'

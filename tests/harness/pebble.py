@@ -2,10 +2,13 @@
 
 import json
 import re
+from typing import Any
 from urllib.request import urlopen
 
-from clients import serial, trusting
-from harness import TIMEOUT_S, Process, eventually, self_signed
+from .clients import serial, trusting
+from .keys import self_signed
+from .node import Node
+from .processes import TIMEOUT_S, Process, eventually
 
 DAY_S = 86_400
 
@@ -121,3 +124,15 @@ def domain(node, host, state="valid"):
 
 def certificate_file(node, host):
     return node.home / f"data/acme/certificates/{host}.pem"
+
+
+def until_cause(node: Node, host: str, code: str) -> tuple[str, int | None]:
+    """Waits for an error with this code, and returns who must act and the CA's status."""
+
+    def cause() -> dict[str, Any]:
+        entries = [entry for entry in json.loads(node.get("/v1/domains"))["domains"] if entry["host"] == host]
+        assert [entry.get("cause", {}).get("code") for entry in entries] == [code], entries
+        return entries[0]["cause"]
+
+    found = eventually(f"{host} has the error {code}", cause)
+    return found["actor"], found["ca_status"]

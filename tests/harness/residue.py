@@ -8,8 +8,8 @@ import secrets
 from mmap import PAGESIZE
 from pathlib import Path
 
-from clients import CLIENT, connect
-from harness import eventually, run
+from .clients import CLIENT, connect
+from .processes import eventually, run
 
 
 def assert_only_inside(inside, outside, host, key, roots):

@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from connections import Client, Http2, Http3, Stream
-from fleet import ANYWHERE, Fleet, Node
-from harness import Case, eventually, self_signed
+from harness import ANYWHERE, Case, Fleet, Node, eventually, self_signed
 from origin import Call, Origin
 
 ONLY_EU = 'residency.allow = ["set:EU"]'

@@ -19,9 +19,9 @@ import h2.events
 from aioquic.quic import events
 from aioquic.quic.configuration import QuicConfiguration
 from aioquic.quic.connection import QuicConnection
-from clients import CLIENT
 from frames import Code, Fields
 from harness import TIMEOUT_S
+from harness.clients import CLIENT
 from hyperframe.frame import GoAwayFrame
 
 HTTP2_CANCEL = 0x8

@@ -16,8 +16,7 @@ from browser import Chromium, Tab
 from case import MIB, Http3Case, host, log_lines, on_both_paths
 from connections import Quic
 from curl_cffi import CurlHttpVersion, CurlOpt, Session
-from fleet import RESTRICTED, Node
-from harness import eventually, run
+from harness import RESTRICTED, Node, eventually, run
 from origin import content
 
 RELAY = "127.0.0.50"

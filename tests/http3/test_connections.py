@@ -6,11 +6,10 @@ from http.client import HTTPConnection
 from typing import ClassVar
 
 from case import MIB, Http3Case, host, log_lines, on_both_paths, over_both_protocols
-from clients import connect
 from connections import Client, Http2, Http3, Quic
-from fleet import ANYWHERE, RESTRICTED, Node
 from frames import Code
-from harness import TIMEOUT_S, eventually, self_signed
+from harness import ANYWHERE, RESTRICTED, TIMEOUT_S, Node, eventually, self_signed
+from harness.clients import connect
 from origin import content
 
 ADVERTISED = 'h3=":443"; ma=3600'

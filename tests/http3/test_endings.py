@@ -6,9 +6,8 @@ import socket
 import frames
 from case import MIB, Http3Case, host
 from connections import Http2
-from fleet import Node
 from frames import Code
-from harness import TIMEOUT_S
+from harness import TIMEOUT_S, Node
 from origin import content
 
 

@@ -3,7 +3,6 @@
 import frames
 from case import MIB, Http3Case, host, memory_bytes, on_both_paths
 from connections import Http3
-from fleet import Node
 from frames import (
     CANCEL_PUSH,
     CONTROL_STREAM,
@@ -25,7 +24,7 @@ from frames import (
     numbers,
     prefixed,
 )
-from harness import eventually
+from harness import Node, eventually
 from origin import content
 
 METHOD, SCHEME, AUTHORITY, PATH = GET = [(":method", "GET"), (":scheme", "https"), (":authority", host("shop")), (":path", "/bad")]

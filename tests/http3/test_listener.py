@@ -7,9 +7,8 @@ from typing import ClassVar
 
 from case import Http3Case, host
 from connections import Http2
-from fleet import RESTRICTED
 from frames import Code
-from harness import TIMEOUT_S, eventually
+from harness import RESTRICTED, TIMEOUT_S, eventually
 
 BALANCER = "127.0.0.99"
 REJECTED = "graticule_client_connections_rejected_total"

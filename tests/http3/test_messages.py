@@ -6,11 +6,10 @@ import uuid
 from typing import ClassVar
 
 from case import MIB, ONLY_EU, Http3Case, log_lines, on_both_paths, over_both_protocols
-from clients import CLIENT
 from connections import Client
-from fleet import Node
 from frames import Code
-from harness import eventually
+from harness import Node, eventually
+from harness.clients import CLIENT
 from origin import content
 
 KEY = "gk_" + "5e" * 24

@@ -11,8 +11,7 @@ from urllib.request import Request, urlopen
 import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from fleet import ANYWHERE
-from harness import TIMEOUT_S, Process
+from harness import ANYWHERE, TIMEOUT_S, Process
 from shared import ONLY_EU, CacheCase
 
 CONTENT = random.Random(1).randbytes(20 << 20)

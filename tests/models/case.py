@@ -10,8 +10,7 @@ from decimal import Decimal
 
 import anthropic
 import openai
-from fleet import Fleet
-from harness import TIMEOUT_S, Case, eventually, run, self_signed
+from harness import TIMEOUT_S, Case, Fleet, eventually, run, self_signed
 from provider import Provider
 
 CONSUMER_KEY = "gk_consumer-credential"

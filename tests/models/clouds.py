@@ -19,8 +19,7 @@ from urllib.parse import parse_qsl, urlsplit
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from fleet import EchoServer
-from harness import TIMEOUT_S, run
+from harness import TIMEOUT_S, EchoServer, run
 from provider import Handler, Provider, Reply, Request, chunks, completion, message, message_events, stream, text_block, whole
 
 REGION = "eu-central-1"

@@ -8,8 +8,7 @@ import threading
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler
 
-from fleet import EchoServer
-from harness import TIMEOUT_S
+from harness import TIMEOUT_S, EchoServer
 
 # 30 input tokens, and 7 output tokens.
 USAGE = {"prompt_tokens": 30, "completion_tokens": 7, "total_tokens": 37}

@@ -7,8 +7,7 @@ import tomllib
 from pathlib import Path
 
 from case import CONSUMER_KEY, HELLO, ScriptedCase, tenant, text
-from fleet import backend
-from harness import eventually, run
+from harness import backend, eventually, run
 
 GUIDE = (Path(__file__).parents[2] / "docs/guides/models.md").read_text()
 ONLY_GERMANY = '{ allow = ["country:DE"] }'

@@ -9,8 +9,7 @@ import sys
 from pathlib import Path
 
 import httpx2
-from fleet import Fleet
-from harness import TIMEOUT_S, Case, Process, eventually
+from harness import TIMEOUT_S, Case, Fleet, Process, eventually
 from mcp import Client
 from mcp.client.streamable_http import streamable_http_client
 

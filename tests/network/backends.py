@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler
 from socket import SO_REUSEADDR, SOL_SOCKET
 from typing import NamedTuple
 
-from fleet import EchoServer
+from harness import EchoServer
 from messages import BLOCK_BYTES, PAUSE_S, TEXT_BYTES, message, text_frame
 
 PORT = 3000

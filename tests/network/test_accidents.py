@@ -4,8 +4,9 @@ import time
 
 from backends import PORT
 from case import NetworkCase, until_flowing
+from harness import ADMIN_PORT, MESH_PORT
 from hosts import LOCAL_NETWORK, chain
-from nodes import ADMIN_PORT, MESH_PORT, WORKERS, Node
+from nodes import WORKERS, Node
 
 TWO_REGIONS = ("eu-1", "us-1")
 MESH_PORTS = range(MESH_PORT, MESH_PORT + WORKERS + 1)
@@ -81,7 +82,7 @@ class Accidents(NetworkCase):
             node.host.set_table("firewall", documented_firewall())
         fleet.start()
         for node in fleet:
-            node.until("gossip shows all nodes", lambda node=node: sum(one["alive"] for one in node.get("/v1/nodes")) == 3)
+            node.until("gossip shows all nodes", lambda node=node: sum(one["alive"] for one in node.get_json("/v1/nodes")) == 3)
         fleet.until_all_served()
 
         fleet.network.cut("us-1", "eu-1")

@@ -54,7 +54,7 @@ class BothDirections(NetworkCase):
         for node in self.fleet:
             for region in REGIONS:
                 node.until_outcome(f"new-{region}", region)
-            node.until(f"{node.name} knows the leader", lambda node=node: node.get("/v1/history")["leader"])
+            node.until(f"{node.name} knows the leader", lambda node=node: node.get_json("/v1/history")["leader"])
 
     def test_strict_limit_admits_everywhere_and_no_more_than_its_rate(self) -> None:
         rate, burst = 10, 6
@@ -90,7 +90,7 @@ class BothDirections(NetworkCase):
             old, backends.edition = backends.edition, f"purged at {name}"
             self.assertEqual(editions(), {old})
             eventually(
-                f"all nodes confirm a purge at {name}", lambda name=name: [self.fleet[name].cli("purge", "cached", "--all")]
+                f"all nodes confirm a purge at {name}", lambda name=name: [self.fleet[name].admin("purge", "cached", "--all")]
             )
             self.assertEqual(editions(), {backends.edition})
 
@@ -100,7 +100,7 @@ class BothDirections(NetworkCase):
             self.order(self.fleet[name], "uncordon", self.fleet[target], ready_status=200)
 
     def order(self, node: Node, command: str, target: Node, ready_status: int) -> None:
-        eventually(f"{target.name} confirms {command} at {node.name}", lambda: [node.cli(command, target.name)])
+        eventually(f"{target.name} confirms {command} at {node.name}", lambda: [node.admin(command, target.name)])
         target.until(f"{command} is in force", lambda: target.call("GET", "/v1/ready").status == ready_status)
 
     def test_detour_is_shown_and_the_link_stays_a_problem(self) -> None:
@@ -111,7 +111,7 @@ class BothDirections(NetworkCase):
             node.until("the link is a problem", lambda node=node: "link-detoured" in node.problems())
             node.until("a metric shows it", lambda node=node, peer=peer: node.metric("graticule_peer_detoured", f'"{peer}"') == 1)
             tenant = f"only-{self.fleet[peer].region}"
-            node.until("`why` shows it", lambda node=node, tenant=tenant: "via ap-1" in node.cli("why", "--tenant", tenant))
+            node.until("`why` shows it", lambda node=node, tenant=tenant: "via ap-1" in node.admin("why", "--tenant", tenant))
         self.assertGreater(self.fleet["ap-1"].forwarded_bytes(), 0)
 
 

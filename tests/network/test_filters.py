@@ -1,7 +1,7 @@
 """Tunnels take a detour around a link that passes pings, but not everything that they need."""
 
 from case import NetworkCase, steadily, until_flowing
-from nodes import MESH_PORT
+from harness import MESH_PORT
 
 # Longer than a good direct path takes to end a detour.
 STEADY_S = 12

@@ -4,7 +4,7 @@ import secrets
 
 from case import NetworkCase, stays_refused
 from harness import eventually
-from residue import files, memory, search
+from harness.residue import files, memory, search
 
 
 class Secrecy(NetworkCase):

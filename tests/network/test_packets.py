@@ -1,7 +1,7 @@
 """Tunnels find the largest packet that their path carries."""
 
+from harness import MESH_PORT
 from hosts import Shape, chain
-from nodes import MESH_PORT
 from sizes import IPV6_BYTES, TWO_REGIONS, SizeCase
 
 

@@ -1,12 +1,11 @@
 """A fleet with a history whose nodes can publish descriptions, and calls of its tenant API."""
 
 import json
-from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from fleet import Fleet, Node
-from harness import TIMEOUT_S, run
+from harness import Fleet, Node, new_signer
+from harness.clients import exchange
 
 MIB = 1 << 20
 PLAN = """pools.eu-central.backends = ["127.0.0.1:3000"]
@@ -28,7 +27,7 @@ def prepare(fleet: Fleet, limited: Node | None = None) -> Path:
     """Gives each node a key for the tenant API; that of `limited` is limited to a plan. Returns the root key."""
     directory = fleet.documents.parent
     names = ("root", "any", "limited")
-    root, unlimited, of_plan = (run("graticule", "signer", "new", directory / f"{name}.key").strip() for name in names)
+    root, unlimited, of_plan = (new_signer(directory / f"{name}.key") for name in names)
     for node in fleet.nodes:
         config = node.home / "node.toml"
         key = "limited" if node is limited else "any"
@@ -41,20 +40,10 @@ def prepare(fleet: Fleet, limited: Node | None = None) -> Path:
     return directory / "root.key"
 
 
-def exchange(node: Node, port: int, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> tuple[int, bytes]:
-    connection = HTTPConnection(node.address, port, timeout=TIMEOUT_S)
-    try:
-        connection.request(method, path, body, headers)
-        response = connection.getresponse()
-        return response.status, response.read()
-    finally:
-        connection.close()
-
-
 def call(node: Node, method: str, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
     """`body` is bytes, or a value for JSON."""
     encoded = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-    status, text = exchange(node, 9901, method, f"/v1/tenants/{path}", encoded, headers)
+    status, _, text = exchange(node.admin_address, method, f"/v1/tenants/{path}", headers, encoded)
     return status, json.loads(text)
 
 
@@ -63,4 +52,4 @@ def problem(answer: tuple[int, Any]) -> tuple[int, str]:
 
 
 def visit(node: Node, tenant: str, path: str, key: str | None = None) -> int:
-    return exchange(node, 80, "GET", path, None, {"host": f"{tenant}.test"} | ({"x-api-key": key} if key else {}))[0]
+    return exchange(node.http_address, "GET", path, {"host": f"{tenant}.test"} | ({"x-api-key": key} if key else {})).status

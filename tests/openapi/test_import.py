@@ -9,8 +9,7 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
 import yaml
-from fleet import ANYWHERE, EchoServer, Fleet
-from harness import TIMEOUT_S, Case, eventually
+from harness import ANYWHERE, TIMEOUT_S, Case, EchoServer, Fleet, eventually
 from messages import Request, http1, post
 from shop import app
 

@@ -3,9 +3,7 @@
 import shutil
 import unittest
 
-from customers import start_history
-from fleet import Fleet, backend
-from harness import Case, eventually
+from harness import Case, Fleet, backend, eventually
 from publishing import MIB, call, description, prepare, problem, visit
 
 PREVIOUS = "graticule-previous"
@@ -22,7 +20,7 @@ class Previous(Case):
         # The previous release does not know this setting.
         config = old.home / "node.toml"
         config.write_text(config.read_text().replace(', stage_time = "1s"', ""))
-        start_history(fleet)
+        fleet.start_history()
         eventually("the tenant exists", lambda: call(new, "PUT", "shop", {"plan": "pro"})[0] in (200, 201))
 
         upload = ("PUT", "shop/apis/pets?validate=block&now", description("/pets", size=5 * MIB))

@@ -6,9 +6,8 @@ import secrets
 from pathlib import Path
 from typing import Any
 
-from customers import data_files, erase, start_history, until_erased
-from fleet import Fleet, Node, backend
-from harness import Case, eventually
+from harness import Case, Fleet, Node, backend, eventually
+from harness.customers import data_files, erase, until_erased
 from publishing import MIB, call, description, prepare, problem, visit
 
 YAML = b"""openapi: 3.0.3
@@ -38,7 +37,7 @@ class Publication(Case):
         cls.fleet = cls.enterClassContext(Fleet(cls.directory, ""))
         cls.leader, cls.follower, cls.limited = cls.fleet.nodes
         cls.root = prepare(cls.fleet, cls.limited)
-        start_history(cls.fleet)
+        cls.fleet.start_history()
 
     def change(self, method: str, path: str, body: object = None, node: Node | None = None) -> Any:
         """Makes a change, and waits until all live nodes serve it."""

@@ -7,8 +7,7 @@ import sys
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
-from fleet import ANYWHERE, Fleet
-from harness import Case, Process, run
+from harness import ANYWHERE, Case, Fleet, Process, run
 from messages import Request, Response, http1
 
 EXAMPLES, SEED = (Path.home() / "generation").read_text().split()

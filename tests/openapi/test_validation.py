@@ -6,8 +6,7 @@ import json
 import threading
 from http.server import BaseHTTPRequestHandler
 
-from fleet import ANYWHERE, EchoServer, Fleet, Node
-from harness import Case, eventually
+from harness import ANYWHERE, Case, EchoServer, Fleet, Node, eventually
 from messages import Request, Response, chunked, http1, http2, post
 
 PET = {

@@ -10,9 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import shop
-from customers import start_history
-from fleet import Fleet, Node
-from harness import TIMEOUT_S, Case, eventually, run, self_signed
+from harness import TIMEOUT_S, Case, Fleet, Node, eventually, new_signer, run, self_signed
 from page import Page
 from visitor import Visitor
 
@@ -76,7 +74,7 @@ class PortalCase(Case):
         write_documents(cls.fleet, new_signer(cls.directory / "signup.key"))
         cls.prepare()
         run("graticule", "check", cls.fleet.documents)
-        start_history(cls.fleet)
+        cls.fleet.start_history()
 
     @classmethod
     def prepare(cls) -> None:
@@ -193,10 +191,6 @@ def write_documents(fleet: Fleet, signer: str) -> None:
 
 def tenants_at(node: Node) -> set[str]:
     return {tenant["id"] for tenant in json.loads(node.get("/v1/tenants"))}
-
-
-def new_signer(file: Path) -> str:
-    return run("graticule", "signer", "new", file).strip()
 
 
 def write(path: Path, text: str) -> None:

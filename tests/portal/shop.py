@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from fleet import Echo, EchoServer
+from harness import Echo, EchoServer
 
 PORT = 3000
 ROUTES = """

@@ -9,8 +9,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from case import EU_ONLY, PortalCase, write
-from fleet import Node
-from harness import TIMEOUT_S, eventually
+from harness import TIMEOUT_S, Node, eventually
 
 ROOM = 1 << 20
 # The requests that a flood sends without waiting for a response.

@@ -4,8 +4,7 @@ import secrets
 import shutil
 
 from case import EU_ONLY, PortalCase, write
-from fleet import Node
-from harness import eventually
+from harness import Node, eventually
 from steps import create_application, decide, issue_key, opened, request_access
 
 US_ONLY = {"allow": ["country:US"]}

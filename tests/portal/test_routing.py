@@ -7,8 +7,7 @@ import threading
 from collections.abc import Mapping
 
 from case import EU_ONLY, PLAN, PortalCase, write
-from fleet import Node
-from harness import TIMEOUT_S, eventually
+from harness import TIMEOUT_S, Node, eventually
 from page import Page
 from visitor import Visitor
 

@@ -7,8 +7,7 @@ from http.client import HTTPConnection
 from http.cookies import SimpleCookie
 from urllib.parse import urlencode, urljoin, urlsplit
 
-from fleet import Node
-from harness import TIMEOUT_S
+from harness import TIMEOUT_S, Node
 from page import Form, Page
 
 REDIRECTS_MAX = 10

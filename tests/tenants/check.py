@@ -55,8 +55,7 @@ class SignUps:
 
     def sign_up(self, number):
         if number == self.count // 2:
-            leader = eventually("there is a leader", lambda: self.fleet.get(self.fleet.nodes[0], "/v1/history")["leader"])
-            self.killed = next(node for node in self.fleet.nodes if node.name == leader)
+            self.killed = self.fleet.leader()
             self.killed.kill()
         tenant = f"new-{number}"
         document = self.models.TenantDocument(plan="free", residency=self.models.TenantDocumentResidency(allow=["any"]))
@@ -75,7 +74,9 @@ class SignUps:
         raise RuntimeError(f"{tenant} is not signed up after {ATTEMPTS_MAX} attempts")
 
     def check_served(self, tenant):
-        for node in self.fleet.live():
+        for node in self.fleet.nodes:
+            if node is self.killed and not node.is_running():
+                continue
             try:
                 status = node.status_for(tenant)
             except OSError:
@@ -92,7 +93,7 @@ class SignUps:
         return ids
 
     def served(self, node):
-        return {tenant["id"] for tenant in self.fleet.get(node, "/v1/tenants")}
+        return {tenant["id"] for tenant in node.get_json("/v1/tenants")}
 
 
 def fuzz(fleet, examples):
@@ -130,24 +131,23 @@ def main():
     parser.add_argument("--examples", type=int, default=30, help="for each operation; 0 skips Schemathesis")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
-        fleet = Fleet(Path(directory), options.port)
-        fleet.settings = "[usage]"
+        fleet = Fleet(Path(directory), options.port, options.existing, settings="usage = {}")
         try:
-            fleet.start(options.existing)
+            fleet.start()
             sign_ups = SignUps(fleet, options.tenants)
             sign_ups.run()
             Customer(fleet, sign_ups.clients[1]).run()
             if options.examples:
                 fuzz(fleet, options.examples)
             for node in fleet.nodes:
-                assert node.process.poll() is None, f"{node.name} has exited"
-                assert "panicked" not in (node.home / "log").read_text(), f"{node.name} has logged a panic"
+                assert node.is_running(), f"{node.name} has exited"
+                assert "panicked" not in node.log.read_text(), f"{node.name} has logged a panic"
         except BaseException:
-            for log in sorted(fleet.directory.glob("*/log")):
+            for log in sorted(fleet.directory.glob("*/node.log")):
                 print(f"--- {log.parent.name}", *log.read_text().splitlines()[-20:], sep="\n", file=sys.stderr)
             raise
         finally:
-            fleet.stop()
+            fleet.close()
 
 
 if __name__ == "__main__":

@@ -4,9 +4,7 @@
 """
 
 import argparse
-import http.client
 import itertools
-import json
 import statistics
 import sys
 import tempfile
@@ -15,20 +13,14 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
-from fleet import PLANS, Fleet, Node, get
+from fleet import PLANS, Fleet, Node
 
 DELAY_MAX_S = 1
 PAUSE_S = 0.02
 
 
 def call(fleet: Fleet, method: str, path: str, body: object = None) -> int:
-    connection = http.client.HTTPConnection("127.0.0.1", fleet.nodes[0].admin, timeout=90)
-    try:
-        headers = {"authorization": f"Bearer {fleet.tokens['tenants']}"}
-        connection.request(method, f"/v1/tenants/{path}", None if body is None else json.dumps(body), headers)
-        return connection.getresponse().status
-    finally:
-        connection.close()
+    return fleet.nodes[0].call(method, f"/v1/tenants/{path}", body, fleet.tokens["tenants"]).status
 
 
 def sign_up(fleet: Fleet, tenant: str) -> None:
@@ -70,7 +62,7 @@ def measure(fleet: Fleet, visited: int, erasures: int) -> float:
     leavers = [f"leaver-{number}" for number in range(erasures)]
     for tenant in leavers:
         sign_up(fleet, tenant)
-        assert get(fleet.nodes[0].http, "/", host=f"{tenant}.app.test")[0] == 200
+        assert fleet.nodes[0].status_for(tenant) == 200
         assert call(fleet, "DELETE", tenant) == 200
     print("| during | median request | slowest | median sign-up | slowest |\n|---|--:|--:|--:|--:|")
     slowest = []
@@ -96,15 +88,14 @@ def main() -> None:
     options = parser.parse_args()
     visited = min(options.active, options.tenants // len(PLANS))
     with tempfile.TemporaryDirectory() as directory:
-        fleet = Fleet(Path(directory), options.port, regions=options.nodes)
-        fleet.settings = "usage = {}"
+        fleet = Fleet(Path(directory), options.port, options.tenants, regions=options.nodes, settings="usage = {}")
         try:
-            fleet.start(options.tenants)
+            fleet.start()
             with ThreadPoolExecutor(16) as pool:
                 list(pool.map(lambda number: visit(fleet.nodes[0], number), range(visited)))
             delay = measure(fleet, visited, options.erasures)
         finally:
-            fleet.stop()
+            fleet.close()
     if delay > DELAY_MAX_S:
         sys.exit(f"an erasure has delayed a call by {delay:.2f} s")
 

@@ -5,15 +5,13 @@ The programs must be optimised.
 
 import argparse
 import hashlib
-import http.client
-import json
 import os
 import statistics
 import tempfile
 import time
 from pathlib import Path
 
-from fleet import Fleet, eventually, get
+from fleet import Fleet, eventually
 
 SETTLE_SECONDS = 3
 IDLE_SECONDS = 5
@@ -25,17 +23,17 @@ def restart(node):
     node.kill()
     started = time.monotonic()
     node.start()
-    eventually("the node is ready", lambda: get(node.admin, "/v1/ready")[0] == 200, pause=0.02)
+    eventually("the node is ready", lambda: node.call("GET", "/v1/ready").status == 200, pause_s=0.02)
     return time.monotonic() - started
 
 
 def memory_mib(node):
-    lines = Path(f"/proc/{node.process.pid}/status").read_text().splitlines()
+    lines = Path(f"/proc/{node.child.pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS")) / 1024
 
 
 def cpu_seconds(node):
-    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
+    fields = Path(f"/proc/{node.child.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
@@ -47,12 +45,9 @@ def add_file(fleet, node, tenant):
 
 
 def call_api(fleet, node, tenant):
-    connection = http.client.HTTPConnection("127.0.0.1", node.admin, timeout=60)
-    body = json.dumps({"plan": "free", "residency": {"allow": ["any"]}})
-    headers = {"authorization": f"Bearer {fleet.tokens['tenants']}", "content-type": "application/json"}
-    connection.request("PUT", f"/v1/tenants/{tenant}", body, headers)
-    response = connection.getresponse()
-    assert response.status == 201, response.read()
+    document = {"plan": "free", "residency": {"allow": ["any"]}}
+    response = node.call("PUT", f"/v1/tenants/{tenant}", document, fleet.tokens["tenants"])
+    assert response.status == 201, response.body
     assert node.status_for(tenant) == 200
 
 
@@ -91,10 +86,9 @@ def main():
             parser.error(f"{options.binary} is not a file with the name `graticule`")
         os.environ["PATH"] = f"{options.binary.parent.absolute()}{os.pathsep}{os.environ['PATH']}"
     with tempfile.TemporaryDirectory() as directory:
-        fleet = Fleet(Path(directory), options.port, regions=1)
+        fleet = Fleet(Path(directory), options.port, options.tenants, regions=1)
         [node] = fleet.nodes
         try:
-            fleet.prepare(options.tenants)
             if options.keys:
                 add_keys(fleet)
             print("| documents | ready | memory | idle CPU | one more tenant | memory then |\n|---|--:|--:|--:|--:|--:|")
@@ -102,7 +96,7 @@ def main():
             fleet.found()
             measure("history", fleet, node, call_api, SIGN_UPS)
         finally:
-            fleet.stop()
+            fleet.close()
 
 
 if __name__ == "__main__":

@@ -90,7 +90,7 @@ class Customers:
         for feature in life.features:
             document = merged(document, feature.tenant(self.tenant) if feature.tenant else {})
         if not predecessor:
-            for node in self.run.fleet.nodes.values():
+            for node in self.run.fleet.nodes:
                 node.replace_secrets(life, secret_names(life))
         life.is_confined = "receive" in document["residency"]
         if PROOF in life.features and own_domain(life):
@@ -105,10 +105,10 @@ class Customers:
         if not secret_names(self.life):
             return
         await asyncio.sleep(2)
-        for node in self.run.fleet.nodes.values():
+        for node in self.run.fleet.nodes:
             node.replace_secrets(self.life, secret_names(self.life))
         if self.life.name:
-            for node in self.run.fleet.nodes.values():
+            for node in self.run.fleet.nodes:
                 node.confirm_secrets(self.life)
 
     async def rotate_key(self):
@@ -185,8 +185,8 @@ class Customers:
         deadline = now() + CALL_TIMEOUT_S
         headers = {"idempotency-key": str(uuid.uuid4())}
         while True:
-            node = self.node_random.choice(list(self.run.fleet.nodes.values()))
-            status, answer = await node.call(method, f"/v1/tenants/{self.tenant}{path}", body, headers)
+            node = self.node_random.choice(self.run.fleet.nodes)
+            status, answer = await node.call_async(method, f"/v1/tenants/{self.tenant}{path}", body, headers)
             problem = answer["type"].rpartition(":")[2] if status and status >= 400 else None
             if status in (200, 201) or (status == 202 and answer["rollout"]["state"] == "active"):
                 return answer
@@ -211,11 +211,11 @@ class Customers:
     async def read_quotas(self, life):
         sign_up = self.timeline.changes[-1]
         while self.life is life and not self.rules.is_removed:
-            node = self.node_random.choice(list(self.run.fleet.nodes.values()))
+            node = self.node_random.choice(self.run.fleet.nodes)
             if self.timeline.arrival(sign_up, node.region) == math.inf:
                 await asyncio.sleep(0.1)
                 continue
-            status, counts = await node.call("GET", f"/v1/tenants/{self.tenant}/quotas")
+            status, counts = await node.call_async("GET", f"/v1/tenants/{self.tenant}/quotas")
             if status == 200 and self.life is life:
                 self.run.journal.quota_readings += [QuotaReading(life, now(), one["used"], len(life.exchanges)) for one in counts]
             await asyncio.sleep(3)

@@ -18,12 +18,12 @@ async def claim_as_stranger(fleet) -> None:
     """The stranger needs no key, so its backend would get every request that is routed to it."""
     hosts = [host(tenant) for tenant in SERVICE_PORTS for host in (own_host, acme_host, upload_host)]
     document = {"plan": STRANGER, "match": [{"host": f"{STRANGER}.app.test"}], "domains": hosts}
-    await repeat(fleet.nodes.values(), "PUT", f"{STRANGER}?wait", document)
+    await repeat(fleet.nodes, "PUT", f"{STRANGER}?wait", document)
 
 
 async def prove(fleet, life, host: str) -> None:
     """Sets the TXT record that the API names, and waits until that has proved the claim."""
-    nodes, path = fleet.nodes.values(), f"{life.tenant}/domains/{host}"
+    nodes, path = fleet.nodes, f"{life.tenant}/domains/{host}"
     records = (await repeat(nodes, "GET", path))["records"]
     (record,) = (record for record in records if record["type"] == "TXT")
     await asyncio.sleep(UNPROVEN_S)
@@ -39,7 +39,7 @@ async def upload_certificate(run, life, regions: frozenset) -> None:
         context.load_verify_locations(cadata=certificate)
     run.roots[life.tenant] += certificate
     life.key_traces = key_traces(key)
-    nodes = [run.fleet.nodes[region] for region in sorted(regions)]
+    nodes = [run.fleet.by_region[region] for region in sorted(regions)]
     await repeat(nodes, "PUT", f"{life.tenant}/certificate", {"certificate": certificate, "key": key})
 
 
@@ -54,7 +54,7 @@ async def repeat(nodes, method: str, path: str, body: dict | None = None, until=
     deadline = now() + PATIENCE_S
     while True:
         for node in nodes:
-            status, answer = await node.call(method, f"/v1/tenants/{path}", body)
+            status, answer = await node.call_async(method, f"/v1/tenants/{path}", body)
             if status in (200, 201, 202) and until(answer):
                 return answer
             problem = answer["type"].rpartition(":")[2] if status and status >= 400 else None

@@ -18,8 +18,8 @@ UNCONFINED_EVENTS = {"key", "decrypted", "received"}
 
 def collect_audits(fleet, journal: Journal) -> None:
     """Reads the directories of the stopped nodes."""
-    directories = [word for node in fleet.nodes.values() for word in ("--data", node.home / "data")]
-    authority = next(iter(fleet.nodes.values())).home / "ca.pem"
+    directories = [word for node in fleet.nodes for word in ("--data", node.home / "data")]
+    authority = fleet.nodes[0].home / "ca.pem"
     report = fleet.directory / "report.json"
     for life in journal.lives:
         if life.exchanges and not life.is_erased:

@@ -26,7 +26,7 @@ async def inject_faults(fleet, journal, random, seconds):
         kind = kinds.draw()
         fault = Fault(kind, tuple(random.sample(list(REGIONS), KINDS[kind])), now())
         journal.faults.append(fault)
-        node = fleet.nodes[fault.regions[0]]
+        node = fleet.by_region[fault.regions[0]]
         duration_s = random.uniform(1, 8)
         if kind in ("restart", "crash"):
             await asyncio.to_thread(node.stop if kind == "restart" else node.kill)
@@ -48,7 +48,7 @@ async def inject_faults(fleet, journal, random, seconds):
 
 async def until_ready(node):
     deadline = now() + TIMEOUT_S
-    while (await node.call("GET", "/v1/ready"))[0] != 200:
+    while (await node.call_async("GET", "/v1/ready"))[0] != 200:
         assert now() < deadline and node.child.poll() is None, f"{node.name} does not become ready"
         await asyncio.sleep(0.2)
 
@@ -65,7 +65,7 @@ async def fail_until_spilled(node: Node, journal: Journal) -> None:
 
 
 async def turn_dial(node: Node, percent: int) -> None:
-    status, results = await node.call("POST", f"/v1/dial?region={node.region}&percent={percent}")
+    status, results = await node.call_async("POST", f"/v1/dial?region={node.region}&percent={percent}")
     assert status == 200, results
 
 
@@ -94,18 +94,18 @@ async def drop_packets(fleet, fault, journal, duration_s):
 async def forget(fleet: Fleet, region: str) -> None:
     """Has the others forget the node of a region that is only cut off, and goes on serving its clients."""
     await until_listed(fleet, region, "dead")
-    other = next(node for node in fleet.nodes.values() if node.region != region)
-    await asyncio.to_thread(other.cli, "forget", fleet.nodes[region].name)
+    other = next(node for node in fleet.nodes if node.region != region)
+    await asyncio.to_thread(other.admin, "forget", fleet.by_region[region].name)
     await until_listed(fleet, region, None)
 
 
 async def until_listed(fleet: Fleet, region: str, state: str | None) -> None:
     """Waits until all other nodes list that of a region in this state. None means that they do not list it."""
-    name = fleet.nodes[region].name
+    name = fleet.by_region[region].name
     deadline = now() + TIMEOUT_S
-    for other in fleet.nodes.values():
+    for other in fleet.nodes:
         while other.region != region:
-            status, nodes = await other.call("GET", "/v1/nodes")
+            status, nodes = await other.call_async("GET", "/v1/nodes")
             if status == 200 and {node["name"]: node["state"] for node in nodes}.get(name) == state:
                 break
             assert now() < deadline, f"{other.name} does not list {name} as {state}"

@@ -51,7 +51,7 @@ class Run:
         await self.tasks.watch(self.story())
 
     async def story(self):
-        journal, nodes = self.journal, self.fleet.nodes.values()
+        journal, nodes = self.journal, self.fleet.nodes
         for region in REGIONS:
             await Servers(region, journal, self.tasks).start()
         await asyncio.to_thread(self.fleet.start)
@@ -105,12 +105,12 @@ def main():
         try:
             asyncio.run(trial.perform())
         except Exception as error:
-            for node in trial.fleet.nodes.values():
+            for node in trial.fleet.nodes:
                 print(f"--- seed {options.seed}: the log of {node.name}\n{tail(node.log)}")
             print(f"--- seed {options.seed} has failed: {error!r}")
             raise
         finally:
-            trial.fleet.kill()
+            trial.fleet.close()
     return 0 if judge(trial.journal, options.seed) else 1
 
 

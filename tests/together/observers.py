@@ -4,16 +4,16 @@ import asyncio
 import contextlib
 import json
 
+from harness.pebble import certificate_file
+from harness.residue import memory
 from journal import KeySighting, UploadSighting, now
 from markers import hidden_in, markers_in, names_in, secrets_in
-from pebble import certificate_file
 from places import CALLS, NAMES, SERVICE_PORTS, acme_host
-from residue import memory
 
 
 async def watch_documents(node, journal):
     while True:
-        status, tenants = await node.call("GET", "/v1/tenants")
+        status, tenants = await node.call_async("GET", "/v1/tenants")
         # A node without any tenant may not have read its history yet.
         if status == 200 and tenants:
             versions = {tenant["id"]: tenant["version"] for tenant in tenants}

@@ -16,7 +16,6 @@ REGIONS = {
     "us": Region("US", 39.0, -77.5, node="127.0.0.12", servers="127.0.0.22"),
     "ap": Region("JP", 35.7, 139.7, node="127.0.0.13", servers="127.0.0.23"),
 }
-ADMIN_PORT = 9901
 SERVERS = "backend", "service", "authorizer", "provider", "engine", "collector", "receiver"
 SERVER_PORTS = {kind: 3000 + number for number, kind in enumerate(SERVERS)}
 # Each id of a tenant has a port for the lives in which it is a TCP service.

@@ -83,8 +83,8 @@ class PortalUsers:
 
         async def attempt() -> tuple[int | None, object]:
             reply = await self.submit(viewer, f"{self.path}/{verb}", scope=SCOPE, reason=str(Name(self.life.number, APPLICATION)))
-            for node in self.run.fleet.nodes.values():
-                status, tenant = await node.call("GET", f"/v1/tenants/{self.life.tenant}")
+            for node in self.run.fleet.nodes:
+                status, tenant = await node.call_async("GET", f"/v1/tenants/{self.life.tenant}")
                 if status == 200 and tenant["version"] > self.version:
                     consumer = tenant["document"].get("consumers", {}).get(self.life.consumer_names[APPLICATION])
                     if consumer and is_done(consumer):
@@ -114,7 +114,7 @@ class PortalUsers:
     async def sign_in(self, viewer: str) -> tuple[Session | None, Reply]:
         name = str(Name(self.life.number, viewer))
         person = {"subject": name, "name": name, "role": "admin" if viewer == ADMIN else "developer", "teams": [name]}
-        nodes = [node for region, node in self.run.fleet.nodes.items() if region in self.customers.rules.regions]
+        nodes = [node for node in self.run.fleet.nodes if node.region in self.customers.rules.regions]
         link = await repeat(nodes, "POST", f"{self.life.tenant}/portal-links", person)
         reply = await self.send(link["url"].removeprefix(f"https://{self.host}"), {})
         if cookie := reply.headers.get("set-cookie", "").partition(";")[0]:

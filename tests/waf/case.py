@@ -2,8 +2,7 @@
 
 import json
 
-from fleet import ANYWHERE, Fleet
-from harness import Case, eventually
+from harness import ANYWHERE, Case, Fleet, eventually
 from messages import Request, chunked, http1, http2
 from servers import Backend, Engine, Server
 

@@ -5,8 +5,7 @@ import threading
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
-from fleet import EchoServer
-from harness import TIMEOUT_S, Process, run
+from harness import TIMEOUT_S, EchoServer, Process, run
 from messages import Request
 
 RULES = Path.home() / "crs"

@@ -8,8 +8,7 @@ import ssl
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from fleet import Fleet, Node, backend
-from harness import TIMEOUT_S, Case, eventually, self_signed
+from harness import TIMEOUT_S, Case, Fleet, Node, backend, eventually, self_signed
 
 LISTED, OTHER, EXCEPTED = "198.51.100.7", "203.0.113.7", "10.1.2.3"
 DROP = "; A list\r\n198.51.100.0/24 ; SBL1\r\n10.0.0.0/8 ; SBL2\r\n; EOF\r\n"

@@ -10,8 +10,7 @@ import subprocess
 from dataclasses import replace
 
 from case import ATTACK, SUSPECT, SUSPECT_RULES, WafCase
-from fleet import ANYWHERE, Fleet
-from harness import TIMEOUT_S, Case, eventually, run
+from harness import ANYWHERE, TIMEOUT_S, Case, Fleet, eventually, new_signer, run
 from messages import FORM, Request, chunked, head, http2, multipart, post, receive
 from servers import Backend, Server
 
@@ -210,7 +209,7 @@ class Policies(WafCase):
 class Plan(Case):
     def test_plan_tells_which_changes_permit_more(self):
         key = self.directory / "root.key"
-        root = run("graticule", "signer", "new", key).strip()
+        root = new_signer(key)
         fleet = self.enterContext(Fleet(self.directory, f'history.root = ["{root}"]', ["eu-west"]))
         fleet.add_tenant("shop", f"{ANYWHERE}\nwaf = true")
         fleet.start()

@@ -10,8 +10,7 @@ from dataclasses import replace
 from urllib.parse import quote, urlencode
 
 from case import ATTACK, SUSPECT, SUSPECT_RULES, WafCase
-from fleet import Node
-from harness import TIMEOUT_S, eventually, run
+from harness import TIMEOUT_S, Node, eventually, run
 from inputs import OWN_TEXTS
 from messages import FORM, Request, Response, chunked, head, http1, http2, multipart, post, receive
 from prose import PROSE
