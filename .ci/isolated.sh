@@ -7,18 +7,33 @@ isolated() { # COMMAND...
         sh -ec 'ip link set lo up; mount --bind "$0" /etc/resolv.conf; "$@"' "$work/resolv.conf" "$@"
 }
 
-run_isolated() { # DIRECTORY [NAME[.CLASS[.TEST]]...]
-    local name index names=("${@:2}") processes=() failed=()
-    [ $# -gt 1 ] || mapfile -t names < <(basename -s .py "$1"/test_*.py | sed 's/^test_//')
-    for name in "${names[@]}"; do
+# How many files run at once, and further variables for them as NAME=VALUE. A script may change both.
+lanes=6
+test_environment=()
+
+run_lane() { # DIRECTORY NAME...; runs those that no other lane has taken
+    local name
+    for name in "${@:2}"; do
+        mkdir "$work/$name.taken" 2>/dev/null || continue
         # An empty environment has no proxy, and no setting for nodes.
         isolated env -i PATH="$PATH" HOME="$work" TMPDIR="$work" PYTHONPATH="$PWD/$1:$PWD/tests:$PWD/tests/docs" \
-            timeout --foreground 900 python3 -Bu -m unittest --verbose "test_$name" >"$work/$name.log" 2>&1 &
+            "${test_environment[@]}" timeout --foreground 900 python3 -Bu -m unittest --verbose "test_$name" \
+            >"$work/$name.log" 2>&1 || continue
+        touch "$work/$name.passed"
+    done
+}
+
+run_isolated() { # DIRECTORY [NAME[.CLASS[.TEST]]...]
+    local name names=("${@:2}") processes=() failed=()
+    [ $# -gt 1 ] || mapfile -t names < <(basename -s .py "$1"/test_*.py | sed 's/^test_//')
+    for _ in $(seq "$lanes"); do
+        run_lane "$1" "${names[@]}" &
         processes+=($!)
     done
-    for index in "${!names[@]}"; do
-        wait "${processes[index]}" || failed+=("${names[index]}")
-        cat "$work/${names[index]}.log"
+    wait "${processes[@]}"
+    for name in "${names[@]}"; do
+        cat "$work/$name.log"
+        [ -e "$work/$name.passed" ] || failed+=("$name")
     done
     [ "${#failed[@]}" = 0 ] || fail "${failed[*]}"
     say "passed in $SECONDS s: ${names[*]}"
