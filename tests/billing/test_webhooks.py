@@ -5,7 +5,7 @@ import threading
 import time
 
 from harness import Case, eventually, self_signed
-from saas import REGIONS, Saas, new_secret
+from saas import REGIONS, Node, Saas, new_secret
 from servers import ACCEPTED, Backend, Receiver, Response
 
 SETTINGS = """webhooks.timeout = "2s"
@@ -134,7 +134,7 @@ class Webhooks(Case):
             self.assertEqual(self.saas.nodes[number % 3].send(f"{tenant}.app.test", path, key), 200)
         return key
 
-    def status(self, node: object) -> dict:
+    def status(self, node: Node) -> dict:
         return node.get_json("/v1/webhooks")[1]
 
     def until_settled(self) -> None:

@@ -1,6 +1,6 @@
 """The base class of tests in which each has its own fleet and CAs that misbehave."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Any
 
 from faulty_ca import FaultyCa
@@ -19,7 +19,7 @@ class FaultyCase(Case):
     def ca(self, port: int = 14000, **settings: Any) -> FaultyCa:
         return self.enterContext(FaultyCa(self.directory, port, **settings))
 
-    def prepare(self, *authorities: str, regions: Iterable[str] = ("eu-central",)) -> list[Node]:
+    def prepare(self, *authorities: str, regions: Sequence[str] = ("eu-central",)) -> list[Node]:
         """Returns the nodes of `self.fleet`, which has not started yet."""
         self.fleet = self.enterContext(Fleet(self.directory, acme_settings(*authorities), regions))
         return self.fleet.nodes

@@ -7,9 +7,8 @@ import threading
 
 import anthropic
 import openai
-import residue
 from case import CONSUMER_KEY, HELLO, ScriptedCase, key_of, tenant, text
-from harness import eventually
+from harness import eventually, residue
 from provider import chunks, completion, data, failure, stream, whole
 
 EXPENSIVE = whole(completion("long", usage={"prompt_tokens": 1000, "completion_tokens": 500_000}))
