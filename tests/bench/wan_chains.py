@@ -56,7 +56,8 @@ def graticule(setup, congestion_control=None):
     for tenant in TENANTS:
         (home / f"documents/tenants/{tenant}.toml").write_text(TENANT.format(id=tenant, backend=BACKEND_PORT))
     mesh = Mesh(home, "bench", setup.edge_binary, machine.run)
-    settings = f'documents = "../documents"\nworkers = {setup.workers}\ndrain.delay = "0s"\ningress.http = "127.0.0.1:{FRONT_PORT}"'
+    settings = f'documents = "../documents"\nworkers = {setup.workers}\ndrain.delay = "0s"\n'
+    settings += f'ingress.http = "127.0.0.1:{FRONT_PORT}"'
     overrides = {"mesh.congestion_control": congestion_control} if congestion_control else {}
     commands = []
     for region, binary, address, seed in (("us", setup.edge_binary, EDGE, ORIGIN), ("eu", setup.origin_binary, ORIGIN, EDGE)):

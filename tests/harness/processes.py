@@ -30,7 +30,9 @@ class Process(contextlib.AbstractContextManager):
 
     def start(self):
         with self.log.open("a") as log:
-            self.child = subprocess.Popen(self.command, stdin=self.stdin, stdout=log, stderr=log, env=os.environ | self.environment)
+            self.child = subprocess.Popen(
+                self.command, stdin=self.stdin, stdout=log, stderr=log, env=os.environ | self.environment
+            )
 
     def stop(self):
         self.child.terminate()
