@@ -56,6 +56,7 @@ mod responsiveness;
 mod revocation;
 mod rolling;
 mod routing;
+mod saas;
 mod saas_upgrade;
 mod semantics;
 mod shared_resources;

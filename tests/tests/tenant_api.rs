@@ -19,10 +19,9 @@ mod files;
 mod limits;
 mod repetitions;
 mod rollouts;
-mod saas;
 mod values;
 
-use saas::{LEADER, LIMIT, NONE, OTHER, Reply, Saas, call, on};
+use crate::saas::{LEADER, LIMIT, NONE, OTHER, Reply, Saas, call, on};
 
 #[test]
 fn tenant_is_served_by_all_nodes_when_each_call_returns() {
