@@ -1,7 +1,7 @@
 //! A node of a test fleet, whose configuration and command line can be changed between its starts.
 
 use std::fs;
-use std::io::Write;
+use std::io::{self, Write};
 use std::ops::Deref;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -142,6 +142,31 @@ impl Node {
         self.call(&client::ready()).await.is_ok_and(|answer| answer.ready)
     }
 
+    /// Returns the names of the files and directories in its data directory that contain `text` at any depth.
+    pub fn stores_with(&self, text: &str) -> Vec<String> {
+        loop {
+            match entries_with(&self.home.join("data"), text) {
+                // The node has replaced or removed a file during the search.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && self.home.join("data").exists() => {}
+                found => return found.expect("the data directory can be read"),
+            }
+        }
+    }
+
+    /// Waits until each of these files or directories in its data directory contains `text`.
+    pub async fn until_stored(&self, text: &str, stores: &[&str]) {
+        let what = format!("{} has saved `{text}` in {stores:?}", self.name);
+        eventually(&what, Duration::from_mins(1), async || {
+            let found = self.stores_with(text);
+            if stores.iter().all(|store| found.iter().any(|name| name == store)) {
+                Ok(())
+            } else {
+                Err(found)
+            }
+        })
+        .await;
+    }
+
     /// Returns its process id.
     pub fn pid(&self) -> u32 {
         self.local.pid().unwrap_or_else(|| panic!("{} is not running", self.name))
@@ -159,6 +184,22 @@ impl Drop for Node {
             eprintln!("{}", self.log_end());
         }
     }
+}
+
+fn entries_with(directory: &Path, text: &str) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let has_text = if entry.file_type()?.is_dir() {
+            !entries_with(&entry.path(), text)?.is_empty()
+        } else {
+            String::from_utf8_lossy(&fs::read(entry.path())?).contains(text)
+        };
+        if has_text {
+            names.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
+    Ok(names)
 }
 
 /// Returns the resident memory of a process in bytes.

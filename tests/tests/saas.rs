@@ -13,6 +13,8 @@ use graticule_tests::{
 use serde_json::{Value, json};
 
 pub(super) const LIMIT: Duration = Duration::from_mins(4);
+/// How long a busy machine may take to meet a condition.
+pub(super) const SOON: Duration = Duration::from_mins(1);
 pub(super) const LEADER: &str = "eu-central-1";
 pub(super) const OTHER: &str = "us-east-1";
 
@@ -53,10 +55,12 @@ impl Saas {
             .with_stage_time(stage_time);
         let key = published.fleet.scratch("signup.key").display().to_string();
         write_plans(&published.fleet, run(["signer", "new", &key]).await.succeeded().stdout.trim());
+        for node in &published.fleet.nodes {
+            node.reconfigure("[admin]\n", &format!("[admin]\nsigning_key = \"{key}\"\n"));
+        }
         prepare(&published.fleet).await;
         for node in &mut published.fleet.nodes {
             node.configure_also(&published.table);
-            node.reconfigure("[admin]\n", &format!("[admin]\nsigning_key = \"{key}\"\n"));
             // No load balancer has to notice a restart.
             node.set("drain.delay=1s");
             node.start();
@@ -92,6 +96,17 @@ impl Saas {
 
     pub(super) async fn call_with(&self, headers: &[(&str, &str)], line: &str, body: Value) -> Reply {
         call(self.published.fleet.node(OTHER), headers, line, body).await
+    }
+
+    /// Makes an idempotent change, and repeats it as a client should while it lacks a leader or a confirmation.
+    pub(super) async fn change(&self, line: &str, body: Value) -> Value {
+        let reply = eventually(line, SOON, async || {
+            let reply = self.call(line, body.clone()).await;
+            if matches!(reply.status, 202 | 503 | 504) { Err(reply) } else { Ok(reply) }
+        })
+        .await;
+        assert!(matches!(reply.status, 200 | 201), "{line}: {}", reply.body);
+        reply.body
     }
 
     pub(super) async fn command(&self, line: &str) -> CommandOutput {
@@ -137,6 +152,32 @@ pub(super) fn write_plans(fleet: &Fleet, signer: &str) {
         let text = format!("version = 1\npools = \"app\"\n{more}[[match]]\nhost = \"{{id}}.app.test\"\n");
         fs::write(documents.join(format!("plans/{plan}.toml")), text).unwrap();
     }
+}
+
+/// Replaces the plan `pro` by one with these settings, whose only pool is in `region`.
+pub(super) fn write_pro_plan(fleet: &Fleet, region: &str, settings: &str) {
+    let backend = fleet.backends.iter().find(|backend| backend.region == region).unwrap().address;
+    let pool = format!("pools.{region}.backends = [\"{backend}\"]");
+    let text = format!("version = 1\nmatch = [{{ host = \"{{id}}.app.test\" }}]\n{pool}\n{settings}\n");
+    fs::write(fleet.documents().join("plans/pro.toml"), text).unwrap();
+}
+
+/// Repeats a client's request until it gets this status.
+pub(super) async fn until_status(node: &Node, request: &TestRequest, status: u16) -> TestResponse {
+    eventually(&format!("{} responds to {request:?} with {status}", node.name), SOON, async || {
+        let response = ask(node.http, request).await;
+        if response.status == status { Ok(response) } else { Err(response) }
+    })
+    .await
+}
+
+/// Reads a path below `/v1/` until its body meets a condition, and returns that body.
+pub(super) async fn until_read(node: &Node, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+    eventually(&format!("{path} at {} is as expected", node.name), SOON, async || {
+        let Reply { status, body, .. } = call(node, &[], &format!("GET {path}"), NONE).await;
+        if status == 200 && is_met(&body) { Ok(body) } else { Err(body.to_string()) }
+    })
+    .await
 }
 
 /// Sends `line`, a method and a path below `/v1/`.
