@@ -25,6 +25,7 @@ mod policies;
 mod quotas;
 mod regressions;
 mod routing;
+mod saas;
 mod schema;
 mod sharing;
 mod spill;
