@@ -1,6 +1,5 @@
 //! The process around a node: its settings, its signals and its supervisor.
 
-use graticule_node_admin::telemetry;
 use graticule_node_cli::Wiring;
 use graticule_node_cli::client::block_on;
 use graticule_node_cli::output::{self, Failure};
@@ -46,8 +45,8 @@ async fn run_node(options: NodeOptions, sockets: InheritedSockets) -> Result<(),
     diagnostics.iter().for_each(output::print_error);
     let config = config.ok_or(Failure::Found)?;
     check_sockets(&sockets, &config)?;
-    let log =
-        telemetry::start(&config).map_err(|error| Failure::with_cause("cannot set up logging", error))?;
+    let log = graticule_node_export::start(&config)
+        .map_err(|error| Failure::with_cause("cannot set up logging", error))?;
     descriptors::raise(&config);
     let settings = ConfigWatcher::new(settings, config.clone(), log);
     let supervisor = Supervisor::from_environment().map_err(|error| {

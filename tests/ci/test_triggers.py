@@ -20,7 +20,7 @@ class Triggers(unittest.TestCase):
             "tests/edge/test_acme.py": {"edge"},
             "node/core/policy/src/rules/cache.rs": {"cache"},
             "node/core/policy/src/document/tenant/portal.rs": {"portal", "upgrade", "heavy"},
-            "node/admin/src/peer_calls.rs": {"edge", "billing", "cache", "portal", "evidence", "upgrade"},
+            "node/control/src/peer_calls.rs": {"edge", "billing", "cache", "portal", "evidence", "upgrade"},
             "README.md": set(),
         }.items():
             self.assertEqual({name for name in files if file in files[name]}, expected, file)

@@ -29,12 +29,14 @@ fn crates_that_must_stay_apart_do_not_depend_on_each_other() {
 /// A feature can be removed without a change in the others, in the cores, or in the crates that it builds on.
 #[test]
 fn features_are_named_only_by_stages_commands_admin_calls_and_wiring() {
-    const USERS: [&str; 8] = [
+    const USERS: [&str; 10] = [
         "node",
         "node/admin",
         "node/cli",
+        "node/export",
         "node/platform/state",
         "node/proxy",
+        "node/tenant-api",
         "simulations",
         "tests",
         "tests/workspace-hack",
@@ -48,6 +50,25 @@ fn features_are_named_only_by_stages_commands_admin_calls_and_wiring() {
             let feature = path.and_then(feature_of);
             assert!(feature.is_none() || feature == feature_of(directory), "{directory} depends on {name}");
         }
+    }
+}
+
+/// A `PeerCall` says who may make it, and a raw path does not.
+#[test]
+fn only_the_transport_and_the_router_see_raw_calls_between_nodes() {
+    const PLACES: [&str; 4] = [
+        "node/control/src/peer_calls/",
+        "node/control/src/peers/streams.rs",
+        "node/core/mesh/src/framing",
+        "tests/fuzz/",
+    ];
+    for source in sources().into_iter().filter(|source| !source.is_test()) {
+        let is_exempt = PLACES.iter().any(|place| source.path.starts_with(place));
+        assert!(
+            is_exempt || !has_word(&source.production(), "AdminCall"),
+            "{}: implement `PeerCall`",
+            source.path
+        );
     }
 }
 

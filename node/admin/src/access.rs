@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use aws_lc_rs::digest::{SHA256, digest};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
@@ -12,17 +11,18 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{List, Problem, Route, Session};
 use graticule_node_config::config::{AdminRole, AdminToken};
+use graticule_node_control::tokens::{AdminTokens, bearer, insufficient_role};
 use graticule_node_http::headers::gateway_mark;
-use graticule_node_policy::policy::{OwnerName, TenantId};
 use graticule_node_shared::Moment;
+use graticule_node_tenant_api::caller::Caller;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{AdminState, host, problem, problems};
 
 /// The access rules and rate limit of the admin API.
 #[derive(Debug)]
-pub struct Access {
-    tokens: Vec<AdminToken>,
+pub struct ApiAccess {
+    pub(super) tokens: AdminTokens,
     /// Whether the API listens on a loopback address.
     is_loopback: bool,
     /// Whether the warning about calls to an untrusted host has been logged.
@@ -42,41 +42,10 @@ pub struct Access {
 #[derive(Debug)]
 struct CallRate(Mutex<(f64, Moment)>);
 
-/// A caller of the tenant API.
-#[derive(Debug, Clone)]
-pub(super) struct Caller {
-    /// The name of the token, unless the API has no tokens.
-    pub(super) name: Option<String>,
-    pub(super) role: AdminRole,
-    /// The tenants to which the token is limited.
-    pub(super) tenants: Option<Vec<TenantId>>,
-    pub(super) owner: Option<OwnerName>,
-}
-
 /// Counts a call of the tenant API as in progress until it is dropped.
 pub(super) type Admission<'a> = [SemaphorePermit<'a>; 2];
 
-impl Caller {
-    pub(super) fn may_access(&self, tenant: &TenantId) -> bool {
-        self.tenants.as_ref().is_none_or(|listed| listed.contains(tenant))
-    }
-
-    /// Returns whether it may use a tenant of this owner, given that it [may access](Self::may_access) the id.
-    pub(super) fn acts_for(&self, owner: Option<&str>) -> bool {
-        self.may_hand_over() || self.owner_name() == owner || self.owner.is_none() && self.tenants.is_some()
-    }
-
-    /// Returns whether it stands above all owners.
-    pub(super) fn may_hand_over(&self) -> bool {
-        self.role > AdminRole::Tenants
-    }
-
-    pub(super) fn owner_name(&self) -> Option<&str> {
-        self.owner.as_ref().map(OwnerName::as_str)
-    }
-}
-
-impl Access {
+impl ApiAccess {
     /// Requires callers to have one of `tokens`; without tokens, every caller that can reach the address
     /// `listen` is accepted.
     pub fn new(tokens: Vec<AdminToken>, listen: IpAddr) -> Self {
@@ -84,7 +53,7 @@ impl Access {
         Self {
             tenant_limits: std::iter::repeat_with(limits).take(tokens.len().max(1)).collect(),
             tenant_calls: Semaphore::new(TENANT_CALLS_MAX),
-            tokens,
+            tokens: AdminTokens::new(tokens),
             is_loopback: listen.to_canonical().is_loopback(),
             has_warned: AtomicBool::new(false),
             has_warned_of_gateway: AtomicBool::new(false),
@@ -113,7 +82,7 @@ impl Access {
     /// loopback address refuses the call, and an API on any other address logs a warning once. With
     /// tokens, every host is accepted, because a web page has no token.
     fn check_host(&self, untrusted: Option<&str>) -> Result<(), Problem> {
-        let Some(untrusted) = untrusted.filter(|_| self.tokens.is_empty()) else { return Ok(()) };
+        let Some(untrusted) = untrusted.filter(|_| self.tokens.all().is_empty()) else { return Ok(()) };
         if self.is_loopback {
             let detail = format!(
                 "the host `{untrusted}` may belong to a web page that is open in a browser; call 127.0.0.1 or \
@@ -131,44 +100,11 @@ impl Access {
         Ok(())
     }
 
-    /// Checks that `token` has the permissions of `role`.
-    pub(super) fn check(&self, token: Option<&str>, role: AdminRole) -> Result<(), Problem> {
-        if self.tokens.is_empty() {
-            return Ok(());
-        }
-        let known = self.authenticate(token)?;
-        if known.role < role {
-            return Err(insufficient_role(known, role));
-        }
-        Ok(())
-    }
-
-    /// Checks that `token` may purge the cache of `tenant`.
-    pub(super) fn check_purge(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
-        match self.purger(token) {
-            None => self.check(token, AdminRole::Operator),
-            Some(purger) if purger.tenants.iter().flatten().any(|listed| listed == tenant) => Ok(()),
-            Some(purger) => Err(insufficient_role(purger, AdminRole::Operator)),
-        }
-    }
-
-    /// Checks that `token` may read `tenant` through the tenant API.
-    pub(super) fn check_reader(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
-        if self.tokens.is_empty() {
-            return Ok(());
-        }
-        let known = self.authenticate(token)?;
-        let is_listed = known.tenants.as_ref().is_none_or(|listed| listed.contains(tenant));
-        if known.role == AdminRole::Purger || !is_listed {
-            return Err(insufficient_role(known, AdminRole::Viewer));
-        }
-        Ok(())
-    }
-
     /// Returns the limit for a call outside of the tenant API. Purgers have their own, because tenants hold such tokens.
     fn rate_for(&self, token: Option<&str>) -> &CallRate {
-        let purger = self.purger(token);
+        let purger = self.tokens.purger(token);
         self.tokens
+            .all()
             .iter()
             .position(|known| Some(known) == purger)
             .map_or(&self.calls, |at| &self.tenant_limits[at].0)
@@ -182,8 +118,9 @@ impl Access {
     ) -> Result<(Caller, Admission<'_>), Problem> {
         self.check_not_through_gateway(&head.headers)?;
         self.check_host(host::untrusted(&head.uri, &head.headers))?;
-        let token =
-            (!self.tokens.is_empty()).then(|| self.authenticate(bearer(&head.headers))).transpose()?;
+        let token = (!self.tokens.all().is_empty())
+            .then(|| self.tokens.authenticate(bearer(&head.headers)))
+            .transpose()?;
         if let Some(purger) = token.filter(|token| token.role == AdminRole::Purger) {
             return Err(insufficient_role(purger, AdminRole::Tenants));
         }
@@ -195,7 +132,7 @@ impl Access {
                 return Err(problems::by_a_page());
             }
         }
-        let position = self.tokens.iter().position(|known| Some(known) == token).unwrap_or_default();
+        let position = self.tokens.all().iter().position(|known| Some(known) == token).unwrap_or_default();
         let (rate, in_progress) = &self.tenant_limits[position];
         rate.admit(now)?;
         let (Ok(own), Ok(shared)) = (in_progress.try_acquire(), self.tenant_calls.try_acquire()) else {
@@ -214,35 +151,15 @@ impl Access {
         Ok((caller, [own, shared]))
     }
 
-    fn authenticate(&self, token: Option<&str>) -> Result<&AdminToken, Problem> {
-        let Some(token) = token else {
-            let detail = "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN";
-            return Err(problem(401, "no-token", "Token required", detail.to_owned()));
-        };
-        let detail =
-            "this node does not know the token; `[[admin.tokens]]` in its node.toml lists the valid ones";
-        self.known(token).ok_or_else(|| problem(401, "unknown-token", "Unknown token", detail.to_owned()))
-    }
-
     /// Returns the name and role of a token. If the API has no tokens, every caller is an operator.
     pub(super) fn session(&self, token: Option<&str>) -> Session {
-        let known = token.and_then(|token| self.known(token));
+        let known = token.and_then(|token| self.tokens.known(token));
         let role = known.map_or(AdminRole::Operator, |known| known.role);
         Session {
             name: known.map(|known| known.name.clone()),
             role: role.label().to_owned(),
             lists: List::ALL.map(|list| list.name().to_owned()).into(),
         }
-    }
-
-    fn purger(&self, token: Option<&str>) -> Option<&AdminToken> {
-        self.known(token?).filter(|known| known.role == AdminRole::Purger)
-    }
-
-    fn known(&self, token: &str) -> Option<&AdminToken> {
-        // Compares hashes, so that the duration reveals nothing about any token.
-        let hash = digest(&SHA256, token.as_bytes());
-        self.tokens.iter().find(|known| known.sha256 == hash.as_ref())
     }
 }
 
@@ -266,18 +183,6 @@ impl CallRate {
     }
 }
 
-fn insufficient_role(token: &AdminToken, needed: AdminRole) -> Problem {
-    let name = &token.name;
-    let detail = match token.role {
-        AdminRole::Purger => format!("the token of `{name}` may only purge the tenants that it lists"),
-        AdminRole::Tenants => format!("the token of `{name}` is for the tenant API only"),
-        role => {
-            format!("the token of `{name}` is a {}'s, and this needs an {}'s", role.label(), needed.label())
-        }
-    };
-    problem(403, "role", "Insufficient role", detail)
-}
-
 /// Middleware for all routes outside of the tenant API. No route is served through a gateway node. Open routes such as health probes need
 /// nothing else; the others require a sufficient role and are rate-limited.
 pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
@@ -288,21 +193,22 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     if route.is_some_and(Route::is_open) {
         return next.run(request).await;
     }
-    let role = if route == Some(Route::Purge) && state.access.purger(bearer(request.headers())).is_some() {
-        // The handler checks the tenant, which is in the body.
-        AdminRole::Purger
-    } else if request.method() == Method::POST {
-        AdminRole::Operator
-    } else {
-        AdminRole::Viewer
-    };
+    let role =
+        if route == Some(Route::Purge) && state.access.tokens.purger(bearer(request.headers())).is_some() {
+            // The handler checks the tenant, which is in the body.
+            AdminRole::Purger
+        } else if request.method() == Method::POST {
+            AdminRole::Operator
+        } else {
+            AdminRole::Viewer
+        };
     let access = &state.access;
     let untrusted = host::untrusted(request.uri(), request.headers());
     if request.uri().path().starts_with("/v1/tenants/") {
         // The paths of the tenant API have their own routes, so this one is wrong. Its tokens may learn that.
         let checked = access
             .check_host(untrusted)
-            .and_then(|()| access.check(bearer(request.headers()), AdminRole::Tenants));
+            .and_then(|()| access.tokens.check(bearer(request.headers()), AdminRole::Tenants));
         let uri = request.uri().clone();
         return match checked {
             Ok(()) => problems::unknown_path(uri).await,
@@ -311,7 +217,7 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     }
     let admitted = access
         .check_host(untrusted)
-        .and_then(|()| access.check(bearer(request.headers()), role))
+        .and_then(|()| access.tokens.check(bearer(request.headers()), role))
         .and_then(|()| access.rate_for(bearer(request.headers())).admit(state.clock.now()));
     match admitted {
         Ok(()) => next.run(request).await,
@@ -341,13 +247,6 @@ fn refusal(problem: Problem) -> Response {
     (hint, problems::problem(problem)).into_response()
 }
 
-/// Returns the bearer token of a call.
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = value.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
-}
-
 /// The sustained rate limit, in calls per second.
 const CALLS_PER_SECOND_MAX: f64 = 1_000.0;
 /// The maximum number of calls in a burst.
@@ -361,21 +260,23 @@ const TENANT_CALLS_MAX: usize = 96;
 mod tests {
     use std::time::Duration;
 
+    use aws_lc_rs::digest::{SHA256, digest};
+
     use super::*;
 
-    fn access() -> Access {
+    fn access() -> ApiAccess {
         let token = |name: &str, role, token: &str| {
             let sha256 = digest(&SHA256, token.as_bytes()).as_ref().try_into().unwrap();
             AdminToken { name: name.to_owned(), role, sha256, tenants: None, owner: None }
         };
-        Access::new(
+        ApiAccess::new(
             vec![token("eve", AdminRole::Viewer, "see"), token("olga", AdminRole::Operator, "do")],
             IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),
         )
     }
 
-    fn status(access: &Access, token: Option<&str>, role: AdminRole) -> u16 {
-        access.check(token, role).map_or_else(|problem| problem.status, |()| 200)
+    fn status(access: &ApiAccess, token: Option<&str>, role: AdminRole) -> u16 {
+        access.tokens.check(token, role).map_or_else(|problem| problem.status, |()| 200)
     }
 
     #[test]
@@ -394,8 +295,8 @@ mod tests {
         assert_eq!(status(&access_without_tokens("127.0.0.1"), None, AdminRole::Operator), 200);
     }
 
-    fn access_without_tokens(listen: &str) -> Access {
-        Access::new(Vec::new(), listen.parse().unwrap())
+    fn access_without_tokens(listen: &str) -> ApiAccess {
+        ApiAccess::new(Vec::new(), listen.parse().unwrap())
     }
 
     #[test]

@@ -8,6 +8,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{AcmeAccountQuery, AcmeAccounts, Problem};
+use graticule_node_control::problems::panicked;
 
 use super::domains::enabled;
 use super::problems::{self, by_a_page, parameters};
@@ -30,7 +31,7 @@ pub(super) async fn post_renew(
 }
 
 async fn list(state: &AdminState) -> Result<AcmeAccounts, Problem> {
-    enabled(state)?.accounts().await.ok_or_else(problems::panicked)
+    enabled(state)?.accounts().await.ok_or_else(panicked)
 }
 
 async fn renew(state: &AdminState, query: AcmeAccountQuery) -> Result<AcmeAccounts, Problem> {

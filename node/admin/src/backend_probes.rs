@@ -13,19 +13,19 @@ use graticule_node_routing::pool::{Condition, Fault, Member, MemberId, PoolId};
 use graticule_node_shared::Moment;
 use tokio::time::{sleep, timeout};
 
-use super::{AdminState, pools};
+use super::{Observer, pools};
 
 /// Clears the failures of backends that accept connections again, or that have had no request for a day. Runs until the
 /// future is dropped.
-pub(super) async fn notice_repairs(state: &Arc<AdminState>) {
-    state.own_lists.until_findings_are_read().await;
+pub(super) async fn notice_repairs(observer: &Arc<Observer>) {
+    observer.own_lists.until_findings_are_read().await;
     let mut last_changes = BTreeMap::<MemberId, (u32, Moment)>::new();
     let mut turn = 0;
     loop {
-        let snapshot = state.shared.snapshot();
+        let snapshot = observer.shared.snapshot();
         let tenants = snapshot.policy.tenants.len() as u32;
-        let failing = state.background.run(move || failing(&snapshot)).await.unwrap_or_default();
-        let now = state.clock.now();
+        let failing = observer.background.run(move || failing(&snapshot)).await.unwrap_or_default();
+        let now = observer.world.clock.now();
         let before = std::mem::take(&mut last_changes);
         for member in &failing {
             let failures = member.streak.failures();
@@ -44,7 +44,7 @@ pub(super) async fn notice_repairs(state: &Arc<AdminState>) {
         // They take turns, so that many dead backends do not keep a repaired one waiting.
         turn %= addresses.len().max(1);
         let due = addresses.iter().copied().cycle().skip(turn).take(addresses.len().min(CONNECTIONS_MAX));
-        let results = connect(state, due.collect()).await;
+        let results = connect(observer, due.collect()).await;
         turn += CONNECTIONS_MAX;
         for member in failing.iter().filter(is_unreached) {
             if results.get(&member.address) == Some(&true) {
@@ -63,16 +63,16 @@ fn failing(snapshot: &Snapshot) -> Vec<Member> {
 }
 
 /// Returns the pools of this region that cannot serve now.
-pub(super) async fn survey(state: &Arc<AdminState>) -> Option<PoolSurvey> {
-    let snapshot = state.shared.snapshot();
+pub(super) async fn survey(observer: &Arc<Observer>) -> Option<PoolSurvey> {
+    let snapshot = observer.shared.snapshot();
     let own = Arc::clone(&snapshot);
     let unchecked = move || {
         let pools = pools::of_backends(&own).filter(|pool| pool.document.check.is_none());
         let members = pools.flat_map(|pool| pool.state.members()).filter(|member| is_in_use(member));
         members.map(|member| member.address).collect::<BTreeSet<_>>().into_iter().take(BACKENDS_MAX).collect()
     };
-    let results = connect(state, state.background.run(unchecked).await?).await;
-    state.background.run(move || judge(&snapshot, &results)).await
+    let results = connect(observer, observer.background.run(unchecked).await?).await;
+    observer.background.run(move || judge(&snapshot, &results)).await
 }
 
 fn judge(snapshot: &Snapshot, results: &BTreeMap<SocketAddr, bool>) -> PoolSurvey {
@@ -101,9 +101,9 @@ fn is_in_use(member: &Member) -> bool {
 }
 
 /// Returns which addresses accept a connection. It lacks those for which there was no time.
-async fn connect(state: &AdminState, addresses: Vec<SocketAddr>) -> BTreeMap<SocketAddr, bool> {
+async fn connect(observer: &Observer, addresses: Vec<SocketAddr>) -> BTreeMap<SocketAddr, bool> {
     let attempt = |address| async move {
-        (address, matches!(timeout(CONNECT_TIMEOUT, state.world.net.connect(address)).await, Ok(Ok(_))))
+        (address, matches!(timeout(CONNECT_TIMEOUT, observer.world.net.connect(address)).await, Ok(Ok(_))))
     };
     let attempts = stream::iter(addresses).map(attempt).buffer_unordered(CONNECTIONS_MAX);
     attempts.take_until(sleep(ROUND_TIME_MAX)).collect().await

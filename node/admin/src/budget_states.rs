@@ -2,10 +2,11 @@
 
 use graticule_node_api::Budget;
 use graticule_node_consensus::quota::Contact;
-use graticule_node_policy::policy::{self, BudgetLimit, BudgetUnit, TenantIndex};
+use graticule_node_policy::policy::{self, BudgetLimit, TenantIndex};
 use graticule_node_routing::budget::{Enforcement, Limiter};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_state::LeaseStatus;
+use graticule_node_tenant_api::quotas::unit_shown;
 
 use super::AdminState;
 
@@ -65,11 +66,6 @@ pub(super) fn describe_quotas(
         }
     });
     described.collect()
-}
-
-/// Returns the unit as the admin API has it.
-pub(super) fn unit_shown(unit: BudgetUnit) -> Option<String> {
-    (unit != BudgetUnit::Requests).then(|| unit.label().to_owned())
 }
 
 /// Returns whether a budget has requests at this node, has rejected some, or would reject them all.

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_api::{BudgetQuery, List, Problem};
+use graticule_node_control::problems::tenant_index;
 use graticule_node_telemetry::access_log::EntryFilter;
 use tokio::time::timeout;
 
+use super::AdminState;
 use super::lists::{Audience, FleetList, ListKey};
-use super::{AdminState, responses};
 
 /// Returns the list of budgets once every reachable node has been queried.
 pub(super) async fn collect(
@@ -17,7 +18,7 @@ pub(super) async fn collect(
     token: Option<&str>,
 ) -> Result<Arc<FleetList>, Problem> {
     if let Some(tenant) = &query.tenant {
-        responses::find_tenant(&state.shared.snapshot(), tenant)?;
+        tenant_index(&state.shared.snapshot(), tenant)?;
     }
     let filter = EntryFilter { tenant: query.tenant, ..EntryFilter::default() };
     let list = state.fleet_lists.open(

@@ -6,14 +6,15 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
 use graticule_gossip_core::{Member, NodeName, View};
 use graticule_node_api::{DrainQuery, Drained, Problem, Route, UnconfirmedNode};
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Access, Audience, CallError, CallRouter, Deadline, Pace, PeerCall};
+use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::cordons::{CordonTarget, Cordons};
-use graticule_node_mesh::framing::AdminCall;
 
 use super::drain::{bad_query, known};
-use super::{AdminState, access, confirmation, problem, problems, remote};
+use super::{AdminState, problem, problems};
 
 mod dial;
 
@@ -21,7 +22,7 @@ pub(super) async fn post(State(state): State<Arc<AdminState>>, headers: HeaderMa
     if headers.contains_key(header::ORIGIN) {
         return problems::problem(problems::by_a_page());
     }
-    let token = access::bearer(&headers);
+    let token = bearer(&headers);
     let outcome = if uri.path() == Route::Dial.path() {
         dial::answer(&state, &uri, token).await
     } else {
@@ -30,13 +31,32 @@ pub(super) async fn post(State(state): State<Arc<AdminState>>, headers: HeaderMa
     outcome.map_or_else(problems::problem, |results| Json(results).into_response())
 }
 
-/// Returns the order in the path of another node's call, if it is such a call.
-pub(super) fn remote_order(path: &str) -> Option<Cordons> {
-    path.strip_prefix(REMOTE_PREFIX)?.parse().ok()
+/// Has a node apply and save a table with one order.
+struct CordonOrder(Cordons);
+
+impl PeerCall for CordonOrder {
+    type Reply = Drained;
+    const PREFIX: &'static str = "/v1/cordon-order/";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Operator)
+    }
+
+    fn encode(&self) -> String {
+        self.0.to_string()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        arguments.parse().ok().map(Self)
+    }
+}
+
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, order: CordonOrder| Ok(here(state, &order.0).await));
 }
 
 /// Applies and saves an order on this node.
-pub(super) async fn here(state: &AdminState, order: &Cordons) -> Drained {
+async fn here(state: &AdminState, order: &Cordons) -> Drained {
     let error = match state.cordons.merge(order).await {
         Err(error) => Some(format!("cannot save the order, so a restart may undo it: {error}")),
         Ok(()) if state.cordons.current().agrees_with(order) => None,
@@ -44,7 +64,7 @@ pub(super) async fn here(state: &AdminState, order: &Cordons) -> Drained {
     };
     let is_cordoned = state.shared.snapshot().is_cordoned_here() && !state.shared.drain.is_draining();
     let label = if is_cordoned { "cordoned" } else { state.drain_control.stage().label() };
-    Drained { node: state.node.clone(), stage: Some(label.to_owned()), error, warning: None }
+    Drained { node: state.peers.node.clone(), stage: Some(label.to_owned()), error, warning: None }
 }
 
 async fn answer(state: &AdminState, uri: &Uri, token: Option<&str>) -> Result<Vec<Drained>, Problem> {
@@ -56,7 +76,7 @@ async fn answer(state: &AdminState, uri: &Uri, token: Option<&str>) -> Result<Ve
     if !is_cordoning && let CordonTarget::Region(region) = &target {
         order = order.with_dials(dial::reset(state, region));
     }
-    let view = Arc::clone(&state.view.borrow());
+    let view = Arc::clone(&state.peers.view.borrow());
     if is_cordoning && !state.cordons.current().agrees_with(&order) {
         check_remainder(&state.cordons.preview(&order), &view, &target)?;
     }
@@ -72,18 +92,24 @@ async fn distribute(
     is_cordoning: bool,
     token: Option<&str>,
 ) -> Vec<Drained> {
-    let view = Arc::clone(&state.view.borrow());
-    let dead_nodes = confirmation::dead_nodes(state);
+    let view = Arc::clone(&state.peers.view.borrow());
+    let dead_nodes = state.peers.dead_nodes();
     let mut results = vec![here(state, order).await];
 
-    let call = AdminCall { path: format!("{REMOTE_PREFIX}{order}"), token: token.map(str::to_owned) };
-    let mut confirmations = Vec::new();
-    for (node, member) in &view.members {
-        if *node != state.node && (member.alive || includes(target, member)) {
-            confirmations.push(confirm(state, member, includes(target, member), call.clone()));
-        }
+    let call = &CordonOrder(order.clone());
+    let called = view
+        .members
+        .iter()
+        .filter(|(node, member)| **node != state.peers.node && (member.alive || includes(target, member)));
+    let audience = Audience::Nodes(called.map(|(node, _)| node.clone()).collect());
+    let ask = |node: NodeName| async move { state.peers.ask(&node, call, token).await };
+    let answers = state.peers.ask_all(audience, Pace::Limited, Deadline::PerCall, ask).await;
+    let replies = answers.replies.into_iter().map(|(node, reply)| (node, Ok(reply)));
+    for (node, reply) in replies.chain(answers.missing.into_iter().map(|(node, error)| (node, Err(error)))) {
+        results.extend(
+            view.member(&node).map(|member| result_of(member, includes(target, member), order, reply)),
+        );
     }
-    results.extend(stream::iter(confirmations).buffer_unordered(CALLS_MAX).collect::<Vec<_>>().await);
     for UnconfirmedNode { node, .. } in dead_nodes {
         if results.iter().all(|result| result.node != node) {
             let warning = Some(format!("`{node}`: {DOWN}"));
@@ -112,7 +138,7 @@ async fn distribute(
 fn target(state: &AdminState, query: DrainQuery) -> Result<CordonTarget, Problem> {
     let snapshot = state.shared.snapshot();
     match (query.node, query.region) {
-        (None, None) => Ok(CordonTarget::Node(state.node.clone())),
+        (None, None) => Ok(CordonTarget::Node(state.peers.node.clone())),
         (Some(node), None) if snapshot.cordons.has_node(&node) => Ok(CordonTarget::Node(node)),
         (Some(node), None) => known(state, node).map(CordonTarget::Node),
         (None, Some(region)) => {
@@ -148,34 +174,31 @@ fn check_remainder(after: &Cordons, view: &View, target: &CordonTarget) -> Resul
     Err(problem(409, "cordon-refused", "The cordon is refused", detail))
 }
 
-/// Sends the order to a node. Its failure is an error if it is a live node of the target, and otherwise a warning.
-async fn confirm(state: &AdminState, member: &Member, is_target: bool, call: AdminCall) -> Drained {
+/// Returns the result of a node. Its failure is an error if it is a live node of the target, and otherwise a warning.
+fn result_of(
+    member: &Member,
+    is_target: bool,
+    order: &Cordons,
+    reply: Result<Drained, CallError>,
+) -> Drained {
     let node = member.announcement.node.clone();
-    let (label, failure) = match send(state, &node, call).await {
+    let (label, failure) = match reply {
         Ok(result) => (result.stage, result.error),
         Err(_) if !member.alive => (None, Some(DOWN.to_owned())),
-        Err(failure) => (None, Some(failure)),
+        Err(CallError::Unreachable(error)) => {
+            (None, Some(format!("{error}; it gets the order when it is reachable")))
+        }
+        Err(error) if error.is_unsupported() => {
+            let unknown = if order.dials().is_empty() { "cordons" } else { "dials" };
+            (None, Some(format!("its release knows no {unknown}; it follows the order once it is upgraded")))
+        }
+        Err(error) => (None, Some(error.to_string())),
     };
     if is_target && member.alive {
         return Drained { node, stage: label, error: failure, warning: None };
     }
     let warning = failure.map(|failure| format!("`{node}`: {failure}"));
     Drained { node, stage: label.filter(|_| warning.is_none()), error: None, warning }
-}
-
-async fn send(state: &AdminState, node: &NodeName, call: AdminCall) -> Result<Drained, String> {
-    let has_dials = remote_order(&call.path).is_some_and(|order| !order.dials().is_empty());
-    let answer = remote::ask(state, node, call).await;
-    let answer = answer.map_err(|error| format!("{error}; it gets the order when it is reachable"))?;
-    match answer.status {
-        200 => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
-        400 if has_dials => {
-            Err("its release knows no dials; it follows the order once it is upgraded".to_owned())
-        }
-        400 => Err("its release knows no cordons; it follows the order once it is upgraded".to_owned()),
-        status => Err(serde_json::from_slice::<Problem>(&answer.body)
-            .map_or_else(|_| format!("it answered with status {status}"), |problem| problem.detail)),
-    }
 }
 
 /// Says why a node of an uncordoned target gets no traffic yet.
@@ -190,7 +213,3 @@ fn note_remaining_cordon(cordons: &Cordons, member: &Member, result: &mut Draine
 }
 
 const DOWN: &str = "it is down, and gets the order when it is back";
-/// Followed by the text of a table with one order.
-const REMOTE_PREFIX: &str = "/v1/cordon-order/";
-/// The number of nodes that are called at a time.
-const CALLS_MAX: usize = 32;

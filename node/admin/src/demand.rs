@@ -8,62 +8,67 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
-use graticule_node_api::{Demand, DemandQuery, Problem, Route, client};
-use graticule_node_mesh::framing::AdminCall;
+use graticule_node_api::{Demand, DemandQuery, Problem, client};
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Access, Audience, CallRouter, Deadline, Pace, PeerCall};
+use graticule_node_control::problems::{bad_query, tenant_index};
+use graticule_node_control::tokens::bearer;
 use graticule_node_policy::policy::{PoolIndex, PoolName};
 use graticule_node_routing::pool::PoolId;
-use tokio::time::{Instant, timeout_at};
 
-use super::problems::{self, bad_query, parameters};
-use super::{AdminState, access, problem, remote, responses};
+use super::problems::{self, decode_query, parameters};
+use super::{AdminState, problem};
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
     query: Result<Query<DemandQuery>, QueryRejection>,
 ) -> Response {
-    let demand = async { of_region(&state, &parameters(query)?, access::bearer(&headers)).await };
+    let demand = async { of_region(&state, &parameters(query)?, bearer(&headers)).await };
     demand.await.map_or_else(problems::problem, |demand| Json(demand).into_response())
 }
 
-/// Responds to another node with the demand at this one; `None` if the call is about something else.
-pub(super) fn answer_remote(state: &AdminState, path: &str) -> Option<Result<Demand, Problem>> {
-    let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == Route::Demand.path())?;
-    Some(parameters(Query::try_from_uri(&uri)).and_then(|query| of_node(state, &query)))
+/// Asks for the demand at one node.
+struct NodeDemand(DemandQuery);
+
+impl PeerCall for NodeDemand {
+    type Reply = Demand;
+    const PREFIX: &'static str = "/v1/demand?";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Viewer)
+    }
+
+    fn encode(&self) -> String {
+        client::demand(&self.0).path().trim_start_matches(Self::PREFIX).to_owned()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        decode_query(arguments).map(Self)
+    }
+}
+
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, call: NodeDemand| Ok(of_node(state, &call.0)?));
 }
 
 async fn of_region(state: &AdminState, query: &DemandQuery, token: Option<&str>) -> Result<Demand, Problem> {
     let mut sum = of_node(state, query)?;
     let mut peers: Vec<_> =
-        state.view.borrow().live_in(&state.region).map(|peer| peer.node.clone()).collect();
-    peers.retain(|peer| *peer != state.node);
-    let deadline = Instant::now() + PEERS_TIMEOUT;
-    let ask = |peer: NodeName| async move {
-        let call =
-            AdminCall { path: client::demand(query).path().to_owned(), token: token.map(str::to_owned) };
-        let answer = timeout_at(deadline, remote::ask(state, &peer, call)).await;
-        (
-            peer,
-            answer
-                .ok()
-                .and_then(Result::ok)
-                .and_then(|answer| serde_json::from_slice::<Demand>(&answer.body).ok()),
-        )
-    };
-    let mut answers = stream::iter(peers).map(ask).buffer_unordered(CALLS_MAX);
-    while let Some((peer, demand)) = answers.next().await {
-        let Some(demand) = demand else {
-            sum.unanswered.push(peer.to_string());
-            continue;
-        };
+        state.peers.view.borrow().live_in(&state.peers.region).map(|peer| peer.node.clone()).collect();
+    peers.retain(|peer| *peer != state.peers.node);
+    let call = &NodeDemand(query.clone());
+    let ask = |peer: NodeName| async move { state.peers.ask(&peer, call, token).await };
+    let answers =
+        state.peers.ask_all(Audience::Nodes(peers), Pace::Limited, Deadline::Total(PEERS_TIMEOUT), ask).await;
+    for (_, demand) in &answers.replies {
         sum.demand = sum.demand.saturating_add(demand.demand);
         sum.in_flight = sum.in_flight.saturating_add(demand.in_flight);
         sum.waiting = sum.waiting.saturating_add(demand.waiting);
         sum.nodes += 1;
     }
-    sum.unanswered.sort();
+    sum.unanswered = answers.missing.iter().map(|(peer, _)| peer.to_string()).collect();
     // An autoscaler keeps its replicas after an error, but would remove the last one after a wrong 0.
     if sum.demand == 0
         && let Some(peer) = sum.unanswered.first()
@@ -89,7 +94,7 @@ fn of_node(state: &AdminState, query: &DemandQuery) -> Result<Demand, Problem> {
                 .map(|(name, settings, pool)| (pool, Some((name, settings))))
         }
         Some(id) => {
-            let at = responses::find_tenant(&snapshot, id)?;
+            let at = tenant_index(&snapshot, id)?;
             snapshot.policy.tenant(at).and_then(|tenant| {
                 let index = tenant
                     .pool_indexes()
@@ -102,7 +107,7 @@ fn of_node(state: &AdminState, query: &DemandQuery) -> Result<Demand, Problem> {
     let (pool, shared) = found.ok_or_else(|| {
         let detail = format!(
             "`{}` has no such pool; leave `pool` out for `[pools.REGION]`, and call a node of that region",
-            state.region
+            state.peers.region
         );
         problem(404, "unknown-pool", "Unknown pool", detail)
     })?;
@@ -110,7 +115,7 @@ fn of_node(state: &AdminState, query: &DemandQuery) -> Result<Demand, Problem> {
     Ok(Demand {
         tenant: query.tenant.as_deref().filter(|_| shared.is_none()).unwrap_or(PoolId::SHARED).to_owned(),
         pool: shared.map_or(name, |(name, _)| name.as_str()).to_owned(),
-        region: state.region.to_string(),
+        region: state.peers.region.to_string(),
         demand,
         in_flight: pool.counts().requests.in_flight(),
         waiting,
@@ -122,4 +127,3 @@ fn of_node(state: &AdminState, query: &DemandQuery) -> Result<Demand, Problem> {
 const UNNAMED: &str = "default";
 /// KEDA waits for 3 s.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(2);
-const CALLS_MAX: usize = 8;

@@ -8,14 +8,16 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
-use graticule_gossip_core::{MemberState, NodeName};
+use graticule_gossip_core::NodeName;
 use graticule_node_api::{DisconnectQuery, Disconnected, Problem, UnconfirmedDisconnect};
-use graticule_node_mesh::framing::AdminCall;
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Absent, Access, Audience, CallRouter, Deadline, Pace, PeerCall};
+use graticule_node_control::problems::{panicked, tenant_index};
+use graticule_node_control::tokens::bearer;
 use graticule_node_state::Disconnection;
 use tokio::time::timeout;
 
-use super::{AdminState, access, confirmation, problem, problems, remote, responses};
+use super::{AdminState, problem, problems};
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
@@ -27,7 +29,7 @@ pub(super) async fn post(
             return Err(problems::by_a_page());
         }
         let disconnection = checked(&state, &problems::parameters(query)?)?;
-        Ok(everywhere(&state, &disconnection, access::bearer(&headers)).await)
+        Ok(everywhere(&state, &disconnection, bearer(&headers)).await)
     };
     match disconnecting.await {
         Ok(result) if result.is_complete() => Json(result).into_response(),
@@ -36,15 +38,34 @@ pub(super) async fn post(
     }
 }
 
-/// Returns the order in the path of another node's call, if it is such a call.
-pub(super) fn remote_order(path: &str) -> Option<Disconnection> {
-    let (tenant, consumer) = path.strip_prefix(REMOTE_PREFIX)?.split_once('/')?;
-    let consumer = if consumer.is_empty() { None } else { Some(consumer.parse().ok()?) };
-    Some(Disconnection { tenant: tenant.parse().ok()?, consumer })
+/// Has a node end requests. The reply is their number.
+struct Disconnect(Disconnection);
+
+impl PeerCall for Disconnect {
+    type Reply = u64;
+    const PREFIX: &'static str = "/v1/disconnect/";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Operator)
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.0.tenant, self.0.consumer.as_ref().map_or("", |consumer| consumer.as_str()))
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenant, consumer) = arguments.split_once('/')?;
+        let consumer = if consumer.is_empty() { None } else { Some(consumer.parse().ok()?) };
+        Some(Self(Disconnection { tenant: tenant.parse().ok()?, consumer }))
+    }
+}
+
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, call: Disconnect| Ok(here(state, &call.0).await?));
 }
 
 /// Carries an order out on this node. Returns the number of requests of its own clients that it has ended.
-pub(super) async fn here(state: &AdminState, disconnection: &Disconnection) -> Result<u64, Problem> {
+async fn here(state: &AdminState, disconnection: &Disconnection) -> Result<u64, Problem> {
     timeout(WORKERS_TIMEOUT, state.shared.revocations.disconnect(disconnection)).await.map_err(|_| {
         problem(503, "busy", "The node is busy", "a worker has not responded in time; try again".to_owned())
     })
@@ -53,8 +74,8 @@ pub(super) async fn here(state: &AdminState, disconnection: &Disconnection) -> R
 /// Refuses a mistyped tenant or consumer, for which the call would succeed without any effect.
 fn checked(state: &AdminState, query: &DisconnectQuery) -> Result<Disconnection, Problem> {
     let snapshot = state.shared.snapshot();
-    let index = responses::find_tenant(&snapshot, &query.tenant)?;
-    let tenant = snapshot.policy.tenant(index).ok_or_else(problems::panicked)?;
+    let index = tenant_index(&snapshot, &query.tenant)?;
+    let tenant = snapshot.policy.tenant(index).ok_or_else(panicked)?;
     let find = |name: &str| {
         let consumer = tenant.gate.as_ref().and_then(|gate| gate.consumers.named(name));
         consumer.map(|consumer| consumer.name.clone()).ok_or_else(|| {
@@ -72,59 +93,34 @@ fn checked(state: &AdminState, query: &DisconnectQuery) -> Result<Disconnection,
 
 /// Every node can be an edge of the tenant. One that appears dead is called too, because it may only be cut off.
 async fn everywhere(state: &AdminState, disconnection: &Disconnection, token: Option<&str>) -> Disconnected {
-    let Disconnection { tenant, consumer } = disconnection;
-    let consumer = consumer.as_ref().map_or("", |consumer| consumer.as_str());
-    let call =
-        AdminCall { path: format!("{REMOTE_PREFIX}{tenant}/{consumer}"), token: token.map(str::to_owned) };
-    let snapshot = state.shared.snapshot();
-    let view = Arc::clone(&state.view.borrow());
-    let mut disconnected =
-        Disconnected { left_nodes: confirmation::left_nodes(state), ..Disconnected::default() };
-    let mut calls = Vec::new();
-    for member in view.members.values() {
-        let node = &member.announcement.node;
-        let is_gone = member.state() == MemberState::Left
-            || !member.alive && snapshot.policy.fleet.revoked.contains(node);
-        if *node != state.node && !is_gone {
-            let call = call.clone();
-            calls.push(async move { (node.clone(), at_peer(state, node, call).await) });
+    let mut disconnected = Disconnected { left_nodes: state.peers.left_nodes(), ..Disconnected::default() };
+    let call = &Disconnect(disconnection.clone());
+    let ask = |node: NodeName| async move {
+        if node == state.peers.node {
+            Ok(here(state, disconnection).await?)
+        } else {
+            state.peers.ask(&node, call, token).await
         }
+    };
+    let answers =
+        state.peers.ask_all(Audience::Fleet(Absent::CallDead), Pace::Limited, Deadline::PerCall, ask).await;
+    for (node, ended) in answers.replies {
+        disconnected.ended = disconnected.ended.saturating_add(ended);
+        disconnected.confirmed.push(node);
     }
-    let peers = stream::iter(calls).buffer_unordered(CALLS_MAX).collect::<Vec<_>>();
-    let (own, mut results) = tokio::join!(here(state, disconnection), peers);
-    results.push((state.node.clone(), own.map_err(|problem| problem.detail)));
-    results.sort();
-
-    for (node, result) in results {
-        match result {
-            Ok(ended) => {
-                disconnected.ended = disconnected.ended.saturating_add(ended);
-                disconnected.confirmed.push(node);
-            }
-            Err(error) => disconnected.unconfirmed.push(UnconfirmedDisconnect { node, error }),
-        }
+    for (node, error) in answers.missing {
+        let error = if error.is_unsupported() {
+            "its release cannot close connections; upgrade or restart it".to_owned()
+        } else {
+            error.to_string()
+        };
+        disconnected.unconfirmed.push(UnconfirmedDisconnect { node, error });
     }
+    let tenant = &disconnection.tenant;
     let unconfirmed = disconnected.unconfirmed.len();
     tracing::info!(%tenant, ended = disconnected.ended, unconfirmed, "operator has disconnected a tenant");
     disconnected
 }
 
-/// The error says why the node has not confirmed.
-async fn at_peer(state: &AdminState, node: &NodeName, call: AdminCall) -> Result<u64, String> {
-    let answer = remote::ask(state, node, call).await?;
-    match answer.status {
-        200 => {
-            serde_json::from_slice(&answer.body).map_err(|error| format!("its answer is invalid: {error}"))
-        }
-        // Earlier releases take an unknown path for a bad query.
-        400 => Err("its release cannot close connections; upgrade or restart it".to_owned()),
-        status => Err(serde_json::from_slice::<Problem>(&answer.body)
-            .map_or_else(|_| format!("it answered with status {status}"), |problem| problem.detail)),
-    }
-}
-
-const REMOTE_PREFIX: &str = "/v1/disconnect/";
-/// The number of calls to other nodes that are under way at once.
-const CALLS_MAX: usize = 32;
 /// Less than another node waits for the answer.
 const WORKERS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,19 +1,65 @@
 //! Drains and undrains this node, another node, or all nodes of a region.
 
+use std::sync::Arc;
+
 use axum::extract::Query;
 use axum::http::Uri;
 use graticule_gossip_core::{Member, NodeName};
 use graticule_node_api::{DrainQuery, Drained, Problem};
-use graticule_node_mesh::framing::AdminCall;
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Access, CallError, CallRouter, PeerCall};
 use graticule_node_mesh::shutdown::ShutdownInput;
 
-use super::{AdminState, confirmation, remote};
+use super::AdminState;
+
+struct Drain;
+
+struct Undrain;
+
+impl PeerCall for Drain {
+    type Reply = Drained;
+    const PREFIX: &'static str = "/v1/drain";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Operator)
+    }
+
+    fn encode(&self) -> String {
+        String::new()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        (arguments.is_empty() || arguments.starts_with('?')).then_some(Self)
+    }
+}
+
+impl PeerCall for Undrain {
+    type Reply = Drained;
+    const PREFIX: &'static str = "/v1/undrain";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Operator)
+    }
+
+    fn encode(&self) -> String {
+        String::new()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        (arguments.is_empty() || arguments.starts_with('?')).then_some(Self)
+    }
+}
+
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, _: Drain| Ok(here(state, ShutdownInput::Drain)));
+    router.add(state, async |state, _: Undrain| Ok(here(state, ShutdownInput::Undrain)));
+}
 
 /// Returns the command that a request path stands for.
-pub(super) fn input(path: &str) -> Option<ShutdownInput> {
+fn input(path: &str) -> Option<ShutdownInput> {
     match path {
-        DRAIN => Some(ShutdownInput::Drain),
-        UNDRAIN => Some(ShutdownInput::Undrain),
+        Drain::PREFIX => Some(ShutdownInput::Drain),
+        Undrain::PREFIX => Some(ShutdownInput::Undrain),
         _ => None,
     }
 }
@@ -31,13 +77,12 @@ pub(super) async fn answer(
     let mut results = Vec::new();
     let region = query.region.clone();
     let leaving = selected_nodes(state, query)?;
-    let dead_members = confirmation::dead_members(state);
+    let dead_members = state.peers.dead_members();
     for node in &leaving {
-        results.push(if *node == state.node {
+        results.push(if *node == state.peers.node {
             here(state, input)
         } else {
-            let call = AdminCall { path: uri.path().to_owned(), token: token.map(str::to_owned) };
-            send_to_node(state, node.clone(), call).await
+            send_to_node(state, node.clone(), input, token).await
         });
     }
     let last_success = results.iter_mut().rev().find(|result| result.error.is_none());
@@ -47,7 +92,7 @@ pub(super) async fn answer(
     for Member { announcement, .. } in dead_members {
         if region.as_ref() == Some(&announcement.region) && !leaving.contains(&announcement.node) {
             let warning =
-                Some(format!("`{}` does not get the order: {}", announcement.node, confirmation::DEAD));
+                Some(format!("`{}` does not get the order: {}", announcement.node, CallError::Dead));
             results.push(Drained { node: announcement.node, stage: None, error: None, warning });
         }
     }
@@ -55,33 +100,38 @@ pub(super) async fn answer(
 }
 
 /// Applies a command to this node, also for calls that another node has forwarded.
-pub(super) fn here(state: &AdminState, input: ShutdownInput) -> Drained {
+fn here(state: &AdminState, input: ShutdownInput) -> Drained {
     let error = state.drain_control.tell(input).err().map(|error| error.to_string());
     let label = state.drain_control.stage().label().to_owned();
-    Drained { node: state.node.clone(), stage: Some(label), error, warning: None }
+    Drained { node: state.peers.node.clone(), stage: Some(label), error, warning: None }
 }
 
-async fn send_to_node(state: &AdminState, node: NodeName, call: AdminCall) -> Drained {
-    let reply = remote::ask(state, &node, call).await;
-    let drained = reply.and_then(|answer| match answer.status {
-        200 => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
-        status => Err(serde_json::from_slice::<Problem>(&answer.body).map_or_else(
-            |_| format!("`{node}` answered with status {status}"),
-            |problem| format!("`{node}`: {}", problem.detail),
-        )),
-    });
-    drained.unwrap_or_else(|error| Drained { node, stage: None, error: Some(error), warning: None })
+async fn send_to_node(
+    state: &AdminState,
+    node: NodeName,
+    input: ShutdownInput,
+    token: Option<&str>,
+) -> Drained {
+    let reply = if input == ShutdownInput::Drain {
+        state.peers.ask(&node, &Drain, token).await
+    } else {
+        state.peers.ask(&node, &Undrain, token).await
+    };
+    reply.unwrap_or_else(|error| {
+        let error = if error.status().is_some() { format!("`{node}`: {error}") } else { error.to_string() };
+        Drained { node, stage: None, error: Some(error), warning: None }
+    })
 }
 
 /// Returns the nodes that a query selects. Of a region, these are the nodes that gossip considers alive.
 fn selected_nodes(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>, Problem> {
     let region = match (query.node, query.region) {
-        (None, None) => return Ok(vec![state.node.clone()]),
+        (None, None) => return Ok(vec![state.peers.node.clone()]),
         (Some(node), None) => return known(state, node).map(|node| vec![node]),
         (None, Some(region)) => region,
         (Some(_), Some(_)) => return Err(bad_query("`node` and `region` are both given")),
     };
-    let view = state.view.borrow();
+    let view = state.peers.view.borrow();
     let members = view.members.values().filter(|member| member.alive && member.announcement.region == region);
     let nodes: Vec<_> = members.map(|member| member.announcement.node.clone()).collect();
     if nodes.is_empty() {
@@ -96,7 +146,7 @@ fn selected_nodes(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>
 /// Returns a warning if the region of `leaving` has no other node that is alive and not draining. All
 /// nodes of `leaving` belong to one region.
 fn empty_region_warning(state: &AdminState, leaving: &[NodeName]) -> Option<String> {
-    let view = state.view.borrow();
+    let view = state.peers.view.borrow();
     let region = &view.member(leaving.first()?)?.announcement.region;
     let stays = |member: &Member| {
         let announcement = &member.announcement;
@@ -112,7 +162,7 @@ fn empty_region_warning(state: &AdminState, leaving: &[NodeName]) -> Option<Stri
 
 /// Returns `node` if gossip knows it, alive or not.
 pub(super) fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Problem> {
-    if node == state.node || state.view.borrow().member(&node).is_some() {
+    if node == state.peers.node || state.peers.view.borrow().member(&node).is_some() {
         return Ok(node);
     }
     let detail = format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
@@ -124,9 +174,6 @@ pub(super) fn bad_query(what: &str) -> Problem {
         format!("{what}; expected node=NODE, or region=REGION, or no parameter for the node that responds");
     super::problem(400, "bad-query", "Bad query", detail)
 }
-
-const DRAIN: &str = "/v1/drain";
-const UNDRAIN: &str = "/v1/undrain";
 
 #[cfg(test)]
 mod tests;

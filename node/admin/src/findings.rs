@@ -1,51 +1,19 @@
 //! Gathers this node's findings about itself and its backends.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::{Budget, Finding};
-use graticule_node_base::RegionIndex;
+use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_diagnosis::local::{self, Certificate, KeyOutside};
 use graticule_node_diagnosis::{SkewedClock, SpilledTenant, degraded_region, dialled_region};
-use graticule_node_policy::policy::{MisplacedKey, Tenant, TenantId, misplaced_keys};
+use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 use graticule_node_tls::certificates::Certificates;
-use graticule_node_tls::identity::Identity;
 
-use super::{AdminState, current_rules, models, name_servers, pools, portal, responses};
-
-/// The certificates that this node reads from files.
-#[derive(Debug, Default, Clone)]
-pub struct OwnCertificates {
-    pub mesh: Option<Identity>,
-    pub ingress: Option<Certificates>,
-    pub admin: Option<Certificates>,
-}
-
-impl OwnCertificates {
-    /// Returns the keys of these tenants' hosts that a node of the region `here` must not have. Takes a while with many
-    /// tenants or certificates.
-    pub fn misplaced_keys(&self, tenants: &[Arc<Tenant>], here: RegionIndex) -> Vec<MisplacedKey> {
-        misplaced_keys(tenants, here, || self.of_clients().flat_map(Certificates::held).collect())
-    }
-
-    /// Like [`misplaced_keys`](Self::misplaced_keys), without the platform's automatic wildcard. Its hosts with restricted
-    /// receiving have certificates of their own, and nothing is left to mend.
-    fn removable_keys(&self, tenants: &[Arc<Tenant>], here: RegionIndex) -> Vec<MisplacedKey> {
-        misplaced_keys(tenants, here, || self.of_clients().flat_map(Certificates::supplied).collect())
-    }
-
-    fn of_clients(&self) -> impl Iterator<Item = &Certificates> {
-        let Self { ingress, admin, .. } = self;
-        let admin = admin
-            .iter()
-            .filter(|admin| ingress.as_ref().is_none_or(|own| own.directory() != admin.directory()));
-        ingress.iter().chain(admin)
-    }
-}
+use super::{AdminState, models, name_servers, pools, responses, unconfirmed_rules};
 
 /// Takes a while with many tenants: call this on the background thread.
 pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
@@ -58,7 +26,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         .filter_map(|index| snapshot.policy.tenant(index))
         .filter(|tenant| tenant.served_in().contains(snapshot.here.region))
         .map(|tenant| tenant.id.to_string());
-    let mut findings = local::backends(state.region.as_str(), &pools, tenants_down.collect());
+    let mut findings = local::backends(state.peers.region.as_str(), &pools, tenants_down.collect());
     findings.extend(degraded_regions(&snapshot));
     findings.extend(snapshot.dials.iter().map(|(target, percent)| {
         dialled_region(target.region.as_str(), target.tenant.as_ref().map(TenantId::as_str), percent)
@@ -66,17 +34,18 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(local::certificates(certificates(state), now_s));
     findings.extend(
         state
+            .domains
             .acme
             .iter()
             .flat_map(|acme| local::domains(&graticule_node_acme::report(acme, |_| true).domains, now_s)),
     );
-    let misplaced = state.certificates.removable_keys(&snapshot.policy.tenants, snapshot.here.region);
+    let misplaced = state.domains.certificates.removable_keys(&snapshot.policy.tenants, snapshot.here.region);
     let keys = misplaced.into_iter().map(|key| KeyOutside {
         tenant: key.tenant.to_string(),
         host: key.host.to_string(),
         certificate: key.file,
     });
-    findings.extend(local::keys_outside(state.region.as_str(), &keys.collect::<Vec<_>>()));
+    findings.extend(local::keys_outside(state.peers.region.as_str(), &keys.collect::<Vec<_>>()));
     let directory = state.documents.path.join("").display().to_string();
     findings.extend(
         responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
@@ -87,21 +56,21 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
             status.fetched_s.map(|fetched_s| std::time::Duration::from_secs(now_s.saturating_sub(fetched_s)));
         Some(local::feed(name.as_str(), status.error.as_ref()?, age))
     }));
-    findings.extend(current_rules::finding(state));
+    findings.extend(unconfirmed_rules::finding(state));
     findings.extend(local::budgets(budgets));
     findings.extend(models::findings(
         &state.shared.models,
         &snapshot.policy,
-        state.region.as_str(),
+        state.peers.region.as_str(),
         state.clock.now(),
     ));
     findings.extend(name_servers::findings(state));
     findings.extend(firewall(state));
     findings.extend(state.webhooks.reports.findings(now_s));
-    findings.extend(portal::finding(state));
+    findings.extend(state.portal.finding());
     let evidence = state.shared.accounting.evidence.get();
     if evidence.is_some_and(|queue| queue.is_failing.load(Ordering::Relaxed)) {
-        findings.push(local::evidence(state.node.as_str(), state.region.as_str()));
+        findings.push(local::evidence(state.peers.node.as_str(), state.peers.region.as_str()));
     }
     findings.extend(clock(state));
     findings
@@ -127,7 +96,7 @@ fn clock(state: &AdminState) -> Option<Finding> {
     let skew = state.shared.time.skew()?;
     let rival = skew.is_tie.then(|| skew.reference.as_str());
     Some(
-        SkewedClock { node: state.node.as_str(), amount: skew.amount, is_ahead: skew.is_ahead, rival }
+        SkewedClock { node: state.peers.node.as_str(), amount: skew.amount, is_ahead: skew.is_ahead, rival }
             .finding(),
     )
 }
@@ -138,13 +107,18 @@ fn firewall(state: &AdminState) -> Option<Finding> {
     let faults =
         engines.iter().filter_map(|engine| Some(format!("{}: {}", engine.address, engine.health.fault()?)));
     let tenants = firewall.affected.load().all.iter().map(ToString::to_string).collect();
-    local::firewall(state.node.as_str(), state.region.as_str(), &faults.collect::<Vec<_>>(), tenants)
+    local::firewall(
+        state.peers.node.as_str(),
+        state.peers.region.as_str(),
+        &faults.collect::<Vec<_>>(),
+        tenants,
+    )
 }
 
 fn certificates(state: &AdminState) -> Vec<Certificate> {
-    let OwnCertificates { mesh, ingress, admin } = &state.certificates;
+    let OwnCertificates { mesh, ingress, admin } = &state.domains.certificates;
     let mut all = Vec::from_iter(mesh.as_ref().map(|identity| Certificate {
-        name: format!("certificate of node {}", state.node),
+        name: format!("certificate of node {}", state.peers.node),
         verifiers: "peers",
         expires_s: seconds(identity.not_after()),
     }));
@@ -155,7 +129,7 @@ fn certificates(state: &AdminState) -> Vec<Certificate> {
             expires_s: seconds(expires),
         }));
     }
-    all.extend(state.uploads.irreplaceable().into_iter().map(|(tenant, expires_s)| Certificate {
+    all.extend(state.domains.uploads.irreplaceable().into_iter().map(|(tenant, expires_s)| Certificate {
         name: format!("uploaded certificate of tenant {tenant}"),
         verifiers: "clients",
         expires_s,

@@ -60,7 +60,7 @@ pub(super) async fn rates_are_known(state: &AdminState, status: &Arc<FleetList>,
 
 /// Returns the nodes that a query selects.
 fn leaving(state: &AdminState, query: &ForecastQuery) -> Result<BTreeSet<NodeName>, Problem> {
-    let view = state.view.borrow();
+    let view = state.peers.view.borrow();
     let mut leaving = BTreeSet::new();
     for name in names(query.nodes.as_deref()) {
         let member = name.parse().ok().and_then(|name: NodeName| view.members.get_key_value(&name));
@@ -76,7 +76,7 @@ fn leaving(state: &AdminState, query: &ForecastQuery) -> Result<BTreeSet<NodeNam
         leaving.extend(nodes.into_iter().map(|announcement| announcement.node.clone()));
     }
     if query.nodes.is_none() && query.regions.is_none() {
-        leaving.insert(state.node.clone());
+        leaving.insert(state.peers.node.clone());
     }
     Ok(leaving)
 }
@@ -99,7 +99,7 @@ fn estimate(
     let snapshot = state.shared.snapshot();
     let answering = status.iter().filter(|status| status.item.error.is_none());
     let status: BTreeMap<_, _> = answering.map(|status| (&status.reporter, &status.item)).collect();
-    let nodes = nodes_by_region(&snapshot, &state.view.borrow(), leaving, &status);
+    let nodes = nodes_by_region(&snapshot, &state.peers.view.borrow(), leaving, &status);
     let served: Vec<_> = traffic.iter().filter_map(|traffic| served(&snapshot, traffic)).collect();
     let exhausted: BTreeSet<_> = snapshot.pools.exhausted().collect();
     let has_backend = |tenant: TenantIndex, region: RegionIndex| {

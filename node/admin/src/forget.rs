@@ -8,14 +8,17 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
-use graticule_gossip_core::{MemberState, NodeName, View};
+use graticule_gossip_core::{MemberState, MeshName, NodeName, View};
 use graticule_node_api::{ForgetQuery, Forgotten, Problem, UnconfirmedForget};
-use graticule_node_mesh::framing::AdminCall;
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{
+    Access, Audience, CallRefusal, CallRouter, Deadline, Pace, PeerCall,
+};
+use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_mesh::roster::Roster;
 
-use super::{AdminState, access, problem, problems, remote};
+use super::{AdminState, problem, problems};
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
@@ -26,11 +29,11 @@ pub(super) async fn post(
         if headers.contains_key(header::ORIGIN) {
             return Err(problems::by_a_page());
         }
-        let view = Arc::clone(&state.view.borrow());
+        let view = Arc::clone(&state.peers.view.borrow());
         let nodes = selected(&state, &view, problems::parameters(query)?)?;
         tracing::info!(nodes = ?nodes.iter().map(NodeName::as_str).collect::<Vec<_>>(), "operator has forgotten nodes");
         here(&state, &state.members.roster().forgetting(&nodes)).await?;
-        Ok(at_peers(&state, &view, nodes, access::bearer(&headers)).await)
+        Ok(at_peers(&state, &view, nodes, bearer(&headers)).await)
     };
     match forgetting.await {
         Ok(result) if result.is_complete() => Json(result).into_response(),
@@ -39,13 +42,41 @@ pub(super) async fn post(
     }
 }
 
-/// Returns the order in the path of another node's call, if it is such a call.
-pub(super) fn remote_order(state: &AdminState, path: &str) -> Option<Roster> {
-    Roster::parse(path.strip_prefix(REMOTE_PREFIX)?, state.members.mesh()).ok()
+/// Has a node merge and save a roster with the forgotten nodes.
+struct ForgetOrder {
+    mesh: MeshName,
+    roster: Roster,
+}
+
+impl PeerCall for ForgetOrder {
+    type Reply = ();
+    const PREFIX: &'static str = "/v1/forget-order/";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Operator)
+    }
+
+    fn encode(&self) -> String {
+        self.roster.text(&self.mesh)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let mesh = arguments.lines().next()?.rsplit(' ').next()?.parse().ok()?;
+        Some(Self { roster: Roster::parse(arguments, &mesh).ok()?, mesh })
+    }
+}
+
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, order: ForgetOrder| {
+        if order.mesh != *state.members.mesh() {
+            return Err(CallRefusal::unknown_call());
+        }
+        Ok(here(state, &order.roster).await?)
+    });
 }
 
 /// Applies and saves an order on this node.
-pub(super) async fn here(state: &AdminState, order: &Roster) -> Result<(), Problem> {
+async fn here(state: &AdminState, order: &Roster) -> Result<(), Problem> {
     state.members.merge(order);
     state.members.save().await.map_err(|error| {
         problem(
@@ -97,23 +128,38 @@ fn selected(state: &AdminState, view: &View, query: ForgetQuery) -> Result<Vec<N
 
 async fn at_peers(state: &AdminState, view: &View, nodes: Vec<NodeName>, token: Option<&str>) -> Forgotten {
     let roster = state.members.roster();
-    let mut errors = BTreeMap::from([(state.node.clone(), None)]);
-    let mut calls = Vec::new();
+    let mut errors = BTreeMap::from([(state.peers.node.clone(), None)]);
+    let mut live = Vec::new();
     for (peer, member) in &view.members {
-        if *peer == state.node || nodes.contains(peer) || member.state() == MemberState::Left {
+        if *peer == state.peers.node || nodes.contains(peer) || member.state() == MemberState::Left {
             continue;
         }
         if !member.alive {
             errors.insert(peer.clone(), Some("it is down, and learns it when it is back".to_owned()));
             continue;
         }
-        for part in nodes.chunks(NODES_PER_CALL_MAX) {
-            calls.push(at_peer(state, peer.clone(), &roster, part, token));
-        }
+        live.push(peer.clone());
     }
-    for (peer, result) in stream::iter(calls).buffer_unordered(CALLS_MAX).collect::<Vec<_>>().await {
-        let error = errors.entry(peer).or_default();
-        *error = error.take().or(result.err());
+    let order = |part: &[NodeName]| ForgetOrder {
+        mesh: state.members.mesh().clone(),
+        roster: roster.forgetting(part),
+    };
+    let orders = &nodes.chunks(NODES_PER_CALL_MAX).map(order).collect::<Vec<_>>();
+    let ask = |peer: NodeName| async move {
+        for order in orders {
+            state.peers.ask(&peer, order, token).await?;
+        }
+        Ok(())
+    };
+    let answers = state.peers.ask_all(Audience::Nodes(live), Pace::Limited, Deadline::PerCall, ask).await;
+    errors.extend(answers.replies.into_iter().map(|(peer, ())| (peer, None)));
+    for (peer, error) in answers.missing {
+        let error = if error.is_unsupported() {
+            "its release forgets a node only by itself, after 15 minutes".to_owned()
+        } else {
+            error.to_string()
+        };
+        errors.insert(peer, Some(error));
     }
 
     let is_lost =
@@ -139,29 +185,5 @@ fn voters(state: &AdminState, nodes: &[NodeName]) -> Vec<NodeName> {
     nodes.iter().filter(votes).cloned().collect()
 }
 
-/// Has `peer` forget `nodes`. The error says why it has not confirmed.
-async fn at_peer(
-    state: &AdminState,
-    peer: NodeName,
-    roster: &Roster,
-    nodes: &[NodeName],
-    token: Option<&str>,
-) -> (NodeName, Result<(), String>) {
-    let order = roster.forgetting(nodes).text(state.members.mesh());
-    let call = AdminCall { path: format!("{REMOTE_PREFIX}{order}"), token: token.map(str::to_owned) };
-    let result = remote::ask(state, &peer, call).await.and_then(|answer| match answer.status {
-        200 => Ok(()),
-        // Earlier releases take an unknown path for a bad query.
-        400 => Err("its release forgets a node only by itself, after 15 minutes".to_owned()),
-        status => Err(serde_json::from_slice::<Problem>(&answer.body)
-            .map_or_else(|_| format!("it answered with status {status}"), |problem| problem.detail)),
-    });
-    (peer, result)
-}
-
-/// Followed by the text of a roster with the forgotten nodes.
-const REMOTE_PREFIX: &str = "/v1/forget-order/";
 /// Their entries must fit into the path of one call between nodes.
 const NODES_PER_CALL_MAX: usize = 8;
-/// The number of calls to other nodes that are under way at once.
-const CALLS_MAX: usize = 32;

@@ -9,12 +9,11 @@ use axum::extract::{Query, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
+use graticule_node_control::tokens::bearer;
 use graticule_node_telemetry::metrics::Exposition;
 
 use super::problems::{by_a_page, in_background, parameters, problem};
-use super::{
-    AdminState, access, drain as leave, events, forecast as forecasts, lists, responses, why as explain,
-};
+use super::{AdminState, drain as leave, events, forecast as forecasts, lists, responses, why as explain};
 
 pub(super) async fn health(State(state): State<Arc<AdminState>>) -> Json<api::Health> {
     Json(responses::health(&state))
@@ -68,7 +67,7 @@ pub(super) async fn watch(
     let watched = parameters(query).and_then(|mut query| {
         // A browser that reconnects repeats the query with its old position.
         query.after = last_event.map(str::to_owned).or(query.after);
-        lists::watch(&state, &query, access::bearer(&headers))
+        lists::watch(&state, &query, bearer(&headers))
     });
     watched.unwrap_or_else(problem)
 }
@@ -78,13 +77,12 @@ pub(super) async fn forecast(
     headers: HeaderMap,
     query: Result<Query<api::ForecastQuery>, QueryRejection>,
 ) -> Response {
-    let forecast = async { forecasts::answer(&state, &parameters(query)?, access::bearer(&headers)).await };
+    let forecast = async { forecasts::answer(&state, &parameters(query)?, bearer(&headers)).await };
     forecast.await.map_or_else(problem, |forecast| Json(forecast).into_response())
 }
 
 pub(super) async fn problems(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
-    let list =
-        state.fleet_lists.open(&state, lists::ListKey::whole(api::List::Problems), access::bearer(&headers));
+    let list = state.fleet_lists.open(&state, lists::ListKey::whole(api::List::Problems), bearer(&headers));
     let _ = list.rounds().wait_for(|rounds| *rounds > 0).await;
     in_background(state, move |_| {
         let mut findings: Vec<api::Finding> = list.items();
@@ -99,8 +97,7 @@ pub(super) async fn budgets(
     headers: HeaderMap,
     query: Result<Query<api::BudgetQuery>, QueryRejection>,
 ) -> Response {
-    let collected =
-        async { super::budgets::collect(&state, parameters(query)?, access::bearer(&headers)).await };
+    let collected = async { super::budgets::collect(&state, parameters(query)?, bearer(&headers)).await };
     match collected.await {
         Ok(list) => {
             in_background(state, move |_| Json(list.items::<api::Reported<api::Budget>>()).into_response())
@@ -111,7 +108,7 @@ pub(super) async fn budgets(
 }
 
 pub(super) async fn session(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Json<api::Session> {
-    Json(state.access.session(access::bearer(&headers)))
+    Json(state.access.session(bearer(&headers)))
 }
 
 pub(super) async fn openapi() -> Json<&'static serde_json::Value> {
@@ -137,9 +134,7 @@ pub(super) async fn why(
 ) -> Response {
     let outcome = match query {
         Err(rejection) => Err(explain::bad_query(&super::rejection_reason(&rejection))),
-        Ok(Query(query)) => {
-            explain::answer(&state, &query, &raw.unwrap_or_default(), access::bearer(&headers)).await
-        }
+        Ok(Query(query)) => explain::answer(&state, &query, &raw.unwrap_or_default(), bearer(&headers)).await,
     };
     outcome.map_or_else(problem, |why| Json(why).into_response())
 }
@@ -148,7 +143,7 @@ pub(super) async fn drain(State(state): State<Arc<AdminState>>, headers: HeaderM
     if headers.contains_key(header::ORIGIN) {
         return problem(by_a_page());
     }
-    leave::answer(&state, &uri, access::bearer(&headers))
+    leave::answer(&state, &uri, bearer(&headers))
         .await
         .map_or_else(problem, |drained| Json(drained).into_response())
 }

@@ -9,19 +9,24 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use graticule_node_api::{Problem, UnconfirmedNode, history as api};
-use graticule_node_base::signer_key::SignerKey;
+use graticule_node_api::history::{self as api, UseQuery};
+use graticule_node_api::{Problem, UnconfirmedNode};
 use graticule_node_consensus::history::{
     Change, ChangeRecord, ChangeState, Contents, DocumentPath, DocumentVersions, Entry, Halt, PartialVersion,
     RecoveryProof, Request, Response as Reply, Revision, SignedDocument, SubmitError,
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
+use graticule_node_control::problems::{bad_query, no_history, panicked};
+use graticule_node_control::{history_position, history_use};
+use graticule_node_tenant_api::long_bodies;
+use graticule_node_tenant_api::texts::{document_texts, signer_name};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::problems::{bad_query, by_a_page, in_background, no_history, panicked, parameters, problem};
+use super::AdminState;
+use super::problems::{by_a_page, in_background, parameters, problem};
 use super::requirement::Requirement;
-use super::{AdminState, confirmation, history_position, long_bodies};
 
 pub(super) async fn overview(
     State(state): State<Arc<AdminState>>,
@@ -80,10 +85,6 @@ fn voter_names(history: &HistoryState) -> Vec<String> {
 /// Returns the latest changes, the newest first.
 pub(super) fn changes(state: &HistoryState) -> Vec<api::HistoryChange> {
     state.catalogue.changes().rev().map(|change| shown_change(change, state)).collect()
-}
-
-fn signer_name(state: &HistoryState, key: &SignerKey) -> String {
-    state.rights.as_ref().map_or_else(|| key.to_string(), |rights| rights.name(key))
 }
 
 fn shown_change(change: &ChangeRecord, history: &HistoryState) -> api::HistoryChange {
@@ -163,24 +164,6 @@ pub(super) async fn texts(
         Json(document_texts(&history, &path)).into_response()
     })
     .await
-}
-
-/// Returns the texts of a document, the newest first.
-pub(super) fn document_texts(history: &HistoryState, path: &DocumentPath) -> api::DocumentTexts {
-    let texts = history.catalogue.texts(path).into_iter().rev().map(|kept| api::DocumentText {
-        version: kept.version,
-        text: kept.contents.map(|contents| contents.to_text()),
-        signer: signer_name(history, &kept.key),
-        change: kept.origin.as_ref().map(|origin| origin.change),
-        accepted_ms: kept.origin.as_ref().map(|origin| origin.accepted_ms),
-        note: kept.origin.map(|origin| origin.note).unwrap_or_default(),
-    });
-    let texts: Vec<_> = texts.collect();
-    // Finished changes are forgotten in the order in which they were accepted.
-    let oldest = history.catalogue.changes().find(|change| !change.state.is_rolling());
-    let has_undated = texts.iter().any(|text| text.accepted_ms.is_none());
-    let undated_before_ms = if has_undated { oldest.map(|change| change.accepted_ms) } else { None };
-    api::DocumentTexts { path: path.to_string(), texts, undated_before_ms }
 }
 
 pub(super) async fn found(
@@ -284,7 +267,7 @@ async fn read_large<T: DeserializeOwned + 'static, U: Send + 'static>(
 ) -> Result<U, Problem> {
     let body = long_bodies::read(body, BODY_BYTES_MAX).await?;
     let converted = state.background.run(move || read(&body).and_then(convert)).await;
-    converted.ok_or_else(super::problems::panicked)?
+    converted.ok_or_else(panicked)?
 }
 
 fn signed_change(new: api::NewChange) -> Result<Change, Problem> {
@@ -336,8 +319,7 @@ async fn respond(state: &AdminState, requirement: Requirement, index: Result<u64
             Requirement::Nothing => None,
             _ => Some(confirm(state, history, index, requirement == Requirement::All).await?),
         };
-        let left_nodes =
-            if unconfirmed_nodes.is_some() { confirmation::left_nodes(state) } else { Vec::new() };
+        let left_nodes = if unconfirmed_nodes.is_some() { state.peers.left_nodes() } else { Vec::new() };
         Ok(Json(api::Committed { index, unconfirmed_nodes, left_nodes }).into_response())
     };
     confirming.await.unwrap_or_else(problem)
@@ -356,20 +338,32 @@ async fn confirm(
     let is_ready =
         |known: &HistoryState| known.catalogue.index() >= index && !(requires_all && is_rolling(known));
     let (rollout_time, time) = if requires_all {
-        (ROLLOUT_WAIT_MAX, confirmation::WAIT_MAX)
+        (ROLLOUT_WAIT_MAX, CONFIRMATION_TIME_MAX)
     } else {
         (BRIEF_WAIT_MAX, BRIEF_WAIT_MAX)
     };
     let _ = timeout(rollout_time, history.until(is_ready)).await;
     match history.state().catalogue.change_at(index).map(|change| &change.state) {
-        Some(ChangeState::Rolling { .. }) => return Ok(confirmation::during_rollout(state)),
+        Some(ChangeState::Rolling { .. }) => return Ok(state.peers.during_rollout()),
         Some(ChangeState::RolledBack { reason } | ChangeState::Halted { reason, .. }) if requires_all => {
             let detail = format!("change {index} has not reached all nodes: {reason}");
             return Err(super::problem(409, "rollout-failed", "Rollout failed", detail));
         }
         _ => {}
     }
-    Ok(history_position::unconfirmed_nodes(state, history, index, time).await)
+    Ok(history_position::unconfirmed_nodes(&state.peers, history, index, time).await)
+}
+
+pub(super) async fn using_nodes(
+    State(state): State<Arc<AdminState>>,
+    query: Result<Query<UseQuery>, QueryRejection>,
+) -> Response {
+    let asking = async {
+        let index = parameters(query)?.change.map(|change| change.parse::<u64>()).transpose();
+        let index = index.map_err(|_| bad_query("expected change=NUMBER"))?;
+        Ok::<_, Problem>(history_use::using_nodes(&state.peers, state.history.as_ref(), index).await)
+    };
+    asking.await.map_or_else(problem, |nodes| Json(nodes).into_response())
 }
 
 pub(super) async fn unconfirmed(
@@ -379,8 +373,9 @@ pub(super) async fn unconfirmed(
     let asking = async {
         let history = state.history.as_ref().ok_or_else(no_history)?;
         let index = parameters(query)?.index.unwrap_or_else(|| history.state().catalogue.index());
-        let nodes = history_position::unconfirmed_nodes(&state, history, index, UNCONFIRMED_WAIT_MAX).await;
-        let left_nodes = confirmation::left_nodes(&state);
+        let nodes =
+            history_position::unconfirmed_nodes(&state.peers, history, index, UNCONFIRMED_WAIT_MAX).await;
+        let left_nodes = state.peers.left_nodes();
         Ok(Json(api::Committed { index, unconfirmed_nodes: Some(nodes), left_nodes }).into_response())
     };
     asking.await.unwrap_or_else(problem)

@@ -1,46 +1,46 @@
-//! The admin API, which serves the node's state as JSON to operators and other nodes; also the tenant API and [`telemetry`].
+//! The admin API, which serves the node's state as JSON to operators and other nodes.
 
 use std::error::Error;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::routing::{MethodRouter, get, post};
-use graticule_gossip_core::{NodeName, RegionName, View};
-use graticule_node_acme::{Acme, Uploads};
-use graticule_node_api::{Problem, Route};
-use graticule_node_calls::CallLog;
+use futures_util::future::LocalBoxFuture;
+use graticule_node_api::Route;
+use graticule_node_cache_purge::Purger;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::members::MemberStore;
+use graticule_node_control::peer_calls::Peers;
+use graticule_node_control::problems::problem;
+use graticule_node_control::service::supervise;
 use graticule_node_control::usage::UsageLog;
-use graticule_node_dns::NameServer;
-use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
-use graticule_node_mesh::mesh::TunnelStatus;
-use graticule_node_runtime::task::Background;
-use graticule_node_runtime::world::{Clock, Listener};
+use graticule_node_evidence::reports::Evidence;
+use graticule_node_export::ProblemMetrics;
+use graticule_node_portal::PortalServer;
+use graticule_node_runtime::task::{Background, Task, Threads};
+use graticule_node_runtime::world::{Clock, Listener, World};
 use graticule_node_state::{DrainControl, NodeState};
-use graticule_node_tls::identity::PeerIdentity;
+use graticule_node_tenant_api::TenantApiState;
+use graticule_node_tenant_api::served_domains::ServedDomains;
+use graticule_node_webhooks::Webhooks;
 use rustls::ServerConfig;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::Semaphore;
 
 mod access;
 mod acme_accounts;
-mod applications;
 mod backend_probes;
 mod budget_states;
 mod budgets;
-mod calls;
-mod confirmation;
 mod connection_slots;
 mod cordon;
-mod current_rules;
 mod demand;
 mod disconnect;
 mod domains;
 mod drain;
-mod eraser;
 mod event_stream;
 mod events;
 mod evidence;
@@ -49,37 +49,26 @@ mod forecast;
 mod forget;
 mod handlers;
 mod history;
-mod history_position;
-mod history_use;
 mod host;
-mod key_uses;
 mod lists;
-mod long_bodies;
 mod metrics_page;
-mod missing_endpoints;
 mod models;
 mod name_servers;
 mod paced;
 mod peer_calls;
 mod pools;
-mod portal;
-mod portal_origin;
-mod portal_secrets;
-mod problem_metrics;
 mod problems;
 mod purge;
 mod quotas;
-mod regional;
-mod remote;
 mod requirement;
 mod responses;
 mod server;
 mod starts;
 mod survey;
 mod symptoms;
-pub mod telemetry;
 mod tenant_text;
 mod tenants;
+mod unconfirmed_rules;
 mod usage;
 mod waf_blocks;
 mod webhooks;
@@ -90,25 +79,16 @@ mod why_pool;
 mod why_portal;
 mod why_url;
 
-pub use access::Access;
-pub use applications::NameStore;
+pub use access::ApiAccess;
 pub use events::Subscribers;
-pub use evidence::{Evidence, key_source};
-pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 pub use name_servers::DelegationCheck;
-pub use portal::{PortalServer, serve_portals};
-pub use portal_secrets::portal_warnings;
-pub use problem_metrics::ProblemMetrics;
-pub use purge::{MissedPurgeStore, PurgeRetries};
+pub use peer_calls::call_router;
 use server::{LIMITS, Server};
 pub use starts::StartLog;
 pub use survey::SourceReader;
-pub use symptoms::SymptomFile;
 pub use tenant_text::DocumentDirectory;
-pub use tenants::TenantPublisher;
-pub use webhooks::{WebhookReports, Webhooks, send_webhooks, webhook_faults};
 
 /// The state that the admin server serves.
 #[derive(Debug)]
@@ -119,40 +99,27 @@ pub struct AdminState {
     pub drain_control: Arc<DrainControl>,
     pub cordons: Arc<CordonStore>,
     pub members: Arc<MemberStore>,
-    /// The members of the mesh, including lost ones.
-    pub view: watch::Receiver<Arc<View>>,
-    /// The peers that control tunnels are kept to.
-    pub tunnels: watch::Receiver<Arc<Vec<TunnelStatus>>>,
-    /// Carries calls to other nodes.
-    pub remote: mpsc::Sender<RemoteCall>,
-    pub node: NodeName,
-    /// The region in this node's certificate.
-    pub region: RegionName,
+    pub peers: Peers,
     pub clock: Arc<dyn Clock>,
     /// The resolver and network with which DNS records are checked.
-    pub world: graticule_node_runtime::world::World,
+    pub world: World,
     /// The address of the HTTP listener.
     pub http: SocketAddr,
     /// The address of the HTTPS listener, if there is one.
     pub https: Option<SocketAddr>,
     /// The address of the HTTP/3 listener, if there is one.
     pub http3: Option<SocketAddr>,
-    pub certificates: OwnCertificates,
     pub documents: DocumentDirectory,
     /// Renders the metrics for Prometheus.
     pub metrics: MetricsPage,
     pub problem_metrics: Arc<ProblemMetrics>,
     pub starts: Arc<StartLog>,
-    pub symptom_file: SymptomFile,
     /// Set on a name server that resolvers can reach, which checks all of them.
     pub delegation: Option<DelegationCheck>,
     pub source_reader: SourceReader,
     /// Authorizes callers and limits their rate.
-    pub access: Arc<Access>,
+    pub access: Arc<ApiAccess>,
     pub subscribers: Arc<Subscribers>,
-    pub purge_retries: Arc<PurgeRetries>,
-    pub missed_purges: MissedPurgeStore,
-    pub portal_names: NameStore,
     /// Lists of this node's own state.
     pub own_lists: Arc<OwnLists>,
     /// Lists that are collected from the whole fleet.
@@ -163,33 +130,34 @@ pub struct AdminState {
     pub background: Arc<Background>,
     /// The history of the fleet's documents, if this node takes part in it.
     pub history: Option<HistoryHandle>,
-    /// Signs and publishes for the tenant API, if this node has a key for that.
-    pub tenant_publisher: Option<TenantPublisher>,
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
-    /// The call log, if it is enabled or has left files.
-    pub calls: Option<Arc<CallLog>>,
-    /// The evidence of residency, if it is enabled.
-    pub evidence: Option<Evidence>,
-    pub webhooks: Webhooks,
-    pub portal: PortalServer,
-    /// The automatic certificates, if they are enabled.
-    pub acme: Option<Arc<Acme>>,
-    /// The certificates that tenants have uploaded.
-    pub uploads: Arc<Uploads>,
-    pub name_server: Arc<NameServer>,
+    pub tenants: Arc<TenantApiState>,
+    pub domains: Arc<ServedDomains>,
+    pub purger: Arc<Purger>,
+    pub evidence: Arc<Evidence>,
+    pub webhooks: Arc<Webhooks>,
+    pub portal: Arc<PortalServer>,
 }
 
-/// An admin call that is sent to another node.
+/// What the services need that observe this node for its lists.
 #[derive(Debug)]
-pub struct RemoteCall {
-    /// The node that the call is for.
-    pub node: NodeName,
-    pub call: AdminCall,
-    /// Whether another node of its region may forward the call, if there is no tunnel to it.
-    pub may_pass_on: bool,
-    /// Receives the response, or the reason why there is none.
-    pub answer: oneshot::Sender<Result<AdminAnswer, String>>,
+struct Observer {
+    shared: Arc<NodeState>,
+    world: World,
+    background: Arc<Background>,
+    own_lists: Arc<OwnLists>,
+}
+
+impl AdminState {
+    fn observer(&self) -> Arc<Observer> {
+        Arc::new(Observer {
+            shared: Arc::clone(&self.shared),
+            world: self.world.clone(),
+            background: Arc::clone(&self.background),
+            own_lists: Arc::clone(&self.own_lists),
+        })
+    }
 }
 
 /// Returns the semaphore that limits the number of clients that watch lists.
@@ -198,43 +166,37 @@ pub fn watchers() -> Arc<Semaphore> {
 }
 
 /// Serves the admin API until the future is dropped, with TLS if `tls` is set.
-pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, state: Arc<AdminState>) {
-    let server = Server::new(router(Arc::clone(&state)), tls, LIMITS);
-    tokio::join!(
-        server.serve(listener),
-        tenants::publish(&state),
-        Box::pin(key_uses::keep(&state)),
-        Box::pin(applications::keep(&state)),
-        Box::pin(current_rules::confirm(&state)),
-        Box::pin(missing_endpoints::follow(&state)),
-        lists::sample_rates(&state),
-        Box::pin(lists::export_problems(&state)),
-        Box::pin(symptoms::keep(&state)),
-        Box::pin(eraser::run(&state)),
-        Box::pin(backend_probes::notice_repairs(&state)),
-        Box::pin(name_servers::check_delegation(&state)),
-        Box::pin(purge::complete(&state))
-    );
+pub fn serve(
+    listener: Box<dyn Listener>,
+    tls: Option<Arc<ServerConfig>>,
+    state: Arc<AdminState>,
+) -> LocalBoxFuture<'static, ()> {
+    Box::pin(async move { Server::new(router(state), tls, LIMITS).serve(listener).await })
+}
+
+/// Starts the services that observe what the lists and problems show. `data` is the data directory.
+pub fn start_observers(state: &Arc<AdminState>, data: PathBuf, threads: Threads) -> Vec<Task> {
+    let mut tasks = vec![
+        supervise("rates", state.observer(), lists::sample_rates),
+        supervise("problem metrics", Arc::clone(state), lists::export_problems),
+        supervise("symptoms", state.observer(), async move |observer| {
+            symptoms::keep(observer, &data, threads).await
+        }),
+        supervise("backend probes", state.observer(), backend_probes::notice_repairs),
+    ];
+    if let Some(check) = state.delegation.clone() {
+        tasks.push(supervise("delegation", state.observer(), async move |observer| {
+            name_servers::check_delegation(observer, &check).await
+        }));
+    }
+    tasks
 }
 
 /// Serves only the metrics, to every caller, until the future is dropped.
-pub async fn serve_metrics(listener: Box<dyn Listener>, state: Arc<AdminState>) {
+pub fn serve_metrics(listener: Box<dyn Listener>, state: Arc<AdminState>) -> LocalBoxFuture<'static, ()> {
     let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard_metrics);
     let router = Router::new().route(Route::Metrics.path(), handler(Route::Metrics)).layer(guard);
-    Server::new(router.with_state(state), None, LIMITS).serve(listener).await;
-}
-
-/// Responds to a call that has arrived on the tunnel to `peer`. Some of a tenant's data is only for certain regions.
-pub async fn answer_peer(state: Arc<AdminState>, peer: PeerIdentity, call: AdminCall) -> AdminAnswer {
-    match peer_calls::refusal_by_region(&state, &peer, &call) {
-        Some(refusal) => refusal,
-        None => answer_remote(state, call).await,
-    }
-}
-
-/// Responds to a call from another node. A call for a third node is forwarded to it once.
-pub async fn answer_remote(state: Arc<AdminState>, call: AdminCall) -> AdminAnswer {
-    peer_calls::answer(&state, call).await
+    Box::pin(Server::new(router.with_state(state), None, LIMITS).serve(listener))
 }
 
 fn router(state: Arc<AdminState>) -> Router {
@@ -280,8 +242,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::UsageAcknowledge => post(usage::acknowledge),
         Route::EvidenceCheckpoint => get(evidence::checkpoint),
         Route::EvidenceReport => get(evidence::report),
-        Route::Webhooks => get(webhooks::calls::get),
-        Route::WebhookTest => post(webhooks::calls::post_test),
+        Route::Webhooks => get(webhooks::get),
+        Route::WebhookTest => post(webhooks::post_test),
         Route::Session => get(handlers::session),
         Route::Drain | Route::Undrain => post(handlers::drain),
         Route::Cordon | Route::Uncordon | Route::Dial => post(cordon::post),
@@ -289,7 +251,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::History => get(history::overview),
         Route::HistoryDocuments => get(history::documents),
         Route::HistoryTexts => get(history::texts),
-        Route::HistoryUse => get(history_use::get),
+        Route::HistoryUse => get(history::using_nodes),
         Route::HistoryUnconfirmed => get(history::unconfirmed),
         Route::HistoryFound => post(history::found),
         Route::HistoryRecover => post(history::recover),
@@ -304,10 +266,6 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
 /// Returns why a query was rejected, without the prefix of axum's own message.
 fn rejection_reason(query: &QueryRejection) -> String {
     query.source().map_or_else(|| "the query cannot be read".to_owned(), ToString::to_string)
-}
-
-fn problem(status: u16, kind: &str, title: &str, detail: String) -> Problem {
-    Problem { r#type: format!("urn:graticule:admin:{kind}"), title: title.to_owned(), status, detail }
 }
 
 #[cfg(test)]

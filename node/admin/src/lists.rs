@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_control::peer_calls::CallRouter;
 
 use super::AdminState;
 
@@ -26,15 +26,8 @@ pub(super) use rates::sample_rates;
 pub use registry::FleetLists;
 pub(super) use subscription::{WATCHERS_MAX, watch};
 
-/// Returns whether a call from another node is for the metric of problems, and so needs no token.
-pub(super) fn is_for_metrics(path: &str) -> bool {
-    path == export::SERIES_PATH || report::is_for_metrics(path)
-}
-
-/// Responds to a call from another node. Returns `None` if the call is not for a list.
-pub(super) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
-    if path == export::SERIES_PATH {
-        return Some(export::answer_remote(state).await);
-    }
-    report::answer_remote(state, path).await
+/// Lets other nodes read the lists of this one.
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, export::answer_peer);
+    router.add(state, report::answer_peer);
 }

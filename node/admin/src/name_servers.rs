@@ -13,16 +13,16 @@ use graticule_node_policy::policy::{Receiving, Tenant};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::AdminState;
+use super::{AdminState, Observer};
 
 /// The problem that the last check of the delegation has found.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct DelegationCheck(watch::Sender<Option<Finding>>);
 
 /// Takes a while with many tenants: call this on the background thread.
 pub(super) fn findings(state: &AdminState) -> impl Iterator<Item = Finding> {
-    let own = fault(&state.name_server)
-        .map(|fault| local::name_server(state.node.as_str(), state.region.as_str(), fault));
+    let own = fault(&state.domains.name_server)
+        .map(|fault| local::name_server(state.peers.node.as_str(), state.peers.region.as_str(), fault));
     own.into_iter().chain(state.delegation.as_ref().and_then(|check| check.0.borrow().clone()))
 }
 
@@ -51,16 +51,15 @@ fn fault(state: &NameServer) -> Option<NameServerFault> {
     (!tenants.is_empty()).then_some(NameServerFault::NoAddresses(tenants))
 }
 
-/// Checks the delegation and all name servers until the future is dropped, if this node is to.
-pub(super) async fn check_delegation(state: &AdminState) {
-    let Some(DelegationCheck(found)) = &state.delegation else { return };
-    state.own_lists.until_findings_are_read().await;
+/// Checks the delegation and all name servers until the future is dropped.
+pub(super) async fn check_delegation(observer: &Observer, DelegationCheck(found): &DelegationCheck) {
+    observer.own_lists.until_findings_are_read().await;
     loop {
-        let policy = Arc::clone(&state.shared.snapshot().policy);
+        let policy = Arc::clone(&observer.shared.snapshot().policy);
         let mut zone =
-            state.background.run(move || describe_zone(&policy, |_, _| false, |_| false)).await.flatten();
+            observer.background.run(move || describe_zone(&policy, |_, _| false, |_| false)).await.flatten();
         if let Some(zone) = &mut zone {
-            Box::pin(check_zone(&state.world, zone, false)).await;
+            Box::pin(check_zone(&observer.world, zone, false)).await;
         }
         found.send_replace(zone.and_then(|zone| local::delegation(&zone.name, &zone.problems)));
         sleep(CHECK_INTERVAL).await;

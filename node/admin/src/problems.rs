@@ -1,6 +1,5 @@
-//! Responses that describe a problem, in the format of RFC 9457, and problems that several calls have.
+//! Responses that describe a problem, in the format of RFC 9457.
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 use axum::Json;
@@ -9,7 +8,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
-use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_control::problems::{bad_query, panicked};
+use serde::de::DeserializeOwned;
 
 use super::AdminState;
 
@@ -28,14 +28,9 @@ pub(super) async fn unknown_path(uri: Uri) -> Response {
     })
 }
 
-/// Converts a problem into the response to another node.
-pub(super) fn for_peer(problem: &api::Problem) -> AdminAnswer {
-    AdminAnswer { status: problem.status, body: serde_json::to_vec(problem).unwrap_or_default().into() }
-}
-
-/// Returns the error for an invalid query.
-pub(super) fn bad_query(detail: impl Display) -> api::Problem {
-    super::problem(400, "bad-query", "Bad query", detail.to_string())
+/// Returns the parameters in the query of another node's call, or `None` if they are malformed.
+pub(super) fn decode_query<T: DeserializeOwned>(query: &str) -> Option<T> {
+    Some(Query::try_from_uri(&format!("/?{query}").parse().ok()?).ok()?.0)
 }
 
 /// Returns the parameters of a query, or the reason why they cannot be read.
@@ -51,19 +46,6 @@ pub(super) async fn in_background(
 ) -> Response {
     let background = Arc::clone(&state.background);
     background.run(move || respond(&state)).await.unwrap_or_else(|| problem(panicked()))
-}
-
-/// Returns the error of a node that takes no part in a history.
-pub(super) fn no_history() -> api::Problem {
-    let detail =
-        "this node reads its documents from a directory; add `[history]` with `root` to its node.toml";
-    super::problem(409, "no-history", "No history", detail.to_owned())
-}
-
-/// Returns the error for a panic on the background thread.
-pub(super) fn panicked() -> api::Problem {
-    let detail = "the computation of the response panicked; see the log of this node".to_owned();
-    super::problem(500, "panicked", "Internal error", detail)
 }
 
 /// Returns the error for calls from web pages. Any page that an operator opens could make the browser

@@ -1,19 +1,20 @@
 //! The parameter `require_all`, which makes a change fail unless all nodes have confirmed it.
 
-use axum::body::{Bytes, to_bytes};
+use axum::body::to_bytes;
 use axum::extract::Request;
-use axum::http::{StatusCode, Uri, header};
+use axum::http::Uri;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use graticule_gossip_core::NodeName;
 use graticule_node_api::history::Committed;
 use graticule_node_api::{
     Disconnected, Drained, Forgotten, NO_WAIT, Problem, Purged, QuotaUsage, REQUIRE_ALL, Route,
-    UnconfirmedNode, UnconfirmedProblem,
+    UnconfirmedNode,
 };
-use serde_json::{Value, from_slice};
+use graticule_node_control::problems::{bad_query, panicked};
+use graticule_node_tenant_api::requirement::{failure, with_left};
+use serde_json::from_slice;
 
-use super::problems::{bad_query, panicked, problem};
+use super::problems::problem;
 
 /// What the caller of a change wants to know about the other nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,21 +49,6 @@ pub(super) async fn apply(mut request: Request, next: Next) -> Response {
         Ok((nodes, regions)) => failure(nodes, regions, &body),
         Err(_) => problem(panicked()),
     }
-}
-
-/// Returns `response` unless there are `unconfirmed` nodes.
-pub(super) async fn require_all(unconfirmed: Vec<UnconfirmedNode>, response: Response) -> Response {
-    if unconfirmed.is_empty() {
-        return response;
-    }
-    let result = to_bytes(response.into_body(), usize::MAX).await;
-    result.map_or_else(|_| problem(panicked()), |result| failure(unconfirmed, Vec::new(), &result))
-}
-
-/// Returns all nodes that make a change with `require_all` fail.
-pub(super) fn with_left(mut unconfirmed: Vec<UnconfirmedNode>, left: &[NodeName]) -> Vec<UnconfirmedNode> {
-    unconfirmed.extend(left.iter().cloned().map(UnconfirmedNode::left));
-    unconfirmed
 }
 
 /// Returns the requirement in a query, and the target without it.
@@ -132,26 +118,9 @@ fn missing(route: Route, body: &[u8]) -> serde_json::Result<(Vec<UnconfirmedNode
     Ok((with_left(nodes, &left), regions))
 }
 
-/// `result` is the JSON of the successful response.
-fn failure(unconfirmed_nodes: Vec<UnconfirmedNode>, regions: Vec<String>, result: &Bytes) -> Response {
-    let names: Vec<_> = unconfirmed_nodes.iter().map(|one| one.node.to_string()).chain(regions).collect();
-    let detail = format!(
-        "not confirmed by {}; the change is published nevertheless, and is not undone",
-        names.join(", ")
-    );
-    let problem =
-        super::problem(UnconfirmedProblem::STATUS, "unconfirmed", "Not confirmed by all nodes", detail);
-    let problem = UnconfirmedProblem { problem, unconfirmed_nodes, result: Value::Null };
-    // The result takes the place of the closing brace. It can have a whole document, which takes too long to parse here.
-    let mut body = serde_json::to_vec(&problem).unwrap_or_default();
-    body.pop();
-    body.extend([&b",\"result\":"[..], result, b"}"].concat());
-    let headers = [(header::CONTENT_TYPE, "application/problem+json"), (header::CACHE_CONTROL, "no-store")];
-    (StatusCode::GATEWAY_TIMEOUT, headers, body).into_response()
-}
-
 #[cfg(test)]
 mod tests {
+    use graticule_node_api::UnconfirmedProblem;
     use graticule_node_link::testing::run;
 
     use super::*;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use graticule_gossip_core::{MeshAddress, NodeName};
 use graticule_node_api as api;
 use graticule_node_mesh::mesh::{self, Cost};
-use graticule_node_policy::policy::{Receive, Tenant, TenantId, TenantIndex};
+use graticule_node_policy::policy::{Receive, Tenant, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_shared::PeerId;
 use graticule_node_state::Reloadable;
@@ -16,17 +16,10 @@ use super::AdminState;
 
 pub(super) fn health(state: &AdminState) -> api::Health {
     api::Health {
-        node: state.node.clone(),
-        region: state.region.clone(),
+        node: state.peers.node.clone(),
+        region: state.peers.region.clone(),
         software: env!("CARGO_PKG_VERSION").to_owned(),
     }
-}
-
-/// Returns the tenant that a query names.
-pub(super) fn find_tenant(snapshot: &Snapshot, id: &str) -> Result<TenantIndex, api::Problem> {
-    let unknown = |detail: String| super::problem(404, "unknown-tenant", "Unknown tenant", detail);
-    let id = id.parse::<TenantId>().map_err(|error| unknown(error.to_string()))?;
-    snapshot.policy.tenant_by_id(&id).ok_or_else(|| unknown(format!("no document has id `{id}`")))
 }
 
 pub(super) fn ready(state: &AdminState) -> api::Ready {
@@ -35,13 +28,13 @@ pub(super) fn ready(state: &AdminState) -> api::Ready {
 }
 
 pub(super) fn nodes(state: &AdminState) -> Vec<api::Node> {
-    let view = Arc::clone(&state.view.borrow());
+    let view = Arc::clone(&state.peers.view.borrow());
     view.members.values().map(|member| node(state, member)).collect()
 }
 
 fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node {
     let announcement = &member.announcement;
-    let this = announcement.node == state.node;
+    let this = announcement.node == state.peers.node;
     api::Node {
         name: announcement.node.clone(),
         region: announcement.region.clone(),
@@ -151,10 +144,10 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
 
 pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
     let snapshot = state.shared.snapshot();
-    let known = Arc::clone(&state.tunnels.borrow());
+    let known = Arc::clone(&state.peers.tunnels.borrow());
     let describe = |tunnel: &mesh::TunnelStatus| {
         let condition = condition(&snapshot, tunnel.id);
-        let (unreachable_ports, workers_without_tunnel) = (tunnel.region != state.region
+        let (unreachable_ports, workers_without_tunnel) = (tunnel.region != state.peers.region
             && condition == "usable")
             .then(|| blocked_workers(state, &tunnel.node, tunnel.address))
             .flatten()
@@ -188,11 +181,11 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
 /// peer of another region with its control port at `base`. Returns `None` if nothing is missing.
 fn blocked_workers(state: &AdminState, peer: &NodeName, base: SocketAddr) -> Option<(Vec<u16>, u16)> {
     let workers =
-        |node| state.view.borrow().member(node).map_or(0, |member| member.announcement.mesh.workers);
+        |node| state.peers.view.borrow().member(node).map_or(0, |member| member.announcement.mesh.workers);
     let address = MeshAddress { base, workers: workers(peer) };
     let open = state.shared.paths.dialled_ports(peer);
-    let usual =
-        (0..workers(&state.node)).filter_map(|worker| mesh::worker_address(&state.node, worker, address));
+    let usual = (0..workers(&state.peers.node))
+        .filter_map(|worker| mesh::worker_address(&state.peers.node, worker, address));
     let without_tunnel = usual.clone().skip(open.len()).count() as u16;
     let ports: BTreeSet<_> =
         usual.map(|address| address.port()).filter(|port| !open.contains(port)).collect();

@@ -10,16 +10,18 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use futures_util::future::join_all;
-use graticule_gossip_core::RegionName;
+use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{List, PoolSurvey, Reported, SourceFile, Survey};
-use graticule_node_mesh::framing::AdminCall;
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Access, Audience, CallRouter, Deadline, LargeJson, Pace, PeerCall};
+use graticule_node_control::problems::panicked;
+use graticule_node_control::tokens::bearer;
 use tokio::time::timeout;
 
 use super::forecast::rates_are_known;
 use super::lists::ListKey;
 use super::problems::{in_background, problem};
-use super::{AdminState, access, backend_probes, remote};
+use super::{AdminState, backend_probes};
 
 /// Reads the paths and contents of the documents in use and of their files, or says why that is impossible.
 pub struct SourceReader(pub Box<dyn Fn() -> Result<Files, String> + Send + Sync>);
@@ -45,10 +47,10 @@ pub(super) async fn sources(State(state): State<Arc<AdminState>>) -> Response {
 
 pub(super) async fn get(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let [status, tunnels, traffic] = [List::Status, List::Tunnels, List::Traffic]
-        .map(|list| state.fleet_lists.open(&state, ListKey::whole(list), access::bearer(&headers)));
+        .map(|list| state.fleet_lists.open(&state, ListKey::whole(list), bearer(&headers)));
     // The status of a node shows whether its rates are still unknown by then.
     let rates = timeout(RATES_TIMEOUT, rates_are_known(&state, &status, &traffic));
-    let (_, pools) = tokio::join!(rates, pools(&state, access::bearer(&headers)));
+    let (_, pools) = tokio::join!(rates, pools(&state, bearer(&headers)));
     in_background(state, move |_| {
         Json(Survey { status: status.items(), tunnels: tunnels.items(), traffic: traffic.items(), pools })
             .into_response()
@@ -56,26 +58,52 @@ pub(super) async fn get(State(state): State<Arc<AdminState>>, headers: HeaderMap
     .await
 }
 
-/// Asks one serving node of each region about its pools.
-async fn pools(state: &Arc<AdminState>, token: Option<&str>) -> Vec<Reported<PoolSurvey>> {
-    let mut nodes = BTreeMap::<RegionName, _>::from([(state.region.clone(), state.node.clone())]);
-    for node in state.view.borrow().live().filter(|node| !node.draining) {
-        nodes.entry(node.region.clone()).or_insert_with(|| node.node.clone());
+/// Asks which pools of a node's region cannot serve.
+struct SurveyPools;
+
+impl PeerCall for SurveyPools {
+    type Reply = LargeJson<Option<PoolSurvey>>;
+    const PREFIX: &'static str = "/v1/pool-survey";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Viewer)
     }
-    let surveys = nodes.into_iter().map(|(reporter_region, reporter)| async move {
-        let item = if reporter == state.node {
-            backend_probes::survey(state).await?
-        } else {
-            let call = AdminCall { path: POOLS_PATH.to_owned(), token: token.map(str::to_owned) };
-            let answer =
-                remote::ask(state, &reporter, call).await.ok().filter(|answer| answer.status == 200)?;
-            state.background.run(move || serde_json::from_slice(&answer.body).ok()).await??
-        };
-        Some(Reported { reporter, reporter_region, item })
-    });
-    join_all(surveys).await.into_iter().flatten().collect()
+
+    fn encode(&self) -> String {
+        String::new()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        arguments.is_empty().then_some(Self)
+    }
 }
 
-/// The path of calls between nodes. It is not for other clients.
-pub(super) const POOLS_PATH: &str = "/v1/pool-survey";
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, _: SurveyPools| {
+        Ok(LargeJson::encode(&backend_probes::survey(&state.observer()).await))
+    });
+}
+
+/// Asks one serving node of each region about its pools.
+async fn pools(state: &Arc<AdminState>, token: Option<&str>) -> Vec<Reported<PoolSurvey>> {
+    let mut nodes = BTreeMap::<RegionName, _>::from([(state.peers.region.clone(), state.peers.node.clone())]);
+    for node in state.peers.view.borrow().live().filter(|node| !node.draining) {
+        nodes.entry(node.region.clone()).or_insert_with(|| node.node.clone());
+    }
+    let ask = |node: NodeName| async move {
+        if node == state.peers.node {
+            return Ok(backend_probes::survey(&state.observer()).await);
+        }
+        let json = state.peers.ask(&node, &SurveyPools, token).await?;
+        state.background.run(move || json.parse()).await.ok_or_else(panicked)?
+    };
+    let audience = Audience::Nodes(nodes.values().cloned().collect());
+    let answers = state.peers.ask_all(audience, Pace::AllAtOnce, Deadline::PerCall, ask).await;
+    let mut surveys = BTreeMap::from_iter(answers.replies);
+    let reported = |(reporter_region, reporter): (RegionName, NodeName)| {
+        Some(Reported { item: surveys.remove(&reporter)??, reporter, reporter_region })
+    };
+    nodes.into_iter().filter_map(reported).collect()
+}
+
 const RATES_TIMEOUT: Duration = Duration::from_secs(3);

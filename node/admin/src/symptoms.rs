@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,15 +18,7 @@ use graticule_node_state::ErasureOrder;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{AdminState, models, pools};
-
-/// Where the symptoms are saved.
-#[derive(Debug, Clone)]
-pub struct SymptomFile {
-    /// The data directory.
-    pub data: PathBuf,
-    pub threads: Threads,
-}
+use super::{Observer, models, pools};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Symptoms {
@@ -67,12 +59,11 @@ struct FailingModel {
 }
 
 /// Restores the symptoms, and then saves them until the future is dropped.
-pub(super) async fn keep(state: &Arc<AdminState>) {
-    let SymptomFile { data, threads } = &state.symptom_file;
+pub(super) async fn keep(observer: &Arc<Observer>, data: &Path, threads: Threads) {
     let path = data.join(FILE);
-    let own = Arc::clone(state);
-    let (text, mut pending) = state.background.run(move || restore(&own, &path)).await.unwrap_or_default();
-    let file = StateFile::new(Arc::clone(&state.world.disk), data, FILE, text, *threads);
+    let own = Arc::clone(observer);
+    let (text, mut pending) = observer.background.run(move || restore(&own, &path)).await.unwrap_or_default();
+    let file = StateFile::new(Arc::clone(&observer.world.disk), data, FILE, text, threads);
     let resolved_by = Instant::now() + RESOLUTION_TIME_MAX;
     let mut has_warned = false;
     let mut erasure: Option<ErasureOrder> = None;
@@ -80,15 +71,15 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
         if Instant::now() >= resolved_by {
             pending.clear();
         }
-        let erasures = state.shared.erasure.erasures();
+        let erasures = observer.shared.erasure.erasures();
         pending.retain(|backend| erasure.is_none() || erasures.get(&backend.owner).is_none());
-        let own = Arc::clone(state);
+        let own = Arc::clone(observer);
         let update = move || {
             let pending = restore_backends(&own, pending);
             let symptoms = Symptoms::now(&own, &pending);
             (symptoms.text(), symptoms.len(), pending)
         };
-        let Some((text, entries, rest)) = state.background.run(update).await else { return };
+        let Some((text, entries, rest)) = observer.background.run(update).await else { return };
         pending = rest;
         let saved = file.save(|| text).await;
         if let Some(order) = erasure {
@@ -100,16 +91,16 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
             let path = file.path().display();
             tracing::warn!(%path, %error, "cannot save the symptoms of problems; a restart may hide some");
         }
-        let tenants = state.shared.snapshot().policy.tenants.len() as u32;
+        let tenants = observer.shared.snapshot().policy.tenants.len() as u32;
         let interval =
             INTERVAL_MIN.max(INTERVAL_PER_ENTRY * entries as u32).max(INTERVAL_PER_TENANT * tenants);
-        erasure = timeout(interval, state.shared.erasure.symptoms.next()).await.ok();
+        erasure = timeout(interval, observer.shared.erasure.symptoms.next()).await.ok();
     }
 }
 
 /// Returns the text of the file, and the backends that remain to be restored.
-fn restore(state: &AdminState, path: &Path) -> (String, Vec<FailingBackend>) {
-    let read = state.world.disk.read(path, BYTES_MAX).and_then(|bytes| {
+fn restore(observer: &Observer, path: &Path) -> (String, Vec<FailingBackend>) {
+    let read = observer.world.disk.read(path, BYTES_MAX).and_then(|bytes| {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let symptoms = if text.is_empty() { Symptoms::default() } else { serde_json::from_str(&text)? };
         Ok((text, symptoms))
@@ -122,23 +113,23 @@ fn restore(state: &AdminState, path: &Path) -> (String, Vec<FailingBackend>) {
             return (error.to_string(), Vec::new());
         }
     };
-    if symptoms.format != FORMAT || symptoms.saved_h.abs_diff(now_h(state)) > AGE_H_MAX {
+    if symptoms.format != FORMAT || symptoms.saved_h.abs_diff(now_h(observer)) > AGE_H_MAX {
         return (text, Vec::new());
     }
-    let now = state.clock.now();
-    let policy = &state.shared.snapshot().policy;
+    let now = observer.world.clock.now();
+    let policy = &observer.shared.snapshot().policy;
     let find = |id: &str, life: Option<&str>| {
         policy.tenant(policy.tenant_by_id(&id.parse().ok()?)?).filter(|tenant| tenant.life.name() == life)
     };
     for Baseline { tenant, life, usual } in symptoms.tenants {
         if find(&tenant, life.as_deref()).is_some() {
-            state.own_lists.with_monitor(|monitor| monitor.restore(&tenant, life.as_deref(), usual, now));
+            observer.own_lists.with_monitor(|monitor| monitor.restore(&tenant, life.as_deref(), usual, now));
         }
     }
     for FailingModel { tenant, life, provider, model, cause } in symptoms.models {
         if let Some((tenant, provider)) = find(&tenant, life.as_deref()).zip(provider.parse().ok()) {
             let target = ModelTarget { provider, model: model.into() };
-            state.shared.models.meters.get(&tenant.id, &target).restore_failure(cause, now);
+            observer.shared.models.meters.get(&tenant.id, &target).restore_failure(cause, now);
         }
     }
     (text, symptoms.backends)
@@ -146,13 +137,13 @@ fn restore(state: &AdminState, path: &Path) -> (String, Vec<FailingBackend>) {
 
 /// Suspects the backends again, each count once. This is repeated, because names are resolved after the start, and the
 /// health checker replaces the first pools.
-fn restore_backends(state: &AdminState, backends: Vec<FailingBackend>) -> Vec<FailingBackend> {
+fn restore_backends(observer: &Observer, backends: Vec<FailingBackend>) -> Vec<FailingBackend> {
     if backends.is_empty() {
         return backends;
     }
     let key = |backend: &FailingBackend| (backend.address, backend.owner.clone(), backend.pool.clone());
     let mut pending: BTreeMap<_, _> = backends.into_iter().map(|backend| (key(&backend), backend)).collect();
-    for pool in pools::of_backends(&state.shared.snapshot()) {
+    for pool in pools::of_backends(&observer.shared.snapshot()) {
         for member in pool.state.members() {
             let key = (member.address, pool.owner.to_owned(), pool.name.map(ToString::to_string));
             if let Some(backend) = pending.get_mut(&key)
@@ -167,8 +158,8 @@ fn restore_backends(state: &AdminState, backends: Vec<FailingBackend>) -> Vec<Fa
 }
 
 impl Symptoms {
-    fn now(state: &AdminState, pending: &[FailingBackend]) -> Self {
-        let mut tenants: Vec<Baseline> = state.own_lists.with_monitor(|monitor| {
+    fn now(observer: &Observer, pending: &[FailingBackend]) -> Self {
+        let mut tenants: Vec<Baseline> = observer.own_lists.with_monitor(|monitor| {
             let baseline = |(id, life, usual): (&str, Option<&str>, _)| Baseline {
                 tenant: id.to_owned(),
                 life: life.map(str::to_owned),
@@ -177,11 +168,11 @@ impl Symptoms {
             monitor.baselines(ENTRIES_MAX).into_iter().map(baseline).collect()
         });
         // The monitor forgets a removed tenant only with its next sample.
-        let erased = state.shared.erased_lives();
+        let erased = observer.shared.erased_lives();
         tenants.retain(|Baseline { tenant, life, .. }| {
             !erased.covers(tenant, &life.as_deref().and_then(|life| life.parse().ok()).unwrap_or_default())
         });
-        let snapshot = state.shared.snapshot();
+        let snapshot = observer.shared.snapshot();
         let backends = pools::of_backends(&snapshot).flat_map(|pool| {
             pool.state.members().iter().filter_map(move |member: &Member| {
                 let fault = member.lasting_fault()?.number();
@@ -196,20 +187,25 @@ impl Symptoms {
             })
         });
         let mut failing_models = Vec::new();
-        let meters = &state.shared.models.meters;
-        models::for_each_lasting(meters, &snapshot.policy, state.clock.now(), |tenant, target, cause| {
-            failing_models.push(FailingModel {
-                tenant: tenant.id.to_string(),
-                life: tenant.life.name().map(str::to_owned),
-                provider: target.provider.to_string(),
-                model: target.model.to_string(),
-                cause,
-            });
-        });
+        let meters = &observer.shared.models.meters;
+        models::for_each_lasting(
+            meters,
+            &snapshot.policy,
+            observer.world.clock.now(),
+            |tenant, target, cause| {
+                failing_models.push(FailingModel {
+                    tenant: tenant.id.to_string(),
+                    life: tenant.life.name().map(str::to_owned),
+                    provider: target.provider.to_string(),
+                    model: target.model.to_string(),
+                    cause,
+                });
+            },
+        );
         failing_models.truncate(ENTRIES_MAX);
         Self {
             format: FORMAT,
-            saved_h: now_h(state),
+            saved_h: now_h(observer),
             tenants,
             backends: backends
                 .chain(pending.iter().filter(|backend| backend.restored.is_none()).cloned())
@@ -229,8 +225,8 @@ impl Symptoms {
     }
 }
 
-fn now_h(state: &AdminState) -> u64 {
-    state.clock.wall_s() / 3_600
+fn now_h(observer: &Observer) -> u64 {
+    observer.world.clock.wall_s() / 3_600
 }
 
 /// The name of the file in the data directory.

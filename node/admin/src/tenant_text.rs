@@ -8,6 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, TenantText, TenantTextQuery};
+use graticule_node_control::problems::tenant_index;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
 
@@ -35,10 +36,7 @@ pub(super) async fn get(
 
 fn read(state: &AdminState, id: &str) -> Result<TenantText, Problem> {
     let snapshot = state.shared.snapshot();
-    let plan = snapshot
-        .policy
-        .tenant(responses::find_tenant(&snapshot, id)?)
-        .and_then(|tenant| tenant.plan.as_ref());
+    let plan = snapshot.policy.tenant(tenant_index(&snapshot, id)?).and_then(|tenant| tenant.plan.as_ref());
     let directory = &state.documents;
     let text = directory.tenant(id).ok_or_else(|| {
         let detail =

@@ -3,18 +3,33 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, RefusedDocuments};
+use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, RefusedDocuments, View};
 use graticule_node_api as api;
+use graticule_node_cache_purge::Purger;
+use graticule_node_calls::fleet::FleetCalls;
+use graticule_node_control::own_certificates::OwnCertificates;
+use graticule_node_control::peer_calls::{Peers, RemoteCall, TransportError};
+use graticule_node_evidence::reports::Evidence;
 use graticule_node_link::testing::{LOOPBACK, policy, run, tenant};
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_mesh::mesh::TunnelStatus;
 use graticule_node_mesh::shutdown::ShutdownSettings;
+use graticule_node_portal::secrets::PortalSecrets;
+use graticule_node_portal::{Applications, NameStore};
 use graticule_node_runtime::task::{self, Task, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::PeerId;
 use graticule_node_state::testing::{raw, snapshot, target};
 use graticule_node_state::{ReloadRefusal, Reloadable};
+use graticule_node_tenant_api::TenantApiState;
+use graticule_node_tenant_api::served_domains::ServedDomains;
+use graticule_node_tls::identity::PeerIdentity;
+use graticule_node_tls::identity::testing::{authority, identity};
+use graticule_node_webhooks::WebhooksSetup;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::{mpsc, watch};
 
 use super::server::Limits;
 use super::*;
@@ -75,22 +90,117 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         detour: None,
     };
     let tunnels = vec![status(0, None), status(1, Some("no answer"))];
-    let (remote, calls) = mpsc::channel(4);
     let shared = Arc::new(shared);
-    let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
-    let state = AdminState {
-        acme: None,
-        uploads: graticule_node_acme::Uploads::new(graticule_node_acme::UploadsSetup {
-            world: &World::system(),
-            shared: &shared,
-            data: "/dev/null".as_ref(),
-            region: "eu".parse().unwrap(),
-            certificates: None,
-            has_history: false,
-            threads: Threads::Own,
+    let store = MemberStore::open(
+        &World::system(),
+        &shared,
+        "atlas".parse().unwrap(),
+        "/nonexistent".as_ref(),
+        Threads::Own,
+    );
+    let view = watch::channel(Arc::new(View { members })).1;
+    let tunnels = watch::channel(Arc::new(tunnels)).1;
+    let (peers, calls) =
+        Peers::new(Arc::clone(&shared), "eu".parse().unwrap(), Arc::clone(&store), view, tunnels);
+    (admin_state(shared, peers, store), calls)
+}
+
+fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Background>) -> TenantApiState {
+    let world = World::system();
+    TenantApiState {
+        shared: Arc::clone(shared),
+        peers: peers.clone(),
+        background: Arc::clone(background),
+        history: None,
+        publisher: None,
+        domains: Arc::new(ServedDomains {
+            shared: Arc::clone(shared),
+            background: Arc::clone(background),
+            certificates: OwnCertificates::default(),
+            acme: None,
+            uploads: graticule_node_acme::Uploads::new(graticule_node_acme::UploadsSetup {
+                world: &World::system(),
+                shared,
+                data: "/dev/null".as_ref(),
+                region: "eu".parse().unwrap(),
+                certificates: None,
+                has_history: false,
+                threads: Threads::Own,
+            }),
+            name_server: Arc::default(),
         }),
-        name_server: Arc::default(),
-        portal: PortalServer::new(None, Threads::Own),
+        usage: None,
+        calls: Arc::new(FleetCalls {
+            shared: Arc::clone(shared),
+            peers: peers.clone(),
+            background: Arc::clone(background),
+            log: None,
+        }),
+        evidence: Arc::new(Evidence::new(Arc::clone(shared), Arc::clone(&world.clock), peers.clone(), None)),
+        portal_secrets: Arc::new(PortalSecrets::new(
+            None,
+            Arc::clone(&world.disk),
+            Threads::Own,
+            Arc::clone(background),
+        )),
+        http_port: 8080,
+        has_https: true,
+        world,
+    }
+}
+
+fn portal(tenants: &Arc<TenantApiState>) -> PortalServer {
+    let TenantApiState { shared, world, peers, background, portal_secrets, .. } = &**tenants;
+    let names = NameStore::new(
+        Arc::clone(shared),
+        world.clone(),
+        peers.clone(),
+        Arc::clone(background),
+        "/nonexistent".into(),
+        Threads::Own,
+    );
+    let applications = Applications { names: Arc::new(names), publisher: tenants.clone() };
+    PortalServer::new(
+        Arc::clone(shared),
+        world.clone(),
+        peers.clone(),
+        Arc::clone(portal_secrets),
+        applications,
+        tenants.clone(),
+    )
+}
+
+fn admin_state(shared: Arc<NodeState>, peers: Peers, store: Arc<MemberStore>) -> AdminState {
+    let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
+    let background = Arc::new(Background::start("admin", Threads::Own).unwrap());
+    let tenants = Arc::new(tenant_api(&shared, &peers, &background));
+    AdminState {
+        domains: Arc::clone(&tenants.domains),
+        evidence: Arc::clone(&tenants.evidence),
+        portal: Arc::new(portal(&tenants)),
+        purger: Arc::new(Purger::open(
+            Arc::clone(&shared),
+            World::system(),
+            peers.clone(),
+            "/nonexistent".as_ref(),
+            Threads::Own,
+            false,
+        )),
+        webhooks: Arc::new(Webhooks::new(WebhooksSetup {
+            shared: Arc::clone(&shared),
+            world: World::system(),
+            peers: peers.clone(),
+            history: None,
+            background: Arc::clone(&background),
+            config: None,
+            data: "/nonexistent".into(),
+            threads: Threads::Own,
+            reports: Arc::default(),
+        })),
+        tenants,
+        peers,
+        background,
+
         world: World::system(),
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
         cordons: graticule_node_control::cordons::CordonStore::open(
@@ -99,50 +209,37 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
             "/nonexistent".as_ref(),
             Threads::Own,
         ),
-        members: MemberStore::open(
-            &World::system(),
-            &shared,
-            "atlas".parse().unwrap(),
-            "/nonexistent".as_ref(),
-            Threads::Own,
-        ),
+        members: store,
         shared,
-        view: watch::channel(Arc::new(View { members })).1,
-        tunnels: watch::channel(Arc::new(tunnels)).1,
-        remote,
-        node: "node-1".parse().unwrap(),
-        region: "eu".parse().unwrap(),
         clock: World::system().clock,
         http: "127.0.0.1:8080".parse().unwrap(),
         https: Some("127.0.0.1:8443".parse().unwrap()),
         http3: None,
         documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
-        certificates: OwnCertificates::default(),
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
         problem_metrics: Arc::default(),
         starts: Arc::new(StartLog::begin(&World::system(), "/nonexistent".as_ref(), Threads::Own)),
-        symptom_file: SymptomFile { data: "/nonexistent".into(), threads: Threads::Own },
         delegation: None,
         source_reader: super::SourceReader(Box::new(|| {
             Ok(vec![("fleet.toml".into(), "version = 1".into())])
         })),
-        access: Arc::new(Access::new(Vec::new(), LOOPBACK.ip())),
+        access: Arc::new(ApiAccess::new(Vec::new(), LOOPBACK.ip())),
         subscribers: Arc::default(),
-        portal_names: NameStore::default(),
-        purge_retries: Arc::default(),
-        missed_purges: MissedPurgeStore::open(&World::system(), "/nonexistent".as_ref(), Threads::Own, false),
         own_lists: Arc::default(),
         fleet_lists: Arc::default(),
         watchers: watchers(),
-        background: Arc::new(Background::start("admin", Threads::Own).unwrap()),
         history: None,
-        tenant_publisher: None,
         usage: None,
-        calls: None,
-        evidence: None,
-        webhooks: Webhooks::new(None, "/nonexistent".as_ref(), Threads::Own, Arc::default()),
-    };
-    (state, calls)
+    }
+}
+
+/// Responds to a call of `edge-1` in `us`.
+pub(super) async fn answer_remote(state: Arc<AdminState>, call: AdminCall) -> AdminAnswer {
+    call_router(&state).answer(&peer_in("us"), call).await
+}
+
+pub(super) fn peer_in(region: &str) -> PeerIdentity {
+    identity(&authority("atlas"), region, "edge-1").own()
 }
 
 pub(super) fn start() -> Server {
@@ -168,7 +265,7 @@ fn start_secured(
     let listener = World::system().net.listen(LOOPBACK, false).unwrap();
     let address = listener.local_address().unwrap();
     let server = server::Server::new(router(Arc::clone(&state)), tls, limits);
-    let sampled = Arc::clone(&state);
+    let sampled = state.observer();
     let task = task::spawn("admin", async move {
         tokio::join!(server.serve(listener), lists::sample_rates(&sampled));
     });
@@ -233,11 +330,11 @@ fn nodes_lists_members_of_gossip_view() {
 fn nodes_report_refused_documents() {
     run(async {
         let server = start_with(LIMITS, |state| {
-            let mut view = (**state.view.borrow()).clone();
+            let mut view = (**state.peers.view.borrow()).clone();
             let mut refusing = member("edge-1", "us", true);
             refusing.announcement.refused = RefusedDocuments::new(["tenants/acme.toml"]);
             view.members.insert(refusing.announcement.node.clone(), refusing);
-            state.view = watch::channel(Arc::new(view)).1;
+            state.peers.view = watch::channel(Arc::new(view)).1;
         });
         let (_, nodes) = server.get("/v1/nodes").await;
         let reported = |at: usize| (nodes[at]["documents_refused"].clone(), nodes[at]["refused"].clone());
@@ -447,7 +544,7 @@ fn unreachable_edge_returns_bad_gateway() {
         let mut server = start();
         let failing = async {
             let call = server.calls.recv().await.unwrap();
-            call.answer.send(Err("there is no tunnel to `edge-9`".to_owned())).unwrap();
+            call.answer.send(Err(TransportError::NoTunnel("edge-9".parse().unwrap()))).unwrap();
             drop(server.calls.recv().await.unwrap());
             let call = server.calls.recv().await.unwrap();
             call.answer.send(Ok(AdminAnswer { status: 200, body: "nonsense".into() })).unwrap();

@@ -9,13 +9,14 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, UsageAcknowledgeQuery, UsageAcknowledged, UsagePageQuery, UsageQuery};
+use graticule_node_control::problems::{bad_query, panicked};
 use graticule_node_control::usage::UsageLog;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_storage::usage::{Cursor, Selection, UsageError, UsageStore};
 use graticule_node_telemetry::usage::{is_month, month_of};
 use serde::Serialize;
 
-use super::problems::{self, bad_query, parameters};
+use super::problems::{self, parameters};
 use super::{AdminState, problem};
 
 pub(super) async fn totals(
@@ -72,7 +73,7 @@ async fn respond<T: Serialize>(
     call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError> + Send + 'static,
 ) -> Result<Response, Problem> {
     let response = log.with_store(|store| call(store).map(|result| Json(result).into_response())).await;
-    response.ok_or_else(problems::panicked)?.map_err(|error| match error {
+    response.ok_or_else(panicked)?.map_err(|error| match error {
         UsageError::UnknownCursor => problem(409, "unknown-cursor", "Unknown cursor", error.to_string()),
         _ => problem(
             503,
@@ -85,8 +86,10 @@ async fn respond<T: Serialize>(
 
 fn enabled(state: &AdminState) -> Result<&UsageLog, Problem> {
     state.usage.as_ref().ok_or_else(|| {
-        let detail =
-            format!("`{}` does not record usage; add `[usage]` to its node.toml and restart it", state.node);
+        let detail = format!(
+            "`{}` does not record usage; add `[usage]` to its node.toml and restart it",
+            state.peers.node
+        );
         problem(409, "no-usage", "No usage records", detail)
     })
 }

@@ -7,19 +7,19 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
-use graticule_gossip_core::{MemberState, NodeName};
+use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{WafBlock, WafBlockQuery, WafBlocks, WafMatch};
-use graticule_node_base::RegionIndex;
 use graticule_node_base::waf_outcome::Verdict;
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Absent, Access, Audience, CallRouter, Deadline, Pace, PeerCall};
+use graticule_node_control::tokens::bearer;
 use graticule_node_http::headers::REQUEST_ID_BYTES_MAX;
 use graticule_node_http::path;
-use graticule_node_mesh::framing::AdminCall;
-use graticule_node_routing::decide::{Snapshot, permitted_regions};
+use graticule_node_routing::decide::permitted_regions;
 use graticule_node_telemetry::access_log::rfc_3339;
 use graticule_node_waf_core::Block;
 
-use super::{AdminState, access, problems, remote};
+use super::{AdminState, problems};
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
@@ -27,70 +27,63 @@ pub(super) async fn get(
     query: Result<Query<WafBlockQuery>, QueryRejection>,
 ) -> Response {
     match problems::parameters(query) {
-        Ok(query) => {
-            Json(everywhere(&state, &query.request_id, access::bearer(&headers)).await).into_response()
-        }
+        Ok(query) => Json(everywhere(&state, &query.request_id, bearer(&headers)).await).into_response(),
         Err(problem) => problems::problem(problem),
     }
 }
 
-/// Returns the answer to another node's call, if it is such a call.
-pub(super) fn answer_remote(state: &AdminState, path: &str) -> Option<Vec<WafBlock>> {
-    let (region, request_id) = path.strip_prefix(REMOTE_PREFIX)?.split_once('/')?;
-    let snapshot = state.shared.snapshot();
-    let asking = region.parse().ok().and_then(|name| snapshot.policy.fleet.region_by_name(&name));
-    Some(here(state, &snapshot, request_id, asking))
+/// Asks for the blocks of a request, as this region may see them.
+struct FindBlocks {
+    region: RegionName,
+    request_id: String,
+}
+
+impl PeerCall for FindBlocks {
+    type Reply = Vec<WafBlock>;
+    const PREFIX: &'static str = "/v1/waf/blocks/";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Viewer)
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.region, self.request_id)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (region, request_id) = arguments.split_once('/')?;
+        Some(Self { region: region.parse().ok()?, request_id: request_id.to_owned() })
+    }
+}
+
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, call: FindBlocks| Ok(here(state, &call)));
 }
 
 async fn everywhere(state: &AdminState, request_id: &str, token: Option<&str>) -> WafBlocks {
     if request_id.len() > REQUEST_ID_BYTES_MAX {
         return WafBlocks::default();
     }
-    let call = AdminCall {
-        path: format!("{REMOTE_PREFIX}{}/{request_id}", state.region.as_str()),
-        token: token.map(str::to_owned),
-    };
-    let view = Arc::clone(&state.view.borrow());
-    let mut calls = Vec::new();
-    let mut silent_nodes = Vec::new();
-    for member in view.members.values() {
-        let node = &member.announcement.node;
-        if *node == state.node || member.state() == MemberState::Left {
-            continue;
-        }
-        if member.alive {
-            let call = call.clone();
-            calls.push(async move { (node.clone(), at_peer(state, node, call).await) });
+    let call = &FindBlocks { region: state.peers.region.clone(), request_id: request_id.to_owned() };
+    let ask = |node: NodeName| async move {
+        if node == state.peers.node {
+            Ok(here(state, call))
         } else {
-            silent_nodes.push(node.clone());
+            state.peers.ask(&node, call, token).await
         }
-    }
-    let answers: Vec<_> = stream::iter(calls).buffer_unordered(CALLS_MAX).collect().await;
-    let snapshot = state.shared.snapshot();
-    let mut blocks = here(state, &snapshot, request_id, Some(snapshot.here.region));
-    for (node, answer) in answers {
-        match answer {
-            Some(found) => blocks.extend(found),
-            None => silent_nodes.push(node),
-        }
-    }
+    };
+    let answers =
+        state.peers.ask_all(Audience::Fleet(Absent::NameDead), Pace::Limited, Deadline::PerCall, ask).await;
+    let silent_nodes = answers.missing_nodes();
+    let mut blocks: Vec<_> = answers.replies.into_iter().flat_map(|(_, blocks)| blocks).collect();
     blocks.sort_by(|one, other| other.time.cmp(&one.time));
-    silent_nodes.sort();
     WafBlocks { blocks, silent_nodes }
 }
 
-async fn at_peer(state: &AdminState, node: &NodeName, call: AdminCall) -> Option<Vec<WafBlock>> {
-    let answer = remote::ask(state, node, call).await.ok().filter(|answer| answer.status == 200)?;
-    serde_json::from_slice(&answer.body).ok()
-}
-
-/// Returns the blocks that the current rules of their tenants let this node keep, as the region `asking` may see them.
-fn here(
-    state: &AdminState,
-    snapshot: &Snapshot,
-    request_id: &str,
-    asking: Option<RegionIndex>,
-) -> Vec<WafBlock> {
+/// Returns the blocks that the current rules of their tenants let this node keep, as the asking region may see them.
+fn here(state: &AdminState, FindBlocks { region, request_id }: &FindBlocks) -> Vec<WafBlock> {
+    let snapshot = state.shared.snapshot();
+    let asking = snapshot.policy.fleet.region_by_name(region);
     let shown = |block: &Arc<Block>| {
         let tenant = snapshot.policy.tenant(snapshot.policy.tenant_in_life(&block.tenant, &block.life)?)?;
         let path = path::read(&block.path).ok()?;
@@ -102,7 +95,7 @@ fn here(
         let verdict = block.outcome.verdict.as_ref();
         is_permitted(snapshot.here.region).then(|| WafBlock {
             time: rfc_3339(block.time_s),
-            node: state.node.clone(),
+            node: state.peers.node.clone(),
             tenant: block.tenant.to_string(),
             result: block.outcome.result.label().to_owned(),
             score: verdict.map(|verdict| verdict.score),
@@ -122,7 +115,3 @@ fn matches(verdict: &Verdict, has_fields: bool) -> Vec<WafMatch> {
     let others = verdict.rules.iter().filter(|rule| verdict.matches.iter().all(|found| found.rule != **rule));
     explained.chain(others.map(|&rule| WafMatch { rule, message: None, field: None })).collect()
 }
-
-const REMOTE_PREFIX: &str = "/v1/waf/blocks/";
-/// The number of calls to other nodes that are under way at once.
-const CALLS_MAX: usize = 32;

@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::extract::Query;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, MovedTraffic, Problem, Why, WhyQuery, WhyStage};
 use graticule_node_base::{Reason, RegionIndex};
-use graticule_node_mesh::framing::AdminCall;
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Access, CallError, CallRefusal, CallRouter, PeerCall};
+use graticule_node_control::problems::{self, panicked, tenant_index};
 use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_policy::policy::{ClientCountry, Tenant, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain, explain_portal};
 
+use super::problems::decode_query;
 use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{
-    AdminState, budget_states, current_rules, pools, problem, problems, remote, responses, why_pool,
-    why_portal, why_url,
+    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_pool, why_portal, why_url,
 };
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
@@ -26,18 +27,38 @@ pub(super) async fn answer(
     raw: &str,
     token: Option<&str>,
 ) -> Result<Why, Problem> {
-    let Some(edge) = query.edge.as_ref().filter(|edge| **edge != state.node) else {
+    let Some(edge) = query.edge.as_ref().filter(|edge| **edge != state.peers.node) else {
         return here(state, query);
     };
-    ask(state, edge, AdminCall { path: format!("{PATH}?{raw}"), token: token.map(str::to_owned) }).await
+    ask(state, edge, &Explain { raw: raw.to_owned(), query: query.clone() }, token).await
 }
 
-/// Responds to a call from another node. Never forwards it to a third one.
-pub(super) fn answer_remote(state: &AdminState, path: &str) -> Result<Why, Problem> {
-    let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == PATH);
-    let query = uri.and_then(|uri| Query::<WhyQuery>::try_from_uri(&uri).ok());
-    let Query(query) = query.ok_or_else(|| bad_query("not a call that nodes forward"))?;
-    here(state, &query)
+/// Asks an edge for its decision. It never asks a third node.
+struct Explain {
+    /// The query as the client has sent it, which may have parameters that only the edge knows.
+    raw: String,
+    query: WhyQuery,
+}
+
+impl PeerCall for Explain {
+    type Reply = Why;
+    const PREFIX: &'static str = "/v1/why?";
+
+    fn access(&self) -> Access {
+        Access::Role(AdminRole::Viewer)
+    }
+
+    fn encode(&self) -> String {
+        self.raw.clone()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        Some(Self { raw: arguments.to_owned(), query: decode_query(arguments)? })
+    }
+}
+
+pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
+    router.add(state, async |state, call: Explain| Ok(here(state, &call.query)?));
 }
 
 /// Returns the error for an invalid query.
@@ -46,29 +67,35 @@ pub(super) fn bad_query(what: &str) -> Problem {
     problem(400, "bad-query", "Bad query", detail)
 }
 
-async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why, Problem> {
+async fn ask(
+    state: &AdminState,
+    edge: &NodeName,
+    call: &Explain,
+    token: Option<&str>,
+) -> Result<Why, Problem> {
     let unreachable = |detail: String| problem(502, "edge-unreachable", "The edge is unreachable", detail);
-    let bytes = call.path.len() + call.token.as_ref().map_or(0, |token| token.len() + 1);
+    let bytes = Explain::PREFIX.len() + call.raw.len() + token.map_or(0, |token| token.len() + 1);
     if bytes > CALL_BYTES_MAX {
         return Err(bad_query(&format!(
             "the query is too long to be passed on to `{edge}`: {bytes} bytes with the token, of {CALL_BYTES_MAX}; \
              shorten `path`, or call the admin API of that node"
         )));
     }
-    let edge_response = remote::ask(state, edge, call).await.map_err(unreachable)?;
-    if edge_response.status == 200 {
-        return serde_json::from_slice(&edge_response.body).map_err(|error| unreachable(error.to_string()));
-    }
-    Err(serde_json::from_slice(&edge_response.body)
-        .unwrap_or_else(|_| unreachable(format!("`{edge}` answered with status {}", edge_response.status))))
+    state.peers.ask(edge, call, token).await.map_err(|error| match error {
+        CallError::Refused(CallRefusal::Problem(problem)) => problem,
+        CallError::Refused(CallRefusal::Status(status)) => {
+            unreachable(format!("`{edge}` answered with status {status}"))
+        }
+        error => unreachable(error.to_string()),
+    })
 }
 
 fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let snapshot = state.shared.snapshot();
     let resolved = why_url::resolve(&snapshot.policy, query)?;
     let query = &resolved.query;
-    let tenant = responses::find_tenant(&snapshot, &query.tenant)?;
-    let document = snapshot.policy.tenant(tenant).ok_or_else(problems::panicked)?;
+    let tenant = tenant_index(&snapshot, &query.tenant)?;
+    let document = snapshot.policy.tenant(tenant).ok_or_else(panicked)?;
     if resolved.is_portal {
         return of_portal(state, &snapshot, document, query);
     }
@@ -130,8 +157,8 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         quota.covers_rule(rule) && quota.covers_path(&request.path.path, &request.path.alternatives)
     });
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect();
-    let tunnels = Arc::clone(&state.tunnels.borrow());
-    let names = RegionNames { snapshot: &snapshot, own: &state.region };
+    let tunnels = Arc::clone(&state.peers.tunnels.borrow());
+    let names = RegionNames { snapshot: &snapshot, own: &state.peers.region };
     let refused_backends = refused_backends(&snapshot, tenant);
     // If no region is usable, the state of a permitted pool may be the reason.
     let is_for_own_pool =
@@ -148,12 +175,14 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     add_gate(&mut described, &gate, &decided);
     let stages = match routed {
         Decision::Refuse(Reason::TenantSuspended) => vec![suspension()],
-        Decision::Refuse(Reason::RulesUnconfirmed) => Vec::from_iter(current_rules::stage(state, document)),
-        _ => current_rules::stage(state, document).into_iter().chain(gate.stages).collect(),
+        Decision::Refuse(Reason::RulesUnconfirmed) => {
+            Vec::from_iter(unconfirmed_rules::stage(state, document))
+        }
+        _ => unconfirmed_rules::stage(state, document).into_iter().chain(gate.stages).collect(),
     };
     let plan = document.plan.as_ref();
     Ok(Why {
-        dns: graticule_node_dns::explain(&state.name_server, &query.tenant, query.ip).map(Box::new),
+        dns: graticule_node_dns::explain(&state.domains.name_server, &query.tenant, query.ip).map(Box::new),
         plan: plan.map(ToString::to_string),
         budgets,
         stages,
@@ -178,11 +207,11 @@ fn of_portal(
         Decision::Refuse(Reason::TenantSuspended) => suspension(),
         _ => why_portal::stage(&snapshot.policy.fleet, tenant),
     };
-    let tunnels = Arc::clone(&state.tunnels.borrow());
-    let names = RegionNames { snapshot, own: &state.region };
+    let tunnels = Arc::clone(&state.peers.tunnels.borrow());
+    let names = RegionNames { snapshot, own: &state.peers.region };
     Ok(Why {
         plan: tenant.plan.as_ref().map(ToString::to_string),
-        stages: current_rules::stage(state, tenant).into_iter().chain([last]).collect(),
+        stages: unconfirmed_rules::stage(state, tenant).into_iter().chain([last]).collect(),
         ..describe(&names, &tunnels, &decided, &request)
     })
 }
@@ -317,7 +346,6 @@ fn country_label(country: ClientCountry) -> String {
 }
 
 const REFUSED_BACKENDS_MAX: usize = 8;
-const PATH: &str = "/v1/why";
 
 /// The length of a call that nodes of every release accept.
 const CALL_BYTES_MAX: usize = 2_048;

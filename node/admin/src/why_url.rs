@@ -1,13 +1,14 @@
 //! Finds the tenant of a request that `why` is given as a URL or host.
 
 use graticule_node_api::{Problem, WhyQuery};
+use graticule_node_control::problems::bad_query;
 use graticule_node_http::headers::{Headers, RecentHosts, request_host};
 use graticule_node_http::path;
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_reader::diagnostics::shortened;
 use http::{Method, Uri, Version};
 
-use super::{problem, problems};
+use super::problem;
 
 /// A question whose tenant is known by its id.
 pub(super) struct Resolved {
@@ -27,7 +28,7 @@ pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<Resolved, Pro
     }
     let invalid = || {
         let found = shortened(written);
-        problems::bad_query(format!(
+        bad_query(format!(
             "expected a tenant, a host, or a URL such as `https://shop.example/cart`, found `{found}`"
         ))
     };
@@ -38,8 +39,8 @@ pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<Resolved, Pro
         request_host(&Method::GET, &url.into_parts(), Version::HTTP_2, &headers, &RecentHosts::default());
     let host = host.map_err(|_| invalid())?;
     let raw_path = target.as_deref().and_then(|target| target.split('?').next()).unwrap_or("/");
-    let path = path::read(raw_path)
-        .map_err(|_| problems::bad_query(format!("invalid path `{}`", shortened(raw_path))))?;
+    let path =
+        path::read(raw_path).map_err(|_| bad_query(format!("invalid path `{}`", shortened(raw_path))))?;
     let of_port = host.authority().port_u16().and_then(|port| policy.claims.owner_of_port(port));
     let owner = of_port.or_else(|| policy.claims.recognise(host.name(), &path.path, &headers));
     let Some(tenant) = owner.and_then(|index| policy.tenant(index)) else {

@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use graticule_gossip_core::{NodeName, RefusedDocuments};
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_consensus::history::{Catalogue, Notice, Progress, Relation};
-use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::document::DocumentFormat;
+use graticule_node_state::NodeState;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::AdminState;
-use super::confirmation::{self, ANSWER_DELAY_MAX};
+use crate::history::{HistoryHandle, HistoryState};
+use crate::peer_calls::{
+    ANSWER_DELAY_MAX, Access, Audience, CallError, CallRefusal, CallRouter, Deadline, Empty, Pace, PeerCall,
+    Peers,
+};
 
 /// The last entry of a history, with what tells it from that of a fork or another recovery.
 #[derive(Debug, Clone)]
@@ -45,13 +47,13 @@ impl Position {
     }
 
     /// Waits until this node has the entry, and its snapshot has the documents that it accepts of them.
-    pub(super) async fn until_in_use(&self, state: &AdminState, history: &HistoryHandle) {
+    pub(super) async fn until_in_use(&self, shared: &NodeState, history: &HistoryHandle) {
         let is_reached = |known: &HistoryState| {
             known.catalogue.index() >= self.0.index && known.catalogue.relation(&self.0) == Relation::Same
         };
         history.until(is_reached).await;
         let presentation = history.state().presentation;
-        while !state.shared.documents_in_use.include(presentation) {
+        while !shared.documents_in_use.include(presentation) {
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -59,82 +61,110 @@ impl Position {
 
 /// Returns the known nodes that do not confirm within `time` that they use all that this node has, once that includes
 /// the entry at `index`.
-pub(super) async fn unconfirmed_nodes(
-    state: &AdminState,
-    history: &HistoryHandle,
+pub fn unconfirmed_nodes<'a>(
+    peers: &'a Peers,
+    history: &'a HistoryHandle,
     index: u64,
     time: Duration,
-) -> Vec<UnconfirmedNode> {
-    let position = watch::Sender::new(None);
-    let applying = async {
-        history.until(|known| known.catalogue.index() >= index).await;
-        position.send_replace(Some(Position::of(&history.state().catalogue)));
-        std::future::pending().await
-    };
-    let asking = confirmation::ask_all(state, time, |node| {
-        let mut position = position.subscribe();
-        async move {
-            let known = position.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
-            ask(state, &node, &known.ok_or("this node is stopping")?).await
+) -> BoxFuture<'a, Vec<UnconfirmedNode>> {
+    Box::pin(async move {
+        let position = watch::Sender::new(None);
+        let applying = async {
+            history.until(|known| known.catalogue.index() >= index).await;
+            position.send_replace(Some(Position::of(&history.state().catalogue)));
+            std::future::pending().await
+        };
+        let asking = peers.ask_all(Audience::Confirming, Pace::AllAtOnce, Deadline::Total(time), |node| {
+            let mut position = position.subscribe();
+            async move {
+                let known = position.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
+                let known = known.ok_or_else(|| CallError::Unable("this node is stopping".to_owned()))?;
+                ask(peers, history, &node, &known).await
+            }
+        });
+        tokio::select! {
+            biased;
+            never = applying => never,
+            answers = asking => answers.unconfirmed(),
         }
-    });
-    tokio::select! {
-        biased;
-        never = applying => never,
-        answers = asking => answers.unconfirmed,
+    })
+}
+
+/// Asks whether a node uses a position. It waits a little for that.
+struct UsesPosition(Position);
+
+impl PeerCall for UsesPosition {
+    type Reply = Empty<IN_USE>;
+    const PREFIX: &'static str = "/v1/position/";
+
+    /// Every node may copy the history.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        self.0.encode()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        Position::decode(arguments).map(Self)
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Err(CallRefusal::Status(NOT_YET)))
     }
 }
 
-/// Responds to another node. The call needs no token, because every node may copy the history.
-pub(super) async fn answer_remote(state: &AdminState, path: &str) -> AdminAnswer {
-    let status = match path.strip_prefix(PATH).and_then(Position::decode) {
-        Some(position) => status_here(state, &position).await,
-        None => NOT_YET,
-    };
-    AdminAnswer { status, body: Bytes::new() }
-}
-
-/// Returns whether a call of another node is one for [`answer_remote`].
-pub(super) fn is_remote_call(path: &str) -> bool {
-    path.starts_with(PATH)
+pub fn add_calls(router: &mut CallRouter, peers: &Peers, history: Option<HistoryHandle>) {
+    router.add(peers, async move |peers, call: UsesPosition| {
+        let history = history.as_ref().ok_or(CallRefusal::Status(NO_HISTORY))?;
+        match status_here(peers, history, &call.0).await {
+            IN_USE => Ok(Empty),
+            status => Err(CallRefusal::Status(status)),
+        }
+    });
 }
 
 /// Waits until a node uses the position. The error says why it will not.
-async fn ask(state: &AdminState, node: &NodeName, position: &Position) -> Result<(), String> {
-    if *node == state.node {
+async fn ask(
+    peers: &Peers,
+    history: &HistoryHandle,
+    node: &NodeName,
+    position: &Position,
+) -> Result<(), CallError> {
+    if *node == peers.node {
         loop {
-            if let Some(verdict) = verdict(status_here(state, position).await) {
+            if let Some(verdict) = verdict(status_here(peers, history, position).await) {
                 return verdict;
             }
         }
     }
-    let path = format!("{PATH}{}", position.encode());
-    let read = |answer: AdminAnswer| {
-        verdict(answer.status)
-            .or_else(|| is_earlier_release_with_same_documents(state, node).then_some(Ok(())))
+    let accept = |reply: Result<Empty<IN_USE>, CallError>| {
+        let status = reply.map_or_else(|error| error.status(), |Empty| Some(IN_USE))?;
+        verdict(status)
+            .or_else(|| is_earlier_release_with_same_documents(peers, history, node).then_some(Ok(())))
     };
-    confirmation::call_until(state, node, &path, read).await
+    peers.ask_until(node, &UsesPosition(position.clone()), accept).await
 }
 
-fn verdict(status: u16) -> Option<Result<(), String>> {
+fn verdict(status: u16) -> Option<Result<(), CallError>> {
     let error = match status {
         IN_USE => return Some(Ok(())),
         REFUSED => "it refuses some of the documents; see its log",
         NO_HISTORY => "it takes no part in the history; add `[history]` to its node.toml",
         _ => return None,
     };
-    Some(Err(error.to_owned()))
+    Some(Err(CallError::Unable(error.to_owned())))
 }
 
-async fn status_here(state: &AdminState, position: &Position) -> u16 {
-    let Some(history) = &state.history else { return NO_HISTORY };
+async fn status_here(peers: &Peers, history: &HistoryHandle, position: &Position) -> u16 {
     let deadline = Instant::now() + ANSWER_DELAY_MAX;
-    if timeout_at(deadline, position.until_in_use(state, history)).await.is_err() {
+    if timeout_at(deadline, position.until_in_use(&peers.shared, history)).await.is_err() {
         return NOT_YET;
     }
     // Documents that were read while the next change arrived can be refused for a moment.
     while !history.state().rejected.is_empty()
-        || state.shared.reloads.documents() != RefusedDocuments::default()
+        || peers.shared.reloads.documents() != RefusedDocuments::default()
     {
         if Instant::now() >= deadline {
             return REFUSED;
@@ -145,17 +175,15 @@ async fn status_here(state: &AdminState, position: &Position) -> u16 {
 }
 
 /// Earlier releases respond with an error. Only the digest that they announce shows what they use.
-fn is_earlier_release_with_same_documents(state: &AdminState, node: &NodeName) -> bool {
-    let view = Arc::clone(&state.view.borrow());
-    let Some((member, history)) = view.member(node).zip(state.history.as_ref()) else { return false };
+fn is_earlier_release_with_same_documents(peers: &Peers, history: &HistoryHandle, node: &NodeName) -> bool {
+    let view = Arc::clone(&peers.view.borrow());
+    let Some(member) = view.member(node) else { return false };
     member.announcement.document_format < FIRST_FORMAT.0
-        && state.shared.documents_in_use.include(history.state().presentation)
-        && member.announcement.policy_digest == state.shared.snapshot().policy.digest.to_string()
+        && peers.shared.documents_in_use.include(history.state().presentation)
+        && member.announcement.policy_digest == peers.shared.snapshot().policy.digest.to_string()
 }
 
-/// The path between nodes, which the encoded position follows.
-const PATH: &str = "/v1/position/";
-/// The document format of the first release that knows [`PATH`].
+/// The document format of the first release that knows [`UsesPosition`].
 const FIRST_FORMAT: DocumentFormat = DocumentFormat(6);
 const IN_USE: u16 = 204;
 const NOT_YET: u16 = 404;

@@ -2,21 +2,42 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, join_all, select};
-use graticule_gossip_core::{Announcement, NodeName};
-use graticule_node_control::state_file::StateFile;
-use graticule_node_mesh::framing::AdminCall;
+use futures_util::future::{BoxFuture, Either, select};
+use graticule_gossip_core::NodeName;
 use graticule_node_policy::policy::{Consumers, Life, TenantId};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_state::{ErasureOrder, KeyHours, KeyUse, KeyUseTable};
+use graticule_node_runtime::task::{Background, Task, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_state::{ErasureOrder, KeyHours, KeyUse, KeyUseTable, NodeState};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{AdminState, confirmation, remote};
+use crate::peer_calls::{Absent, Access, Audience, CallRefusal, CallRouter, Deadline, Pace, PeerCall, Peers};
+use crate::regional::find_tenant;
+use crate::service::supervise;
+use crate::state_file::StateFile;
+
+/// What the service needs that keeps the last uses.
+#[derive(Debug)]
+pub struct KeyUseKeeper {
+    pub shared: Arc<NodeState>,
+    pub world: World,
+    pub background: Arc<Background>,
+    /// The data directory.
+    pub data: PathBuf,
+    pub threads: Threads,
+}
+
+/// Asks for the last uses of a consumer's keys.
+struct LastKeyUses {
+    tenant: TenantId,
+    consumer: String,
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Saved {
@@ -31,14 +52,47 @@ struct SavedTenant {
     hours: KeyHours,
 }
 
+impl KeyUseKeeper {
+    pub fn start(self) -> Task {
+        supervise("key uses", Arc::new(self), keep)
+    }
+}
+
+impl PeerCall for LastKeyUses {
+    type Reply = KeyHours;
+    const PREFIX: &'static str = "/v1/key-uses/";
+
+    /// Other nodes see these requests as edges.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.tenant, self.consumer)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenant, consumer) = arguments.split_once('/')?;
+        Some(Self { tenant: tenant.parse().ok()?, consumer: consumer.to_owned() })
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Ok(KeyHours::new()))
+    }
+}
+
+pub fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>) {
+    router.add(shared, async |shared, call: LastKeyUses| Ok(here(shared, &call)));
+}
+
 /// Restores the table, and then adds the reports of the workers and saves it, until the future is dropped.
-pub(super) async fn keep(state: &Arc<AdminState>) {
-    let uses = &state.shared.key_uses;
+async fn keep(keeper: &Arc<KeyUseKeeper>) {
+    let uses = &keeper.shared.key_uses;
     let mut queue = uses.reports.lock().await;
-    let own = Arc::clone(state);
-    let text = state.background.run(move || restore(&own)).await.unwrap_or_default();
+    let own = Arc::clone(keeper);
+    let text = keeper.background.run(move || restore(&own)).await.unwrap_or_default();
     let mut reports = Vec::new();
-    let erasures = &state.shared.erasure.key_uses;
+    let erasures = &keeper.shared.erasure.key_uses;
     if text.is_empty() {
         while let Either::Right((order, _)) =
             select(pin!(queue.recv_many(&mut reports, 1)), pin!(erasures.next())).await
@@ -46,23 +100,22 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
             order.finish(Ok(()));
         }
     }
-    let place = &state.symptom_file;
-    let file = StateFile::new(Arc::clone(&state.world.disk), &place.data, FILE, text, place.threads);
+    let file = StateFile::new(Arc::clone(&keeper.world.disk), &keeper.data, FILE, text, keeper.threads);
     let mut checked = std::sync::Weak::new();
     let mut is_saved = false;
     let mut has_warned = false;
     let mut erasure: Option<ErasureOrder> = None;
     loop {
-        uses.set_time(state.clock.wall_s());
+        uses.set_time(keeper.world.clock.wall_s());
         reports.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(BATCH_MAX));
-        let snapshot = state.shared.snapshot();
+        let snapshot = keeper.shared.snapshot();
         let policy = Arc::downgrade(&snapshot.policy);
         let is_new_policy = !policy.ptr_eq(&std::mem::replace(&mut checked, policy.clone()));
         let began = Instant::now();
         if is_new_policy || !is_saved || !reports.is_empty() {
-            let own = Arc::clone(state);
+            let own = Arc::clone(keeper);
             let reports = std::mem::take(&mut reports);
-            let updating = state.background.run(move || {
+            let updating = keeper.background.run(move || {
                 let is_changed = update(&own, &snapshot, reports, is_new_policy);
                 (is_changed || !is_saved).then(|| encode(&own))
             });
@@ -86,57 +139,42 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
     }
 }
 
-/// Returns the last uses of a consumer's keys that the live nodes of its tenant's regions know.
-pub(super) async fn collect(state: &AdminState, tenant: &TenantId, consumer: &str) -> KeyHours {
-    ask_nodes(state, tenant, consumer).await.0
+/// Returns the last uses of the keys of one consumer or of all, and the nodes of the tenant's regions that are down or have
+/// not responded.
+pub fn collect<'a>(
+    peers: &'a Peers,
+    id: &'a TenantId,
+    consumer: Option<&'a str>,
+) -> BoxFuture<'a, (KeyHours, Vec<NodeName>)> {
+    Box::pin(async move {
+        let Some((policy, tenant)) = find_tenant(&peers.shared, id) else { return Default::default() };
+        let audience = Audience::regions_of(&policy, &tenant, Absent::NameDead);
+        drop(policy);
+        let call =
+            &LastKeyUses { tenant: id.clone(), consumer: consumer.unwrap_or(ALL_CONSUMERS).to_owned() };
+        let ask = |node: NodeName| async move {
+            if node == peers.node {
+                Ok(here(&peers.shared, call))
+            } else {
+                peers.ask(&node, call, None).await
+            }
+        };
+        let answers = peers.ask_all(audience, Pace::AllAtOnce, Deadline::Total(ANSWER_TIME_MAX), ask).await;
+        let mut hours = KeyHours::new();
+        for (key, hour) in answers.replies.iter().flat_map(|(_, hours)| hours) {
+            let known = hours.entry(*key).or_default();
+            *known = u64::max(*hour, *known);
+        }
+        (hours, answers.missing_nodes())
+    })
 }
 
-/// Returns the last uses of all keys of a tenant, and the nodes of its regions that are down or have not responded.
-pub(super) async fn collect_all(state: &AdminState, tenant: &TenantId) -> (KeyHours, Vec<NodeName>) {
-    let dead = confirmation::dead_members(state);
-    let (hours, mut missing) = ask_nodes(state, tenant, ALL_CONSUMERS).await;
-    missing.extend(in_regions_of(state, tenant, dead.iter().map(|member| &member.announcement)));
-    (hours, missing)
-}
-
-/// Also returns the nodes that have not responded.
-async fn ask_nodes(state: &AdminState, tenant: &TenantId, consumer: &str) -> (KeyHours, Vec<NodeName>) {
-    let view = Arc::clone(&state.view.borrow());
-    let nodes = in_regions_of(state, tenant, view.live());
-    let path = format!("{PATH}{tenant}/{consumer}");
-    let ask = async |node: &NodeName| {
-        let asking = remote::ask(state, node, AdminCall { path: path.clone(), token: None });
-        let answer = timeout(ANSWER_TIME_MAX, asking).await.ok()?.ok()?;
-        serde_json::from_slice::<KeyHours>(&answer.body).ok()
-    };
-    let mut hours = answer_remote(state, &path);
-    let answers = join_all(nodes.iter().map(ask)).await;
-    let silent = nodes
-        .iter()
-        .zip(&answers)
-        .filter(|(_, answer)| answer.is_none())
-        .map(|(node, _)| node.clone())
-        .collect();
-    for (key, hour) in answers.into_iter().flatten().flatten() {
-        let known = hours.entry(key).or_default();
-        *known = hour.max(*known);
-    }
-    (hours, silent)
-}
-
-/// Returns whether a call of another node is one for [`answer_remote`].
-pub(super) fn is_remote_call(path: &str) -> bool {
-    path.starts_with(PATH)
-}
-
-/// Returns the last uses of a consumer's keys at this node. The call needs no token, because other nodes see these
-/// requests as edges.
-pub(super) fn answer_remote(state: &AdminState, path: &str) -> KeyHours {
+/// Returns the last uses at this node.
+fn here(shared: &NodeState, call: &LastKeyUses) -> KeyHours {
     let find = || {
-        let (id, name) = path.strip_prefix(PATH)?.split_once('/')?;
-        let policy = &state.shared.snapshot().policy;
-        let tenant = policy.tenant(policy.tenant_by_id(&id.parse().ok()?)?)?;
-        let table = state.shared.key_uses.table.load();
+        let name = call.consumer.as_str();
+        let (_, tenant) = find_tenant(shared, &call.tenant)?;
+        let table = shared.key_uses.table.load();
         let hours = table.get(&(tenant.id.clone(), tenant.life.clone()))?;
         if name == ALL_CONSUMERS {
             return Some(KeyHours::clone(hours));
@@ -149,29 +187,11 @@ pub(super) fn answer_remote(state: &AdminState, path: &str) -> KeyHours {
     find().unwrap_or_default()
 }
 
-/// Returns the others among `nodes` that are in the regions which a tenant permits.
-fn in_regions_of<'a>(
-    state: &AdminState,
-    id: &TenantId,
-    nodes: impl Iterator<Item = &'a Announcement>,
-) -> Vec<NodeName> {
-    let policy = &state.shared.snapshot().policy;
-    let Some(tenant) = policy.tenant_by_id(id).and_then(|at| policy.tenant(at)) else { return Vec::new() };
-    let regions = tenant.permitted_regions();
-    nodes
-        .filter(|other| other.node != state.node)
-        .filter(|other| {
-            policy.fleet.region_by_name(&other.region).is_some_and(|region| regions.contains(region))
-        })
-        .map(|other| other.node.clone())
-        .collect()
-}
-
 /// Adds reports to the table. If `prunes`, also drops what this node may no longer keep. Returns whether it has changed.
-fn update(state: &AdminState, snapshot: &Snapshot, reports: Vec<KeyUse>, prunes: bool) -> bool {
-    let now_s = state.clock.wall_s();
+fn update(keeper: &KeyUseKeeper, snapshot: &Snapshot, reports: Vec<KeyUse>, prunes: bool) -> bool {
+    let now_s = keeper.world.clock.wall_s();
     let hour = now_s / 3_600;
-    let old = state.shared.key_uses.table.load_full();
+    let old = keeper.shared.key_uses.table.load_full();
     let mut table = Arc::clone(&old);
     for KeyUse { tenant, life, key } in reports {
         let Some(consumers) = consumers_here(snapshot, &tenant, &life) else { continue };
@@ -195,7 +215,7 @@ fn update(state: &AdminState, snapshot: &Snapshot, reports: Vec<KeyUse>, prunes:
         });
     }
     let is_changed = !Arc::ptr_eq(&table, &old) && table != old;
-    state.shared.key_uses.table.store(table);
+    keeper.shared.key_uses.table.store(table);
     is_changed
 }
 
@@ -207,8 +227,8 @@ fn consumers_here<'s>(snapshot: &'s Snapshot, id: &TenantId, life: &Life) -> Opt
 }
 
 /// Returns the text of the file.
-fn encode(state: &AdminState) -> String {
-    let table = state.shared.key_uses.table.load();
+fn encode(keeper: &KeyUseKeeper) -> String {
+    let table = keeper.shared.key_uses.table.load();
     let tenants = table.iter().map(|((id, life), hours)| SavedTenant {
         id: id.to_string(),
         life: life.name().map(str::to_owned),
@@ -219,9 +239,9 @@ fn encode(state: &AdminState) -> String {
 }
 
 /// Reads the file into the table. Returns its text, or another one that is not empty if it has to be replaced.
-fn restore(state: &AdminState) -> String {
-    let path = state.symptom_file.data.join(FILE);
-    let read = state.world.disk.read(&path, BYTES_MAX).and_then(|bytes| {
+fn restore(keeper: &KeyUseKeeper) -> String {
+    let path = keeper.data.join(FILE);
+    let read = keeper.world.disk.read(&path, BYTES_MAX).and_then(|bytes| {
         let saved = (!bytes.is_empty()).then(|| serde_json::from_slice::<Saved>(&bytes)).transpose()?;
         Ok((String::from_utf8_lossy(&bytes).into_owned(), saved))
     });
@@ -239,12 +259,10 @@ fn restore(state: &AdminState) -> String {
         Some(((id.parse::<TenantId>().ok()?, life), Arc::new(hours)))
     };
     let table: KeyUseTable = tenants.filter_map(entry).collect();
-    state.shared.key_uses.table.store(Arc::new(table));
+    keeper.shared.key_uses.table.store(Arc::new(table));
     text
 }
 
-/// The path between nodes, which the tenant and the consumer follow.
-const PATH: &str = "/v1/key-uses/";
 /// Stands in the place of the consumer.
 const ALL_CONSUMERS: &str = "*";
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);

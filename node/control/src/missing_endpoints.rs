@@ -7,22 +7,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
-use graticule_node_mesh::framing::AdminCall;
 use graticule_node_mesh::mesh::{Condition, Exceptions, PeerState, TenantLookup};
 use graticule_node_policy::policy::{Registry, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{PoolState, SourceStatus};
+use graticule_node_runtime::task::{Background, Task};
+use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
+use graticule_node_state::NodeState;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{AdminState, remote};
+use crate::peer_calls::{
+    Access, CallError, CallRefusal, CallRouter, LargeJson, PeerCall, Peers, Preference, first_reply,
+};
+use crate::service::supervise;
+
+/// What the service needs that looks for missing endpoints.
+#[derive(Debug)]
+pub struct EndpointWatcher {
+    pub shared: Arc<NodeState>,
+    pub clock: Arc<dyn Clock>,
+    pub peers: Peers,
+    pub background: Arc<Background>,
+}
 
 /// What a node tells a peer that lacks endpoints.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Offer {
+struct Offer {
     is_cordoned: bool,
     /// The services that it serves; none unless it is ready, and lacks fewer than the peer.
     served: BTreeSet<String>,
@@ -36,9 +49,15 @@ struct Shortage {
     users: BTreeMap<String, Vec<TenantId>>,
 }
 
+impl EndpointWatcher {
+    pub fn start(self) -> Task {
+        supervise("missing endpoints", self, follow)
+    }
+}
+
 /// Runs until the future is dropped. It does nothing while the node has the endpoints of all services.
-pub(super) async fn follow(state: &AdminState) {
-    let shared = &state.shared;
+async fn follow(watcher: &EndpointWatcher) {
+    let shared = &watcher.shared;
     let mut published = shared.published();
     let mut has_been_ready = false;
     // The peer that the node gives way to.
@@ -48,7 +67,7 @@ pub(super) async fn follow(state: &AdminState) {
         has_been_ready |= !is_joining && serving.is_none();
         let lacks_endpoints = shared.snapshot().pools.lacks_endpoints();
         let found =
-            if lacks_endpoints { find_peer(state, has_been_ready, serving.as_ref()).await } else { None };
+            if lacks_endpoints { find_peer(watcher, has_been_ready, serving.as_ref()).await } else { None };
         let (peer, tenants) = found.unzip();
         if peer.is_some() != serving.is_some() && !is_joining {
             if let Some(peer) = &peer {
@@ -87,19 +106,44 @@ pub(super) async fn follow(state: &AdminState) {
     }
 }
 
-/// Returns whether a call of another node is one for [`answer_remote`]. It needs no token, because every node has the
-/// documents that name the services.
-pub(super) fn is_remote_call(path: &str) -> bool {
-    path.starts_with(PATH)
+/// Asks which services a peer serves in place of a node that lacks so many.
+struct ServedServices {
+    lacking: usize,
 }
 
-/// Responds to a peer whose path ends with the number of services that it lacks.
-pub(super) async fn answer_remote(state: &AdminState, path: &str) -> Option<Offer> {
-    let lacked_by_peer: usize = path.strip_prefix(PATH)?.parse().ok()?;
-    if state.shared.unready_reasons().any(|reason| reason != "cordoned") {
+impl PeerCall for ServedServices {
+    type Reply = LargeJson<Option<Offer>>;
+    const PREFIX: &'static str = "/peer/served-services?lacking=";
+
+    /// Every node has the documents that name the services.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        self.lacking.to_string()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        Some(Self { lacking: arguments.parse().ok()? })
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Ok(LargeJson::encode(&None)))
+    }
+}
+
+pub fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>, background: Arc<Background>) {
+    router.add(shared, async move |shared, call: ServedServices| {
+        Ok(LargeJson::encode(&offer(shared, &background, call.lacking).await))
+    });
+}
+
+async fn offer(shared: &NodeState, background: &Background, lacked_by_peer: usize) -> Option<Offer> {
+    if shared.unready_reasons().any(|reason| reason != "cordoned") {
         return Some(Offer::default());
     }
-    let snapshot = state.shared.snapshot();
+    let snapshot = shared.snapshot();
     let offer = move || {
         if shortage(&snapshot, |_| false).count >= lacked_by_peer {
             return Offer::default();
@@ -111,26 +155,26 @@ pub(super) async fn answer_remote(state: &AdminState, path: &str) -> Option<Offe
         let served = served.into_iter().filter_map(|host| host.service()).map(ToString::to_string).collect();
         Offer { is_cordoned: snapshot.is_cordoned_here(), served }
     };
-    state.background.run(offer).await
+    background.run(offer).await
 }
 
 /// Returns a peer to give way to, and the tenants that it serves in place of this node. `previous` is the last such peer.
 async fn find_peer(
-    state: &AdminState,
+    watcher: &EndpointWatcher,
     has_been_ready: bool,
     previous: Option<&NodeName>,
 ) -> Option<(NodeName, Vec<TenantId>)> {
-    let snapshot = state.shared.snapshot();
+    let snapshot = watcher.shared.snapshot();
     let mut candidates: Vec<_> = peers(&snapshot).cloned().collect();
     if candidates.is_empty() {
         return None;
     }
     candidates.sort_by_key(|peer| Some(&peer.node) != previous);
     let is_cordoned = snapshot.is_cordoned_here();
-    let now = state.clock.now();
+    let now = watcher.clock.now();
     let counts = move |source: &SourceStatus| !has_been_ready || ends_readiness(source, now);
     let scanned = Arc::clone(&snapshot);
-    let shortage = state.background.run(move || shortage(&scanned, counts)).await?;
+    let shortage = watcher.background.run(move || shortage(&scanned, counts)).await?;
     if shortage.users.is_empty() {
         return None;
     }
@@ -140,14 +184,15 @@ async fn find_peer(
         let is_peer_cordoned = snapshot.is_cordoned(&peer.node, snapshot.here.region);
         async move {
             let node = peer.node.clone();
-            let call = AdminCall { path: format!("{PATH}{}", shortage.count), token: None };
-            let Ok(Ok(answer)) = timeout(CALL_TIMEOUT, remote::ask(state, &node, call)).await else {
-                let known = state.shared.readiness.left_to_peers.load_full();
+            let call = ServedServices { lacking: shortage.count };
+            let reply = timeout(CALL_TIMEOUT, watcher.peers.ask(&node, &call, None)).await;
+            let Ok(reply @ (Ok(_) | Err(CallError::Refused(_)))) = reply else {
+                let known = watcher.shared.readiness.left_to_peers.load_full();
                 return (Some(&node) == previous).then(|| (node, known.to_vec()));
             };
             let served = move || {
-                if answer.status == OK {
-                    let offer = serde_json::from_slice::<Offer>(&answer.body).unwrap_or_default();
+                if let Ok(offer) = reply {
+                    let offer = offer.parse().unwrap_or_default().unwrap_or_default();
                     let is_in_service = is_cordoned || !offer.is_cordoned;
                     shortage.tenants(|service, _| is_in_service && offer.served.contains(service))
                 } else {
@@ -156,17 +201,11 @@ async fn find_peer(
                     shortage.tenants(|_, tenant| is_in_service && peer.can_serve(&TenantLookup::new(tenant)))
                 }
             };
-            let tenants = state.background.run(served).await?;
+            let tenants = watcher.background.run(served).await?;
             (!tenants.is_empty()).then_some((node, tenants))
         }
     };
-    let mut answers = stream::iter(candidates).map(ask).buffered(CALLS_MAX);
-    while let Some(found) = answers.next().await {
-        if found.is_some() {
-            return found;
-        }
-    }
-    None
+    first_reply(candidates, Preference::InOrder, ask).await
 }
 
 /// Returns whether a lacking service takes a node out of service that has been ready. Its first query may take a while,
@@ -214,9 +253,6 @@ fn peers(snapshot: &Snapshot) -> impl Iterator<Item = &PeerState> {
     own.filter(|peer| peer.condition == Condition::Usable)
 }
 
-const PATH: &str = "/peer/served-services?lacking=";
-const OK: u16 = 200;
-const CALLS_MAX: usize = 4;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const SHORTAGE_AGE_MIN: Duration = Duration::from_secs(10);
 /// Shorter than the time between reaching the peers and the end of joining.

@@ -25,6 +25,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::cordons::CordonStore;
 use crate::history::HistoryHandle;
 use crate::members::MemberStore;
+use crate::peer_calls::{CallRouter, Signature};
 
 mod clocks;
 mod cordons;
@@ -56,8 +57,13 @@ pub(crate) use history::call_history;
 pub use links::{Link, Links, Role};
 pub use load::measure;
 pub use port_check::{PortReport, request_port_check, unreachable_ports};
-pub use streams::{AdminHandler, REMOTE_ADMIN_BYTES_MAX};
+pub use streams::send_calls;
 pub use tracking::{Tracking, run as track};
+
+/// Returns the calls that are about the tunnel on which they arrive. The mesh answers them itself.
+pub fn tunnel_calls() -> [Signature; 2] {
+    [Signature::of::<clocks::ReadClock>(), Signature::of::<port_check::DialBack>()]
+}
 
 /// The settings of the mesh from the node's configuration.
 #[derive(Debug)]
@@ -106,7 +112,7 @@ pub struct Mesh {
     gossip_in: mpsc::Sender<Inbound>,
     gossip_contacts: mpsc::Sender<SocketAddr>,
     members: Arc<MemberStore>,
-    admin: AdminHandler,
+    admin: CallRouter,
     cordons: Arc<CordonStore>,
     history: Option<HistoryHandle>,
     port_checks: Semaphore,
@@ -138,7 +144,7 @@ pub struct MeshParts {
     pub gossip_contacts: mpsc::Sender<SocketAddr>,
     pub members: Arc<MemberStore>,
     /// The handler for admin calls of other nodes.
-    pub admin: AdminHandler,
+    pub admin: CallRouter,
     pub cordons: Arc<CordonStore>,
     /// The history of the fleet's documents, if this node takes part in it.
     pub history: Option<HistoryHandle>,

@@ -10,12 +10,14 @@ mod access_log;
 mod log_lines;
 mod metrics;
 mod otlp;
+mod problem_metrics;
 
 use log_lines::LogLines;
 
 pub use access_log::{AccessLog, LogCounts};
 pub use metrics::{ExportCounters, Metrics, MetricsSources};
 pub use otlp::{CredentialsError, Export, ExportSenders, ExportSources, Exporter};
+pub use problem_metrics::ProblemMetrics;
 
 /// The reason why logging cannot be started or changed.
 pub type LogError = Box<dyn std::error::Error + Send + Sync>;

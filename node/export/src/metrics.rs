@@ -19,10 +19,10 @@ use graticule_node_telemetry::metrics::{
 };
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
+use graticule_node_webhooks::WebhookReports;
 use tokio::sync::watch;
 
-use super::LogCounts;
-use crate::WebhookReports;
+use crate::LogCounts;
 use crate::problem_metrics::ProblemMetrics;
 
 mod accounting;

@@ -20,7 +20,7 @@ use graticule_node_telemetry::otlp::{LogLine, Record, Span};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use super::metrics::{ExportCounters, Metrics};
+use crate::metrics::{ExportCounters, Metrics};
 
 mod batch;
 mod credentials;

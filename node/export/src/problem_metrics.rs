@@ -36,18 +36,18 @@ impl ProblemMetrics {
     }
 
     /// Returns the series, or `None` if there are none within `patience`.
-    pub(crate) async fn read(&self, patience: Duration) -> Option<Arc<ProblemSeries>> {
+    pub async fn read(&self, patience: Duration) -> Option<Arc<ProblemSeries>> {
         self.readers.notify_one();
         let _ = timeout(patience, self.series.subscribe().wait_for(Option::is_some)).await;
         self.series.borrow().clone()
     }
 
-    pub(crate) fn publish(&self, series: Option<ProblemSeries>) {
+    pub fn publish(&self, series: Option<ProblemSeries>) {
         self.series.send_replace(series.map(Arc::new));
     }
 
     /// Returns when the series have been read since this last returned.
-    pub(crate) async fn until_read(&self) {
+    pub async fn until_read(&self) {
         self.readers.notified().await;
     }
 }

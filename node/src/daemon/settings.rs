@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use graticule_node_admin::telemetry::LogControl;
 use graticule_node_cli::output::Failure;
 use graticule_node_cli::source;
 use graticule_node_config::config::NodeConfig;
+use graticule_node_export::LogControl;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
 use graticule_node_state::{ReloadRefusal, Reloadable, Reloads};

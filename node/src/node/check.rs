@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_acme::Authority;
-use graticule_node_admin::telemetry::Export;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::documents::Documents;
 use graticule_node_control::history::saved_policy;
 use graticule_node_discovery as discovery;
+use graticule_node_export::Export;
 use graticule_node_policy::document::{DocumentCache, LoadedDocuments};
 use graticule_node_policy::policy::{DnsZone, MisplacedKey, Policy, Pool, misplaced_keys};
 use graticule_node_proxy::upstream::{ClientCertificateStore, ProviderKeyFiles, Secrets};
@@ -79,7 +79,7 @@ impl Check<'_> {
             .chain(warnings)
             .chain(unnamed)
             .chain(discovery::file_faults(self.world, self.config))
-            .chain(graticule_node_admin::webhook_faults(self.world, self.config))
+            .chain(graticule_node_webhooks::webhook_faults(self.world, self.config))
             .collect()
     }
 
@@ -147,7 +147,7 @@ impl Check<'_> {
         let saved = self.config.history.as_ref().and_then(|_| saved_policy(disk, &self.config.data).ok()?);
         let policy = saved.as_ref().or(loaded.map(|loaded| &loaded.policy));
         policy.map_or_else(Vec::new, |policy| {
-            graticule_node_admin::portal_warnings(disk, self.config, policy, region)
+            graticule_node_portal::secrets::portal_warnings(disk, self.config, policy, region)
         })
     }
 

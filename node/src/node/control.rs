@@ -6,16 +6,17 @@ use std::sync::Arc;
 use graticule_gossip::{Codec, Gossip};
 use graticule_gossip_core::{Announcement, View};
 use graticule_node_acme as acme;
-use graticule_node_admin::telemetry::{Export, Exporter, LogCounts};
-use graticule_node_admin::{self as admin, AdminState, RemoteCall, StartLog};
+use graticule_node_admin::{self as admin, AdminState, StartLog};
 use graticule_node_calls::CallLog;
 use graticule_node_control::history::{HistoryChannels, HistoryHandle};
+use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::usage::UsageLog;
 use graticule_node_control::{issuers, replication, weights};
 use graticule_node_discovery as discovery;
 use graticule_node_dns::{self as dns, ChallengePublisher};
 use graticule_node_evidence::Recorder;
+use graticule_node_export::{Export, Exporter, LogCounts};
 use graticule_node_policy::policy::Policy;
 use graticule_node_proxy::upstream::TokenServices;
 use graticule_node_proxy::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
@@ -35,10 +36,12 @@ use super::{Addresses, StartError, announce, first_documents};
 
 mod mesh;
 mod observability;
+mod services;
 pub(super) mod signing;
 
 use mesh::{GossipHandles, MeshQueues};
 use observability::{admin_state, export, measure_polls, metrics};
+use services::Services;
 
 /// The components that the control runtime needs to start.
 pub(super) struct ControlSetup {
@@ -77,8 +80,7 @@ struct FleetState {
     view: watch::Receiver<Arc<View>>,
     /// The history of documents, if this node takes part in it.
     history: Option<HistoryHandle>,
-    /// Carries admin calls to other nodes.
-    remote: mpsc::Sender<RemoteCall>,
+    peers: Peers,
 }
 
 /// Starts all tasks of the control runtime.
@@ -94,15 +96,22 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
         mesh::start_gossip(&setup.resources, codec, &seeds).await?;
     let (history, channels) =
         setup.resources.history.as_ref().map(|parts| HistoryHandle::new(parts.background())).unzip();
-    let (remote, remote_calls) = mpsc::channel(REMOTE_CALLS_MAX);
     let (view, members) = Arc::clone(&setup.resources.members).follow(gossip.view());
-    let fleet = FleetState { tracking, view, history, remote };
+    let (peers, remote_calls) = Peers::new(
+        Arc::clone(&setup.resources.shared),
+        setup.resources.identity.own().region,
+        Arc::clone(&setup.resources.members),
+        view.clone(),
+        tracking.tunnels(),
+    );
+    let fleet = FleetState { tracking, view, history, peers };
 
     let metrics = metrics(&setup, &fleet, polls);
     let exporter = export(&mut setup, &metrics, &responses)?;
-    let admin = admin_state(&setup, &fleet, metrics, responses, tenant_publisher);
+    let services = Services::new(&setup, &fleet, responses, tenant_publisher, Arc::clone(&metrics.webhooks));
+    let admin = admin_state(&setup, &fleet, metrics, &services);
     let mesh = Mesh::new(
-        mesh::parts(&setup.resources, &fleet, inbound, gossip.contacts(), Arc::clone(&admin)),
+        mesh::parts(&setup.resources, &fleet, inbound, gossip.contacts(), admin::call_router(&admin)),
         mesh::settings(&setup.resources.config, seeds),
     );
     let history = start_history(&mut setup, &mesh, channels);
@@ -114,6 +123,8 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let queues = MeshQueues { gossip: outbound, calls: remote_calls };
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
+    tasks.extend(services.start(&setup, &fleet));
+    tasks.extend(admin::start_observers(&admin, setup.resources.config.data.clone(), threads));
     let local = LocalTasks { tracking: fleet.tracking, gossip, announcement, admin, background: pool_thread };
     let shared = Arc::clone(&setup.resources.shared);
     let policies = watch::Sender::new(Arc::clone(&shared.snapshot().policy));
@@ -150,8 +161,6 @@ impl LocalTasks {
         let (services, service_changes) = mpsc::channel(SERVICE_CHANGES_MAX);
         let (reports, discovered) = mpsc::channel(SERVICE_REPORTS_MAX);
         let unguarded = World { net: resources.net.unguarded(), ..resources.world.clone() };
-        let webhooks =
-            admin::send_webhooks(Arc::clone(&self.admin), unguarded.clone(), resources.net.clone());
         let discovery = discovery::Discovery::new(
             unguarded,
             resources.config.discovery.clone(),
@@ -169,7 +178,6 @@ impl LocalTasks {
             policies.subscribe(),
             activation,
         ));
-        tasks.push(task::spawn("webhooks", Box::pin(webhooks)));
         tasks.push(task::spawn("weights", weights::run(Arc::clone(&shared), Arc::clone(&world.clock))));
         tasks.push(task::spawn("discovery", discovery::run(discovery, service_changes)));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
@@ -184,8 +192,6 @@ impl LocalTasks {
             let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
             tasks.push(task::spawn("feeds", Box::pin(feeds.run(dialer))));
         }
-        let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
-        tasks.push(task::spawn("portals", admin::serve_portals(Arc::clone(&self.admin), dialer)));
         let dialer = issuers::Dialer::new(world, net.unguarded(), net);
         tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
         tasks.extend(
@@ -205,7 +211,7 @@ impl LocalTasks {
                 "announcements",
                 announce::run(shared, self.gossip, self.announcement, self.tracking),
             ),
-            task::spawn("admin", admin::run(sockets.admin, tls, self.admin)),
+            task::spawn("admin", admin::serve(sockets.admin, tls, self.admin)),
         ]);
         Ok(tasks)
     }
@@ -218,7 +224,7 @@ impl LocalTasks {
         HealthCheckerConfig {
             services,
             world: resources.world.clone(),
-            region: self.admin.region.clone(),
+            region: self.admin.peers.region.clone(),
             destinations: resources.net.clone(),
             trust: resources.pools.trust.clone(),
             events: Arc::clone(&resources.shared.counters.pool_events),
@@ -230,7 +236,7 @@ impl LocalTasks {
         Activation {
             shared: Arc::clone(&resources.shared),
             tracking: Rc::clone(&self.tracking),
-            region: self.admin.region.clone(),
+            region: self.admin.peers.region.clone(),
             background: Arc::clone(&self.background),
         }
     }
@@ -332,5 +338,3 @@ fn start_history(
 /// The lengths of the queues between pools and discovery.
 const SERVICE_CHANGES_MAX: usize = 4;
 const SERVICE_REPORTS_MAX: usize = 256;
-/// Maximum number of queued admin calls to other nodes. Some calls go to all members at once.
-const REMOTE_CALLS_MAX: usize = 4 * graticule_gossip_core::NODES_MAX;

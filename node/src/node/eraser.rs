@@ -8,30 +8,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_consensus::history::{Erasure, Erasures};
+use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::service::supervise;
 use graticule_node_policy::policy::{Policy, TenantId};
-use graticule_node_runtime::task::Background;
+use graticule_node_runtime::task::{Background, Task};
 use graticule_node_state::ErasureProgress;
 use tokio::time::{sleep, timeout};
 
-use super::AdminState;
-
 mod stores;
 
+pub(super) use stores::Stores;
 use stores::{Round, Store};
 
+pub(super) fn start(stores: Stores, history: HistoryHandle) -> Task {
+    supervise("eraser", Arc::new(stores), async move |stores| run(stores, &history).await)
+}
+
 /// Runs until the future is dropped. Nothing is started before the first erasure.
-pub(super) async fn run(state: &Arc<AdminState>) {
-    let Some(history) = &state.history else { return };
-    let control = &state.shared.erasure;
+async fn run(stores: &Arc<Stores>, history: &HistoryHandle) {
+    let control = &stores.shared.erasure;
     let mut known = control.known.subscribe();
     drop(known.wait_for(|erasures| !erasures.is_empty()).await);
     // A history from a backup may lack the successors whose data the other files have.
     history.started().await;
-    let thread = match Background::start("erasure", state.symptom_file.threads) {
+    let thread = match Background::start("erasure", stores.threads) {
         Ok(thread) => Arc::new(thread),
-        Err(error) => return fail(state, format!("cannot start a thread: {error}; restart it")),
+        Err(error) => return fail(stores, format!("cannot start a thread: {error}; restart it")),
     };
-    let eraser = Eraser { state, thread };
+    let eraser = Eraser { stores, thread };
     eraser.restore().await;
     loop {
         let wanted = known.borrow_and_update().clone();
@@ -46,15 +50,15 @@ pub(super) async fn run(state: &Arc<AdminState>) {
 }
 
 struct Eraser<'e> {
-    state: &'e Arc<AdminState>,
+    stores: &'e Arc<Stores>,
     thread: Arc<Background>,
 }
 
 impl Eraser<'_> {
     /// Finds out whether an earlier process has completed all erasures.
     async fn restore(&self) {
-        let control = &self.state.shared.erasure;
-        let disk = Arc::clone(&self.state.world.disk);
+        let control = &self.stores.shared.erasure;
+        let disk = Arc::clone(&self.stores.world.disk);
         let path = self.path();
         let saved = self.thread.run(move || disk.read(&path, FILE_BYTES_MAX).ok()).await.flatten();
         let done = control.erasures();
@@ -65,9 +69,9 @@ impl Eraser<'_> {
 
     /// Returns when all stores have erased, or when there are further erasures after a failure.
     async fn erase(&self, wanted: Erasures) {
-        let control = &self.state.shared.erasure;
+        let control = &self.stores.shared.erasure;
         let Some(tenants) = self.until_out_of_force(&wanted).await else { return };
-        let round = Round { state: self.state, thread: &self.thread, tenants };
+        let round = Round { stores: self.stores, thread: &self.thread, tenants };
         let mut remaining = Store::ALL.to_vec();
         let mut pause = RETRY_PAUSE_MIN;
         loop {
@@ -76,7 +80,7 @@ impl Eraser<'_> {
                 failed => failed,
             };
             let Err(failure) = erased else { break };
-            fail(self.state, failure);
+            fail(self.stores, failure);
             let mut known = control.known.subscribe();
             let has_more =
                 timeout(pause, known.wait_for(|known| known.digest() != wanted.digest())).await.is_ok();
@@ -92,8 +96,8 @@ impl Eraser<'_> {
     /// Waits until the erased tenants get no more requests, and returns those that are new since the last round.
     /// Returns `None` if the caller has to try again.
     async fn until_out_of_force(&self, wanted: &Erasures) -> Option<Arc<[TenantId]>> {
-        let policy = Arc::clone(&self.state.shared.snapshot().policy);
-        let done = self.state.shared.erasure.progress.borrow().done.clone();
+        let policy = Arc::clone(&self.stores.shared.snapshot().policy);
+        let done = self.stores.shared.erasure.progress.borrow().done.clone();
         let wanted = wanted.clone();
         let finding = self.thread.run(move || {
             let new = wanted.since(&done).filter_map(|(id, erasure)| Some((id.parse().ok()?, erasure)));
@@ -107,11 +111,11 @@ impl Eraser<'_> {
 
     /// Erases the usage records that had to wait for their export.
     async fn follow_exports(&self) {
-        let Some(usage) = &self.state.usage else { return };
+        let Some(usage) = &self.stores.usage else { return };
         if !usage.needs_erasure().await {
             return;
         }
-        let round = Round { state: self.state, thread: &self.thread, tenants: Arc::default() };
+        let round = Round { stores: self.stores, thread: &self.thread, tenants: Arc::default() };
         if let Err(error) = round.erase(&mut vec![Store::Usage]).await {
             tracing::error!(error, "cannot erase the exported usage of erased tenants; retrying");
             sleep(RETRY_PAUSE_MAX).await;
@@ -119,7 +123,7 @@ impl Eraser<'_> {
     }
 
     async fn save(&self, done: &Erasures) -> Result<(), String> {
-        let disk = Arc::clone(&self.state.world.disk);
+        let disk = Arc::clone(&self.stores.world.disk);
         let path = self.path();
         let text = text(done);
         let written = self.thread.run(move || disk.replace(&path, text.as_bytes())).await;
@@ -127,7 +131,7 @@ impl Eraser<'_> {
     }
 
     fn path(&self) -> PathBuf {
-        self.state.symptom_file.data.join(FILE)
+        self.stores.data.join(FILE)
     }
 }
 
@@ -136,8 +140,8 @@ fn is_in_force(policy: &Policy, id: &TenantId, erasure: &Erasure) -> bool {
     tenant.is_some_and(|tenant| tenant.version.0 < erasure.version)
 }
 
-fn fail(state: &AdminState, failure: String) {
-    state.shared.erasure.progress.send_modify(|progress| {
+fn fail(stores: &Stores, failure: String) {
+    stores.shared.erasure.progress.send_modify(|progress| {
         if progress.failure.as_ref() != Some(&failure) {
             tracing::error!(error = failure, "cannot erase tenants; retrying");
         }

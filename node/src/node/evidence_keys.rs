@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use graticule_node_acme::Acme;
+use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_evidence::{KeyNames, KeySource};
 use graticule_node_tls::certificates::Certificates;
 
-use crate::OwnCertificates;
-
 /// Returns the source of all keys in files, in uploads and from ACME.
-pub fn key_source(certificates: OwnCertificates, acme: Option<Arc<Acme>>) -> KeySource {
+pub(super) fn key_source(certificates: OwnCertificates, acme: Option<Arc<Acme>>) -> KeySource {
     Box::new(move || {
         let supplied =
             certificates.ingress.iter().chain(&certificates.admin).flat_map(Certificates::supplied);

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use graticule_gossip::GossipError;
-use graticule_node_admin::telemetry::CredentialsError;
 use graticule_node_config::config::NodeConfig;
+use graticule_node_export::CredentialsError;
 use graticule_node_link::tunnel::EndpointError;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_tls::identity::IdentityError;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
 use graticule_node_acme::{Acme, AcmeSetup, Uploads, UploadsSetup};
-use graticule_node_admin::OwnCertificates;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::feeds::Feeds;
 use graticule_node_control::members::MemberStore;
+use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_dns::NameServer;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
-use graticule_node_admin::telemetry::{AccessLog, Export, ExportSenders};
-use graticule_node_admin::{OwnCertificates, StartLog, key_source};
+use graticule_node_admin::StartLog;
 use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_evidence::{Recorder, RecorderSetup};
+use graticule_node_export::{AccessLog, Export, ExportSenders};
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason};
 use graticule_node_proxy::gateway::Recorders;
 use graticule_node_runtime::task::{self, Threads};
@@ -20,6 +21,7 @@ use graticule_node_telemetry::metrics::ConsumerSeries;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::control::{self, Control, ControlSetup};
+use super::evidence_keys::key_source;
 use super::reload::ReloadRequests;
 use super::resources::Resources;
 use super::saved_buckets::BucketFile;

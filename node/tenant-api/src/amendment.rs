@@ -6,8 +6,8 @@ use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_editing::{Action, Edit, Object, keep_expiries, remove_keys, transplant};
 use graticule_node_policy::policy::{ApiKeyDigest, TenantId};
 
-use super::resources::Latest;
-use super::revocations;
+use crate::resources::Latest;
+use crate::revocations;
 
 /// The versions in force of a tenant, before and after a call.
 pub(super) struct Amendment {

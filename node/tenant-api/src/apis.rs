@@ -9,19 +9,18 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::ApiList;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_control::problems::panicked;
 use graticule_node_editing::{Action, DEFAULT_PREFIX, Target, apis, entity_tag};
 
-use super::call::{Call, EXPECTED_NAME};
-use super::refusal::Refusal;
-use super::resources::{self, Latest};
-use super::upload::{Upload, announced_bytes};
-use super::writes;
-use crate::problems::panicked;
-use crate::{AdminState, long_bodies};
+use crate::call::{Call, EXPECTED_NAME};
+use crate::refusal::Refusal;
+use crate::resources::{self, Latest};
+use crate::upload::{Upload, announced_bytes};
+use crate::{TenantApiState, long_bodies, writes};
 
 /// Publishes the description in the body together with its route.
 pub(super) async fn put(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     mut call: Call,
     body: Body,
@@ -34,7 +33,7 @@ pub(super) async fn put(
             format!("a tenant with the id `{tenant}` has no directory for files of its own"),
         )
     })?;
-    let _lane = match &state.tenant_publisher {
+    let _lane = match &state.publisher {
         Some(publisher) => publisher.upload_lanes.enter(tenant, announced_bytes(&body)).await?,
         None => return Err(writes::no_signing_key()),
     };

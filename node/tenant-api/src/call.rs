@@ -12,6 +12,7 @@ use axum::response::Response;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
+use graticule_node_control::problems::panicked;
 use graticule_node_editing::{Object, PATH_PREFIX, Precondition, Target, entity_tag, parse_object};
 use graticule_node_ownership::parse_domain;
 use graticule_node_policy::document::Canonical;
@@ -21,11 +22,10 @@ use graticule_node_telemetry::usage::is_month;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::refusal::{Refusal, field_error};
-use super::upload::Upload;
-use crate::access::Caller;
-use crate::problems::panicked;
-use crate::{AdminState, requirement};
+use crate::caller::Caller;
+use crate::refusal::{Refusal, field_error};
+use crate::upload::Upload;
+use crate::{TenantApiState, requirement};
 
 /// A call that its caller may make, without its body.
 #[derive(Debug, Clone)]
@@ -90,9 +90,12 @@ pub(super) struct Options {
 
 pub(super) fn random<const BYTES: usize>() -> Result<[u8; BYTES], Refusal> {
     let mut random = [0; BYTES];
-    aws_lc_rs::rand::fill(&mut random)
-        .map_err(|_| Refusal::new(500, "no-randomness", "Internal error", "cannot get random numbers"))?;
+    aws_lc_rs::rand::fill(&mut random).map_err(|_| no_randomness())?;
     Ok(random)
+}
+
+pub(super) fn no_randomness() -> Refusal {
+    Refusal::new(500, "no-randomness", "Internal error", "cannot get random numbers")
 }
 
 impl Call {
@@ -260,7 +263,11 @@ impl Options {
 }
 
 /// Reads the body as a JSON object. `default` stands for an empty body.
-pub(super) async fn body(state: &AdminState, body: Body, default: &'static [u8]) -> Result<Object, Refusal> {
+pub(super) async fn body(
+    state: &TenantApiState,
+    body: Body,
+    default: &'static [u8],
+) -> Result<Object, Refusal> {
     let bytes = bytes(body).await?;
     let parsed = state.background.run(move || parse_object(if bytes.is_empty() { default } else { &bytes }));
     let bad = |error| Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![field_error(error)]);

@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
+use graticule_node_calls::fleet::{self as calls, CallSearch};
+use graticule_node_calls_core::{Days, Filter};
+use graticule_node_control::problems::panicked;
 use graticule_node_editing::Target;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_telemetry::usage::month_of;
 
-use super::call::Call;
-use super::refusal::Refusal;
-use crate::AdminState;
-use crate::calls::{self, CallSearch, Days, Filter};
-use crate::problems::panicked;
+use crate::TenantApiState;
+use crate::call::Call;
+use crate::refusal::Refusal;
 
-pub(super) async fn list(state: &AdminState, call: &Call) -> Result<Response, Refusal> {
+pub(super) async fn list(state: &TenantApiState, call: &Call) -> Result<Response, Refusal> {
     let options = call.options.clone();
     let consumers = options.consumer.map(|consumer| vec![consumer]);
     let search = CallSearch {
@@ -25,20 +26,20 @@ pub(super) async fn list(state: &AdminState, call: &Call) -> Result<Response, Re
         limit: options.limit.unwrap_or(PAGE_CALLS),
     };
     let tenant = tenant(state, call)?;
-    let page = calls::calls(state, &tenant, search).await?;
+    let page = calls::calls(&state.calls, &tenant, search).await?;
     Ok(state.background.run(move || Json(page).into_response()).await.ok_or_else(panicked)?)
 }
 
-pub(super) async fn locations(state: &AdminState, call: &Call) -> Result<Response, Refusal> {
-    let month = call.options.month.clone().unwrap_or_else(|| month_of(state.clock.wall_s()));
+pub(super) async fn locations(state: &TenantApiState, call: &Call) -> Result<Response, Refusal> {
+    let month = call.options.month.clone().unwrap_or_else(|| month_of(state.world.clock.wall_s()));
     let days =
         Days::of_month(&month).ok_or_else(|| Refusal::parameter("month", "expected a month since 1970"))?;
     let tenant = tenant(state, call)?;
-    let locations = calls::locations(state, &tenant, days).await?;
+    let locations = calls::locations(&state.calls, &tenant, days).await?;
     Ok(state.background.run(move || Json(locations).into_response()).await.ok_or_else(panicked)?)
 }
 
-fn tenant(state: &AdminState, call: &Call) -> Result<Arc<Tenant>, Refusal> {
+fn tenant(state: &TenantApiState, call: &Call) -> Result<Arc<Tenant>, Refusal> {
     let id = call.tenant()?;
     let policy = Arc::clone(&state.shared.snapshot().policy);
     let tenant = policy.tenant_by_id(id).and_then(|index| policy.tenant(index));

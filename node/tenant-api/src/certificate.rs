@@ -7,7 +7,6 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_acme::{Saved, UploadError};
 use graticule_node_acme_core::UploadRefusal;
@@ -15,6 +14,10 @@ use graticule_node_api::tenants::{
     CertificateRemoval, CertificateResource, CertificateSpread, FieldError, TenantRoute,
 };
 use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{
+    ANSWER_DELAY_MAX, Access, Audience, CONFIRMATION_TIME_MAX, CallError, CallRefusal, Deadline, Pace,
+    PeerCall, Reply, body_of,
+};
 use graticule_node_editing::{Object, Target};
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::document::DocumentFormat;
@@ -23,28 +26,27 @@ use graticule_node_tls::certificates::PairError;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use super::call::{self, Call};
-use super::refusal::Refusal;
-use crate::confirmation::{self, ANSWER_DELAY_MAX, Answers};
-use crate::{AdminState, requirement};
+use crate::call::{self, Call};
+use crate::refusal::Refusal;
+use crate::{TenantApiState, requirement};
 
 pub(super) const ROUTES: [TenantRoute; 3] =
     [TenantRoute::GetCertificate, TenantRoute::PutCertificate, TenantRoute::DeleteCertificate];
 
-pub(super) async fn respond(state: &AdminState, call: &Call, body: Body) -> Result<Response, Refusal> {
+pub(super) async fn respond(state: &TenantApiState, call: &Call, body: Body) -> Result<Response, Refusal> {
     let tenant = call.tenant()?;
     check_tenant(state, call, tenant)?;
     let pair = match call.route {
         TenantRoute::PutCertificate => {
             let body = call::body(state, body, b"").await?;
             // This comes first, so that a caller can ask without sending the key.
-            state.uploads.check_region(tenant).map_err(|error| refusal(state, tenant, error))?;
+            state.domains.uploads.check_region(tenant).map_err(|error| refusal(state, tenant, error))?;
             Some(texts(body)?)
         }
         TenantRoute::DeleteCertificate => None,
         _ => return show(state, tenant),
     };
-    let saved = state.uploads.change(tenant.to_string(), pair).await;
+    let saved = state.domains.uploads.change(tenant.to_string(), pair).await;
     let Saved { counter, existed, certificate } = saved.map_err(|error| refusal(state, tenant, error))?;
     let serial = certificate.as_ref().map(|certificate| certificate.serial.as_str());
     tracing::info!(%tenant, serial, token = call.caller.name.as_deref(), "changed an uploaded certificate");
@@ -69,27 +71,57 @@ pub(super) async fn respond(state: &AdminState, call: &Call, body: Body) -> Resu
     Ok(call.options.conclude(Some(unconfirmed), response).await)
 }
 
-/// Returns whether a call of another node is one for [`answer_about_upload`].
-pub(crate) fn is_about_upload(path: &str) -> bool {
-    path.starts_with(PATH)
+/// Asks whether a node has the upload with this counter, or a later one. It waits a little for that.
+pub(super) struct HasUpload {
+    tenant: TenantId,
+    counter: u64,
 }
 
-/// Responds to another node that asks whether this one has an upload. The call needs no token, because every node may
-/// copy that. The body is empty unless this node cannot present it to clients.
-pub(crate) async fn answer_about_upload(state: &AdminState, path: &str) -> AdminAnswer {
-    let waiting = async {
-        let (tenant, counter) = path.strip_prefix(PATH)?.split_once('/')?;
-        timeout(ANSWER_DELAY_MAX, until_served_here(state, tenant, counter.parse().ok()?)).await.ok()
-    };
-    match waiting.await {
-        Some(true) => AdminAnswer { status: SERVED, body: Bytes::new() },
-        Some(false) => AdminAnswer { status: SERVED, body: Bytes::from_static(b"not presented") },
-        None => AdminAnswer { status: NOT_SERVED, body: Bytes::new() },
+pub(super) struct Held {
+    /// Whether the node presents it to clients.
+    is_presented: bool,
+}
+
+impl PeerCall for HasUpload {
+    type Reply = Held;
+    const PREFIX: &'static str = "/v1/has-upload/";
+
+    /// Every node may copy the list of uploads.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.tenant, self.counter)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenant, counter) = arguments.split_once('/')?;
+        Some(Self { tenant: tenant.parse().ok()?, counter: counter.parse().ok()? })
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Err(CallRefusal::Status(NOT_SERVED)))
     }
 }
 
+impl Reply for Held {
+    fn into_answer(self) -> AdminAnswer {
+        AdminAnswer { status: SERVED, body: if self.is_presented { "" } else { "not presented" }.into() }
+    }
+
+    fn from_answer(answer: AdminAnswer) -> Result<Self, CallError> {
+        Ok(Self { is_presented: body_of(answer, SERVED)?.is_empty() })
+    }
+}
+
+pub(super) async fn answer_peer(state: &Arc<TenantApiState>, call: HasUpload) -> Result<Held, CallRefusal> {
+    let waiting = timeout(ANSWER_DELAY_MAX, until_served_here(state, call.tenant.as_str(), call.counter));
+    Ok(Held { is_presented: waiting.await.map_err(|_| CallRefusal::Status(NOT_SERVED))? })
+}
+
 /// Checks that the tenant exists. A sign-up service cannot change the certificates of the operator's own tenants.
-fn check_tenant(state: &AdminState, call: &Call, id: &TenantId) -> Result<(), Refusal> {
+fn check_tenant(state: &TenantApiState, call: &Call, id: &TenantId) -> Result<(), Refusal> {
     let snapshot = state.shared.snapshot();
     let tenant = snapshot.policy.tenant_by_id(id).and_then(|index| snapshot.policy.tenant(index));
     let tenant = tenant.ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
@@ -106,8 +138,8 @@ fn check_tenant(state: &AdminState, call: &Call, id: &TenantId) -> Result<(), Re
     Err(Refusal::new(409, "not-managed", "Not managed by the API", detail))
 }
 
-fn show(state: &AdminState, tenant: &TenantId) -> Result<Response, Refusal> {
-    let certificate = state.uploads.get(tenant.as_str()).ok_or_else(|| {
+fn show(state: &TenantApiState, tenant: &TenantId) -> Result<Response, Refusal> {
+    let certificate = state.domains.uploads.get(tenant.as_str()).ok_or_else(|| {
         let detail = format!("no certificate was uploaded for `{tenant}`");
         Refusal::new(404, "unknown-certificate", "Unknown certificate", detail)
     })?;
@@ -137,7 +169,7 @@ fn texts(mut body: Object) -> Result<[String; 2], Refusal> {
     Ok([certificate, key])
 }
 
-fn refusal(state: &AdminState, tenant: &TenantId, error: UploadError) -> Refusal {
+fn refusal(state: &TenantApiState, tenant: &TenantId, error: UploadError) -> Refusal {
     match error {
         UploadError::Pair(PairError { is_about_key, problem, remedy }) => {
             let part = if is_about_key { "key" } else { "certificate" };
@@ -161,7 +193,7 @@ fn refusal(state: &AdminState, tenant: &TenantId, error: UploadError) -> Refusal
             let detail = format!(
                 "this node is in {}, which may not have the keys of `{tenant}`, and has kept nothing; call a node in its \
                  receiving regions ({})",
-                state.region,
+                state.peers.region,
                 if regions.is_empty() { "its rules leave none".to_owned() } else { regions.join(", ") }
             );
             Refusal::new(409, "outside-regions", "Outside the receiving regions", detail)
@@ -197,55 +229,58 @@ fn refusal(state: &AdminState, tenant: &TenantId, error: UploadError) -> Refusal
 /// Waits until all live nodes have a change. Those of earlier releases never get an upload, so they have none to remove.
 /// Also returns whether any node presents the upload to clients.
 async fn until_served(
-    state: &AdminState,
+    state: &TenantApiState,
     tenant: &TenantId,
     counter: u64,
     is_removal: bool,
 ) -> (CertificateSpread, bool) {
-    let view = Arc::clone(&state.view.borrow());
+    let view = Arc::clone(&state.peers.view.borrow());
     let older = view.live().filter(|node| {
-        node.node != state.node
+        node.node != state.peers.node
             && DocumentFormat::of_node(node.document_format, &node.software) < FIRST_FORMAT
     });
     let older: Vec<_> = older.map(|node| node.node.clone()).collect();
-    let path = format!("{PATH}{tenant}/{counter}");
+    let call = &HasUpload { tenant: tenant.clone(), counter };
     let ask = |node: NodeName| {
-        let (older, path) = (&older, &path);
+        let older = &older;
         async move {
-            if node == state.node {
+            if node == state.peers.node {
                 Ok(until_served_here(state, tenant.as_str(), counter).await)
             } else if !older.contains(&node) {
-                let read = |answer: AdminAnswer| (answer.status == SERVED).then_some(answer.body.is_empty());
-                Ok(confirmation::call_until(state, &node, path, read).await)
+                Ok(state.peers.ask_until(&node, call, Result::ok).await.is_presented)
             } else if is_removal {
                 Ok(false)
             } else {
-                Err("it runs an earlier release, which serves no uploaded certificates".to_owned())
+                Err(CallError::Unable(
+                    "it runs an earlier release, which serves no uploaded certificates".to_owned(),
+                ))
             }
         }
     };
-    let Answers { confirmed, unconfirmed, late } =
-        confirmation::ask_all(state, confirmation::WAIT_MAX, ask).await;
+    let answers = state
+        .peers
+        .ask_all(Audience::Confirming, Pace::AllAtOnce, Deadline::Total(CONFIRMATION_TIME_MAX), ask)
+        .await;
+    let unconfirmed = answers.unconfirmed();
+    let late = answers.late();
     let pending =
         unconfirmed.iter().map(|one| &one.node).filter(|node| late.contains(node) || older.contains(node));
     let spread = CertificateSpread {
         pending_nodes: pending.map(ToString::to_string).collect(),
         unconfirmed_nodes: unconfirmed,
-        left_nodes: confirmation::left_nodes(state),
+        left_nodes: state.peers.left_nodes(),
     };
-    (spread, confirmed.iter().any(|(_, presents)| *presents))
+    (spread, answers.replies.iter().any(|(_, presents)| *presents))
 }
 
 /// Returns whether this node presents the upload to clients.
-async fn until_served_here(state: &AdminState, tenant: &str, counter: u64) -> bool {
-    while !state.uploads.has(tenant.to_owned(), counter).await {
+async fn until_served_here(state: &TenantApiState, tenant: &str, counter: u64) -> bool {
+    while !state.domains.uploads.has(tenant.to_owned(), counter).await {
         sleep(RETRY_PAUSE).await;
     }
-    state.https.is_some() && state.uploads.get(tenant).is_some_and(|upload| upload.has_key)
+    state.has_https && state.domains.uploads.get(tenant).is_some_and(|upload| upload.has_key)
 }
 
-/// The path between nodes, which the id and the counter follow.
-const PATH: &str = "/v1/has-upload/";
 const NOT_PRESENTED: &str = "no client gets this certificate, because none of the nodes that have confirmed it has both its key and `ingress.https`; set that in node.toml in the tenant's receiving regions";
 const SERVED: u16 = 204;
 const NOT_SERVED: u16 = 404;

@@ -14,6 +14,7 @@ use graticule_node_api::tenants::{DomainResource, Rollout};
 use graticule_node_api::{Domain, Domains};
 use graticule_node_consensus::history::Change;
 use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::problems::panicked;
 use graticule_node_dns::{check_records, check_zone};
 use graticule_node_editing::{Target, entity_tag};
 use graticule_node_ownership::{Claimant, DomainFacts, FleetAddresses, Observation, Obstacle};
@@ -21,22 +22,20 @@ use graticule_node_policy::document::ClaimedHost;
 use graticule_node_policy::policy::{HostProof, Policy, Receiving, Tenant, TenantId};
 use tokio::time::Instant;
 
-use super::call::Call;
-use super::lookups::Lookups;
-use super::refusal::Refusal;
-use super::resources::Latest;
-use super::{proofs, serving};
-use crate::AdminState;
-use crate::domains::{UNPROVEN, collect, fleet_addresses};
-use crate::problems::panicked;
+use crate::call::Call;
+use crate::lookups::Lookups;
+use crate::refusal::Refusal;
+use crate::resources::Latest;
+use crate::served_domains::{UNPROVEN, collect, fleet_addresses};
+use crate::{TenantApiState, proofs, serving};
 
 pub(super) async fn list(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: &Call,
 ) -> Result<Response, Refusal> {
     let listing = Listing::read(state, history, call, None).await?;
-    let mut all = collect(state, Some(listing.tenant.to_string())).await?;
+    let mut all = collect(&state.domains, Some(listing.tenant.to_string())).await?;
     let mut zone = all.zone.take();
     let of_zone = async {
         match (&mut zone, call.options.check) {
@@ -51,7 +50,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn get(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: &Call,
 ) -> Result<Response, Refusal> {
@@ -61,7 +60,7 @@ pub(super) async fn get(
 }
 
 pub(super) async fn check(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: &Call,
 ) -> Result<Response, Refusal> {
@@ -70,7 +69,7 @@ pub(super) async fn check(
 
 /// Responds to the call that has added a domain with `change`, or would have.
 pub(super) async fn added(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: &Call,
     change: Option<&Change>,
@@ -92,27 +91,27 @@ pub(super) async fn added(
 
 /// Returns the domains whose records the customer of a tenant sets, as the API would show them now.
 pub(crate) async fn statuses(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     tenant: &TenantId,
 ) -> Option<Vec<Domain>> {
     let mut listing = Listing::of(state, history, tenant, None).await.ok()?;
     listing.hosts.retain(|claimed| listing.claimant.has_records_for(claimed));
     let found = listing.look_up().await;
-    let all = collect(state, Some(tenant.to_string())).await.ok()?;
+    let all = collect(&state.domains, Some(tenant.to_string())).await.ok()?;
     Some(listing.describe(all, found).await.ok()?.domains)
 }
 
 /// Returns all hosts of a tenant's `latest` document, as the API would show them now.
 pub(super) async fn of_document(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     tenant: &TenantId,
     latest: Latest,
 ) -> Option<Vec<Domain>> {
     let listing = Listing::of(state, history, tenant, Some(latest)).await.ok()?;
     let found = listing.look_up().await;
-    let all = collect(state, Some(tenant.to_string())).await.ok()?;
+    let all = collect(&state.domains, Some(tenant.to_string())).await.ok()?;
     Some(listing.describe(all, found).await.ok()?.domains)
 }
 
@@ -124,7 +123,7 @@ async fn prove(listing: Listing<'_>, call: &Call, rollout: Option<Rollout>) -> R
     if let (Some(proof), Some(Some(records))) = (proof, found.hosts.first())
         && !proof.state.is_final()
     {
-        let fleet = [&fleet_addresses(state).await[..], &found.addresses].concat();
+        let fleet = [&fleet_addresses(&state.domains).await[..], &found.addresses].concat();
         let records = records.clone().with_addresses(records.addresses.clone(), &fleet);
         if proofs::record(state, history, tenant, &proof.host, &records).await.is_err() {
             return listing.respond(call, found, rollout).await;
@@ -140,7 +139,7 @@ async fn prove(listing: Listing<'_>, call: &Call, rollout: Option<Rollout>) -> R
 
 /// The hosts that a call is about.
 struct Listing<'l> {
-    state: &'l AdminState,
+    state: &'l TenantApiState,
     history: &'l HistoryHandle,
     /// Whether records are looked up.
     checks: bool,
@@ -163,7 +162,7 @@ struct Found {
 impl<'l> Listing<'l> {
     /// Reads the latest document, or the one that the call has `written`.
     async fn read(
-        state: &'l AdminState,
+        state: &'l TenantApiState,
         history: &'l HistoryHandle,
         call: &'l Call,
         written: Option<Latest>,
@@ -178,7 +177,7 @@ impl<'l> Listing<'l> {
 
     /// Reads all hosts of a tenant.
     async fn of(
-        state: &'l AdminState,
+        state: &'l TenantApiState,
         history: &'l HistoryHandle,
         tenant: &'l TenantId,
         written: Option<Latest>,
@@ -221,7 +220,7 @@ impl<'l> Listing<'l> {
     /// Responds with the one domain of the call.
     async fn respond(self, call: &Call, found: Found, rollout: Option<Rollout>) -> Result<Response, Refusal> {
         let Self { state, tenant, version, .. } = self;
-        let all = collect(state, Some(tenant.to_string())).await?;
+        let all = collect(&state.domains, Some(tenant.to_string())).await?;
         let domain = self.describe(all, found).await?.domains.pop();
         let mut domain = domain.ok_or_else(|| Refusal::not_found(tenant, &call.target))?;
         if call.options.dry_run {
@@ -247,7 +246,7 @@ impl<'l> Listing<'l> {
         if addresses.advised.is_empty() {
             addresses.advised = found.addresses;
         }
-        let is_ordering = self.state.acme.is_some();
+        let is_ordering = self.state.domains.acme.is_some();
         let Self { claimant, hosts, .. } = self;
         let tenant = self.tenant.to_string();
         let describing = self.state.background.run(move || {
@@ -307,9 +306,9 @@ fn unproven(claimed: &ClaimedHost) -> Option<&HostProof> {
 }
 
 /// Returns the addresses of the nodes that may receive a tenant, if not all may and the name server knows them.
-fn receiving_addresses(state: &AdminState, policy: &Policy, tenant: &Tenant) -> Option<Vec<IpAddr>> {
+fn receiving_addresses(state: &TenantApiState, policy: &Policy, tenant: &Tenant) -> Option<Vec<IpAddr>> {
     let regions = Receiving::of(tenant)?.key_regions();
-    let served = state.name_server.authority.load().served.clone()?;
+    let served = state.domains.name_server.authority.load().served.clone()?;
     let edges = served.edges().iter();
     let receiving =
         edges.filter(|edge| policy.fleet.region_by_name(&edge.region).is_some_and(|at| regions.contains(at)));

@@ -16,13 +16,13 @@ use graticule_node_policy::document::{Documents, with_life, with_version};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
 use graticule_node_reader::diagnostics::Diagnostic;
 
-use super::amendment::Amendment;
-use super::call::Call;
-use super::new_hosts::NewHosts;
-use super::refusal::{Refusal, field_error};
-use super::repetitions::Identity;
-use super::resources::Latest;
-use super::{owners, revocations, values};
+use crate::amendment::Amendment;
+use crate::call::Call;
+use crate::new_hosts::NewHosts;
+use crate::refusal::{Refusal, field_error};
+use crate::repetitions::Identity;
+use crate::resources::Latest;
+use crate::{owners, revocations, values};
 
 mod immediate;
 mod repeated;

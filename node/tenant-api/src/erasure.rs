@@ -1,5 +1,6 @@
 //! Finds out which nodes have erased a tenant.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -9,22 +10,23 @@ use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{ErasureResource, FieldError, Rollout};
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_control::peer_calls::{
+    ANSWER_DELAY_MAX, Access, Audience, CONFIRMATION_TIME_MAX, CallRefusal, Deadline, Pace, PeerCall,
+};
 use graticule_node_policy::document::DocumentFormat;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_state::ErasureProgress;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::call::Call;
-use super::refusal::Refusal;
-use crate::AdminState;
-use crate::confirmation::{self, ANSWER_DELAY_MAX, Answers};
+use crate::TenantApiState;
+use crate::call::Call;
+use crate::refusal::Refusal;
 
 /// What a node says about an erasure.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Verdict {
+pub(super) enum Verdict {
     Erased,
     Erasing,
     /// It tries again by itself.
@@ -35,7 +37,7 @@ enum Verdict {
 
 /// Responds with the last erasure of the id in the path.
 pub(super) async fn respond(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: &Call,
 ) -> Result<Response, Refusal> {
@@ -54,7 +56,7 @@ pub(super) async fn respond(
 
 /// Waits until the live nodes have erased a tenant, and names all others in the rollout of its erasure.
 pub(super) async fn follow(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     tenant: &TenantId,
     rollout: &mut Rollout,
@@ -62,8 +64,8 @@ pub(super) async fn follow(
     let known = history.state();
     // A node that lacks the change would ask about an earlier erasure.
     if rollout.change.is_some_and(|change| change > known.catalogue.index()) {
-        rollout.pending_nodes = vec![state.node.to_string()];
-        rollout.unconfirmed_nodes = Some(confirmation::during_rollout(state));
+        rollout.pending_nodes = vec![state.peers.node.to_string()];
+        rollout.unconfirmed_nodes = Some(state.peers.during_rollout());
         return;
     }
     let Some(erasure) = ask_nodes(state, &known, tenant, true).await else { return };
@@ -77,24 +79,45 @@ pub(super) async fn follow(
     }));
 }
 
-/// Responds to another node. The call needs no token, because every node may copy the history.
-pub(crate) async fn answer_remote(state: &AdminState, path: &str) -> AdminAnswer {
-    let asked = path.strip_prefix(PATH).and_then(|rest| rest.split_once('/'));
-    let verdict = match asked.and_then(|(tenant, change)| Some((tenant, change.parse().ok()?))) {
-        Some((tenant, change)) => verdict_here(state, tenant, change).await,
-        None => Verdict::Unable("it cannot read the question".to_owned()),
-    };
-    AdminAnswer { status: ANSWERED, body: serde_json::to_vec(&verdict).unwrap_or_default().into() }
+/// Asks whether a node has completed the erasure in this change. It waits a little for that.
+pub(super) struct HasErased {
+    tenant: TenantId,
+    change: u64,
 }
 
-/// Returns whether a call of another node is one for [`answer_remote`].
-pub(crate) fn is_remote_call(path: &str) -> bool {
-    path.starts_with(PATH)
+impl PeerCall for HasErased {
+    type Reply = Verdict;
+    const PREFIX: &'static str = "/v1/erased/";
+
+    /// Every node may copy the history.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.tenant, self.change)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenant, change) = arguments.split_once('/')?;
+        Some(Self { tenant: tenant.parse().ok()?, change: change.parse().ok()? })
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Ok(Verdict::Unable("it cannot read the question".to_owned())))
+    }
+}
+
+pub(super) async fn answer_peer(
+    state: &Arc<TenantApiState>,
+    call: HasErased,
+) -> Result<Verdict, CallRefusal> {
+    Ok(verdict_here(state, call.tenant.as_str(), call.change).await)
 }
 
 /// Returns `None` if the id was never erased.
 async fn ask_nodes(
-    state: &AdminState,
+    state: &TenantApiState,
     known: &HistoryState,
     tenant: &TenantId,
     waits: bool,
@@ -109,14 +132,16 @@ async fn ask_nodes(
             }
         }
     };
-    let time = if waits { confirmation::WAIT_MAX } else { ANSWER_TIME_MAX };
-    let Answers { confirmed, mut unconfirmed, late: mut pending } =
-        confirmation::ask_all(state, time, ask).await;
+    let time = if waits { CONFIRMATION_TIME_MAX } else { ANSWER_TIME_MAX };
+    let answers =
+        state.peers.ask_all(Audience::Confirming, Pace::AllAtOnce, Deadline::Total(time), ask).await;
+    let mut unconfirmed = answers.unconfirmed();
+    let mut pending = answers.late();
     for silent in &mut unconfirmed {
         let cause = if pending.contains(&silent.node) { SLOW } else { DOWN };
         cause.clone_into(&mut silent.error);
     }
-    for (node, verdict) in confirmed {
+    for (node, verdict) in answers.replies {
         let (error, is_pending) = match verdict {
             Verdict::Erased => continue,
             Verdict::Erasing => ("it is still erasing".to_owned(), true),
@@ -126,7 +151,7 @@ async fn ask_nodes(
         pending.extend(is_pending.then(|| node.clone()));
         unconfirmed.push(UnconfirmedNode { node, error });
     }
-    let left = confirmation::left_nodes(state).into_iter();
+    let left = state.peers.left_nodes().into_iter();
     unconfirmed.extend(left.map(|node| UnconfirmedNode { node, error: LEFT.to_owned() }));
     unconfirmed.sort_by(|one, other| one.node.cmp(&other.node));
     pending.sort();
@@ -144,23 +169,20 @@ async fn ask_nodes(
     })
 }
 
-async fn verdict_of(state: &AdminState, node: &NodeName, tenant: &TenantId, change: u64) -> Verdict {
-    if *node == state.node {
+async fn verdict_of(state: &TenantApiState, node: &NodeName, tenant: &TenantId, change: u64) -> Verdict {
+    if *node == state.peers.node {
         return verdict_here(state, tenant.as_str(), change).await;
     }
-    let format = state.view.borrow().member(node).map(|member| member.announcement.document_format);
+    let format = state.peers.view.borrow().member(node).map(|member| member.announcement.document_format);
     if format.is_some_and(|format| format < FIRST_FORMAT.0) {
         return Verdict::Unable("it runs an earlier release, and erases once it is upgraded".to_owned());
     }
-    let read = |answer: AdminAnswer| {
-        if answer.status == ANSWERED { serde_json::from_slice(&answer.body).ok() } else { None }
-    };
-    confirmation::call_until(state, node, &format!("{PATH}{tenant}/{change}"), read).await
+    state.peers.ask_until(node, &HasErased { tenant: tenant.clone(), change }, Result::ok).await
 }
 
 /// Waits a little for this node to complete an erasure. A failure may be from before its cause was mended, so the node
 /// gets that time then too.
-async fn verdict_here(state: &AdminState, tenant: &str, change: u64) -> Verdict {
+async fn verdict_here(state: &TenantApiState, tenant: &str, change: u64) -> Verdict {
     if state.history.is_none() {
         return Verdict::Unable(
             "it takes no part in the history; add `[history]` to its node.toml".to_owned(),
@@ -179,9 +201,6 @@ async fn verdict_here(state: &AdminState, tenant: &str, change: u64) -> Verdict 
     progress.borrow().failure.clone().map_or(Verdict::Erasing, Verdict::Failing)
 }
 
-/// The path between nodes, which the id and the number of the change follow.
-const PATH: &str = "/v1/erased/";
-const ANSWERED: u16 = 200;
 /// The document format of the first release that erases more than texts.
 const FIRST_FORMAT: DocumentFormat = DocumentFormat(6);
 /// Calls between nodes may take 3 s.

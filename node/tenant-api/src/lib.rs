@@ -3,43 +3,63 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::http::header;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, on};
-use axum::{Json, Router};
+use futures_util::future::BoxFuture;
+use graticule_node_api::Problem;
 use graticule_node_api::tenants::{CertificateRemoval, CertificateSpread, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
+use graticule_node_calls::fleet::FleetCalls;
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_control::key_uses;
+use graticule_node_control::peer_calls::{CallRouter, Peers};
+use graticule_node_control::problems::no_history;
+use graticule_node_control::service::supervise;
+use graticule_node_control::tokens::bearer;
+use graticule_node_control::usage::UsageLog;
 use graticule_node_editing::{Action, Object, Target};
+use graticule_node_evidence::reports::{Evidence, report_for_tenant_api};
 use graticule_node_policy::policy::TenantId;
+use graticule_node_portal::secrets::PortalSecrets;
+use graticule_node_runtime::task::{Background, Task};
+use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use tokio::sync::{Mutex, MutexGuard};
-
-use super::{AdminState, key_uses, quotas, requirement};
 
 mod amendment;
 mod apis;
 mod batches;
 mod call;
 mod call_log;
+pub mod caller;
 mod certificate;
 mod domains;
 mod draft;
-pub(super) mod erasure;
+mod erasure;
+mod for_features;
+pub mod long_bodies;
 mod lookups;
 mod new_hosts;
 mod owners;
-pub(super) mod portal;
+mod portal;
 mod portal_edits;
 mod proof_draft;
 mod proofs;
+pub mod quotas;
 mod reads;
 mod refusal;
 mod repetitions;
+pub mod requirement;
 mod resources;
 mod revocations;
 mod rollouts;
+pub mod served_domains;
 mod serving;
+pub mod texts;
 mod unused_uploads;
 mod upload;
 mod usage;
@@ -48,22 +68,42 @@ mod writes;
 
 use batches::Batches;
 use call::Call;
-pub(super) use certificate::{answer_about_upload, is_about_upload};
-pub(super) use domains::statuses as domain_statuses;
+use caller::Caller;
 use draft::Signer;
-pub(super) use portal_edits::{PortalEdit, PortalEditError};
 use refusal::Refusal;
 use repetitions::Repetition;
-pub(super) use serving::{answer_remote, is_remote_call};
+use served_domains::ServedDomains;
 use upload::UploadLanes;
-pub(super) use usage::{answer_about_usage, is_about_usage};
-pub(super) use writes::new_api_key;
+
+/// What the calls of the tenant API read and change.
+#[derive(Debug)]
+pub struct TenantApiState {
+    pub shared: Arc<NodeState>,
+    /// The clock, and the resolver and network with which DNS records are checked.
+    pub world: World,
+    pub peers: Peers,
+    /// The thread that drafts changes and computes large responses.
+    pub background: Arc<Background>,
+    /// The history of the fleet's documents, if this node takes part in it.
+    pub history: Option<HistoryHandle>,
+    /// `None` unless this node has a signing key.
+    pub publisher: Option<TenantPublisher>,
+    pub domains: Arc<ServedDomains>,
+    /// The usage records, if they are enabled.
+    pub usage: Option<UsageLog>,
+    pub calls: Arc<FleetCalls>,
+    pub evidence: Arc<Evidence>,
+    pub portal_secrets: Arc<PortalSecrets>,
+    /// The port of the HTTP listener, for links to local portals.
+    pub http_port: u16,
+    pub has_https: bool,
+}
 
 /// What a node with `admin.signing_key` needs to change tenants.
 #[derive(Debug)]
 pub struct TenantPublisher {
     signer: Arc<Signer>,
-    batches: Batches,
+    batches: Arc<Batches>,
     /// Calls for one tenant take turns, because all but one would otherwise lose the race for the next version.
     turns: Box<[Mutex<()>]>,
     /// The edits of the portal take these turns first, because each depends on the version that it has read.
@@ -77,7 +117,7 @@ impl TenantPublisher {
         let turns = || std::iter::repeat_with(Mutex::default).take(TURNS).collect();
         Self {
             signer: Arc::new(Signer::new(key, root)),
-            batches: Batches::new(),
+            batches: Arc::new(Batches::new()),
             turns: turns(),
             portal_turns: turns(),
             upload_lanes: UploadLanes::default(),
@@ -95,32 +135,54 @@ async fn take_turn<'t>(turns: &'t [Mutex<()>], tenant: &TenantId) -> MutexGuard<
     turns[hasher.finish() as usize % turns.len()].lock().await
 }
 
-/// Returns the routes, which authorize their callers themselves.
-pub(super) fn router() -> Router<Arc<AdminState>> {
-    TenantRoute::ALL.into_iter().fold(Router::new(), |router, route| {
-        let Ok(method) = MethodFilter::try_from(route.method()) else { return router };
-        let handler = move |State(state): State<Arc<AdminState>>, request: Request| async move {
-            Box::pin(respond(route, state, request)).await.into_response()
-        };
-        router.route(route.path(), on(method, handler))
-    })
+/// Adds the calls with which other nodes confirm changes and add up usage.
+pub fn add_calls(router: &mut CallRouter, state: &Arc<TenantApiState>) {
+    router.add(state, serving::answer_peer);
+    router.add(state, certificate::answer_peer);
+    router.add(state, erasure::answer_peer);
+    router.add(state, usage::answer_peer);
 }
 
-/// Sends the changes of callers and the proofs of domains to the leader, until the future is dropped.
-pub(super) async fn publish(state: &AdminState) {
-    if let Some((publisher, history)) = state.tenant_publisher.as_ref().zip(state.history.as_ref()) {
-        tokio::join!(
-            publisher.batches.run(history),
-            Box::pin(proofs::watch(state, history)),
-            Box::pin(unused_uploads::watch(state, history))
-        );
-    }
+/// Starts the services of a node that can sign. They send changes and the proofs of domains to the leader.
+pub fn start(state: &Arc<TenantApiState>) -> Vec<Task> {
+    let (Some(publisher), Some(history)) = (&state.publisher, &state.history) else { return Vec::new() };
+    let batches = Arc::clone(&publisher.batches);
+    let handles = (Arc::clone(state), history.clone());
+    vec![
+        supervise("tenant batches", history.clone(), async move |history| batches.run(history).await),
+        supervise("domain proofs", handles.clone(), async |(state, history)| {
+            proofs::watch(state, history).await
+        }),
+        supervise("unused uploads", handles, async |(state, history)| {
+            unused_uploads::watch(state, history).await
+        }),
+    ]
 }
 
-async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -> Result<Response, Refusal> {
-    let (mut head, body) = request.into_parts();
-    let (caller, _admission) = state.access.admit_to_tenants(&head, state.clock.now())?;
-    let call = Call::read(route, caller, &mut head, state.shared.time.now_s(&*state.clock)).await?;
+/// Responds to a call of a caller that the admin API has admitted.
+pub fn respond(
+    route: TenantRoute,
+    state: Arc<TenantApiState>,
+    caller: Caller,
+    head: Parts,
+    body: Body,
+) -> BoxFuture<'static, Response> {
+    Box::pin(async move { Box::pin(dispatch(route, state, caller, head, body)).await.into_response() })
+}
+
+/// Responds to a caller that the admin API has not admitted.
+pub fn refuse(problem: Problem) -> Response {
+    Refusal::from(problem).into_response()
+}
+
+async fn dispatch(
+    route: TenantRoute,
+    state: Arc<TenantApiState>,
+    caller: Caller,
+    mut head: Parts,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let call = Call::read(route, caller, &mut head, state.shared.time.now_s(&*state.world.clock)).await?;
     owners::authorize(&state, &call).await?;
     if certificate::ROUTES.contains(&route) {
         return Box::pin(respond_about_certificate(&state, call, body)).await;
@@ -128,7 +190,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
     if route == TenantRoute::CreatePortalLink {
         return Box::pin(portal::create_link(&state, &call, body)).await;
     }
-    let history = state.history.as_ref().ok_or_else(super::problems::no_history)?;
+    let history = state.history.as_ref().ok_or_else(no_history)?;
     let read = |respond: reads::Read| reads::in_background(&state, history, call.clone(), respond);
     let action = match route {
         TenantRoute::ListTenants => return read(reads::tenants).await,
@@ -150,15 +212,15 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
             let (Target::Consumer(consumer) | Target::Key { consumer, .. }) = &call.target else {
                 return Err(Refusal::parameter("consumer", call::EXPECTED_NAME));
             };
-            let uses = key_uses::collect(&state, call.tenant()?, consumer).await;
+            let (uses, _) = key_uses::collect(&state.peers, call.tenant()?, Some(consumer)).await;
             let respond = move |known: &_, call: &_| reads::keys(known, call, &uses);
             return reads::in_background(&state, history, call.clone(), respond).await;
         }
         TenantRoute::GetUsage => return Box::pin(usage::respond(&state, &call, &head.headers)).await,
         TenantRoute::GetEvidence => {
             let month = call.options.month.as_deref();
-            let report = super::evidence::report_for_tenant_api(&state, call.tenant()?, month, &head.headers);
-            return Ok(Box::pin(report).await?);
+            let report = report_for_tenant_api(&state.evidence, call.tenant()?, month, bearer(&head.headers));
+            return Ok(([(header::CONTENT_TYPE, "application/json")], report.await?).into_response());
         }
         TenantRoute::ListCalls => return Box::pin(call_log::list(&state, &call)).await,
         TenantRoute::GetLocations => return Box::pin(call_log::locations(&state, &call)).await,
@@ -218,7 +280,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
 
 /// Responds to a call about an uploaded certificate. A repeated one must not undo a later upload.
 async fn respond_about_certificate(
-    state: &AdminState,
+    state: &TenantApiState,
     mut call: Call,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -230,8 +292,8 @@ async fn respond_about_certificate(
     if repetition.is_repeated() && call.route == TenantRoute::DeleteCertificate {
         let spread = CertificateSpread {
             pending_nodes: Vec::new(),
-            unconfirmed_nodes: super::confirmation::dead_nodes(state),
-            left_nodes: super::confirmation::left_nodes(state),
+            unconfirmed_nodes: state.peers.dead_nodes(),
+            left_nodes: state.peers.left_nodes(),
         };
         return Ok(repetition
             .finish(Json(CertificateRemoval { existed: true, spread }).into_response())

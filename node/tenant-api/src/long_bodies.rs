@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use graticule_node_api::Problem;
+use graticule_node_control::problems::problem;
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 
 /// Returns a whole body. `bytes_max` is a multiple of 1 MiB.
-pub(super) async fn read(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
+pub async fn read(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     let late = || {
         let detail = format!("the body has not arrived within {} s", TIME_MAX.as_secs());
-        crate::problem(408, "slow-body", "Slow body", detail)
+        problem(408, "slow-body", "Slow body", detail)
     };
     if let Some(whole) = timeout(TIME_MAX, collect(&mut body, bytes_max)).await.map_err(|_| late())? {
         return Ok(whole);
@@ -25,7 +26,7 @@ pub(super) async fn read(mut body: Body, bytes_max: usize) -> Result<Bytes, Prob
     };
     let _ = timeout(DISCARD_TIME_MAX, discarding).await;
     let detail = format!("expected a complete body of at most {} MiB", bytes_max >> 20);
-    Err(crate::problem(413, "large-body", "Large body", detail))
+    Err(problem(413, "large-body", "Large body", detail))
 }
 
 async fn collect(body: &mut Body, bytes_max: usize) -> Option<Bytes> {

@@ -9,8 +9,8 @@ use graticule_node_policy::document::{check_plan, check_tenant};
 use graticule_node_policy::policy::{DnsZone, HostPattern, ProofState, TenantId};
 use graticule_node_reader::source::Source;
 
-use super::refusal::Refusal;
-use super::resources::Latest;
+use crate::refusal::Refusal;
+use crate::resources::Latest;
 
 /// A tenant that a call changes.
 pub(super) struct NewHosts<'n> {

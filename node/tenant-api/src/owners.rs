@@ -2,16 +2,16 @@
 
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
+use graticule_node_control::problems::panicked;
 use graticule_node_editing::{OWNER, Object, from_toml};
 use graticule_node_policy::policy::TenantId;
 use serde_json::Value;
 
-use super::call::Call;
-use super::refusal::Refusal;
-use super::resources::Latest;
-use crate::AdminState;
-use crate::access::Caller;
-use crate::problems::panicked;
+use crate::TenantApiState;
+use crate::call::Call;
+use crate::caller::Caller;
+use crate::refusal::Refusal;
+use crate::resources::Latest;
 
 fn of(document: &Object) -> Option<&str> {
     document.get(OWNER)?.as_str()
@@ -19,7 +19,7 @@ fn of(document: &Object) -> Option<&str> {
 
 /// Refuses a call about the tenant of another owner, except those by which its caller learns whose it is, and whether it
 /// is the one that the caller wants.
-pub(super) async fn authorize(state: &AdminState, call: &Call) -> Result<(), Refusal> {
+pub(super) async fn authorize(state: &TenantApiState, call: &Call) -> Result<(), Refusal> {
     let (Some(history), Ok(tenant)) = (&state.history, call.tenant()) else { return Ok(()) };
     if matches!(call.route, TenantRoute::GetTenant | TenantRoute::PutTenant) {
         return Ok(());

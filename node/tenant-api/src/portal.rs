@@ -7,27 +7,31 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::{FieldError, NewPortalLink, PortalLink, PortalRole};
 use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::problems::panicked;
+use graticule_node_control::regional::{find_tenant, is_permitted};
 use graticule_node_editing::{Object, Target};
 use graticule_node_policy::policy::{Policy, Portal, Tenant};
+use graticule_node_portal::origin::Origin;
+use graticule_node_portal::secrets::keys_of;
 use graticule_node_portal_core::route::Route;
 use graticule_node_portal_core::seal::Sealed;
 use graticule_node_portal_core::session::{Link, LocalPath, Role, User, UserError};
 use serde_json::{Value, json};
 
-use super::call::{self, Call, random};
-use super::refusal::Refusal;
-use super::resources::Latest;
-use super::writes;
-use crate::AdminState;
-use crate::portal_origin::Origin;
-use crate::portal_secrets::keys_of;
-use crate::problems::panicked;
-use crate::regional::{find_tenant, is_permitted};
+use crate::call::{self, Call, random};
+use crate::refusal::Refusal;
+use crate::resources::Latest;
+use crate::{TenantApiState, writes};
 
 /// Makes a link. Nothing about it is stored or logged.
-pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> Result<Response, Refusal> {
+pub(super) async fn create_link(
+    state: &TenantApiState,
+    call: &Call,
+    body: Body,
+) -> Result<Response, Refusal> {
     let id = call.tenant()?;
-    let (policy, tenant) = find_tenant(state, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
+    let (policy, tenant) =
+        find_tenant(&state.shared, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
     let Some(host) = tenant.portal_host.as_deref() else {
         let detail = format!(
             "`{id}` has no portal, or its host is unproven; add `[portal]` to the tenant or its plan"
@@ -35,7 +39,7 @@ pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> 
         return Err(Refusal::new(409, "no-portal", "No portal", detail));
     };
     // Before the body is read, which has the name of a person.
-    if !is_permitted(&policy, &tenant, &state.region) {
+    if !is_permitted(&policy, &tenant, &state.peers.region) {
         return Err(elsewhere(state, &policy, &tenant));
     }
     if tenant.suspended {
@@ -44,12 +48,12 @@ pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> 
     }
     let new = read_link(call::body(state, body, b"").await?)?;
     let origin = if Portal::is_local(host) {
-        Origin { is_secure: false, port: new.port.or(Some(state.http.port())) }
+        Origin { is_secure: false, port: new.port.or(Some(state.http_port)) }
     } else {
         Origin { is_secure: true, port: new.port }
     };
     let link = link(new)?;
-    let keys = keys_of(state, &tenant).await;
+    let keys = keys_of(&state.portal_secrets, &tenant).await;
     let keys = keys.map_err(|error| Refusal::new(503, "no-portal-secret", "No secret for portals", error))?;
     let token = keys.seal(&link, call.now_s, random()?).ok_or_else(panicked)?;
     let url = format!("{}{}?token={token}", origin.with_host(host), Route::SignInLink.path());
@@ -59,7 +63,7 @@ pub(super) async fn create_link(state: &AdminState, call: &Call, body: Body) -> 
 
 /// Raises the tenant's `portal_epoch`, from which the keys of its sessions and links derive.
 pub(super) async fn end_sessions(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
 ) -> Result<Response, Refusal> {
@@ -74,9 +78,11 @@ pub(super) async fn end_sessions(
 }
 
 /// Returns the hosts of a tenant as the tenant API shows them, or without a history as this node serves them.
-pub(crate) async fn domains(state: &AdminState, tenant: &Tenant) -> Option<Vec<Domain>> {
+pub(crate) async fn domains(state: &TenantApiState, tenant: &Tenant) -> Option<Vec<Domain>> {
     let Some(history) = state.history.as_ref().filter(|history| history.state().catalogue.index() > 0) else {
-        return Some(crate::domains::collect(state, Some(tenant.id.to_string())).await.ok()?.domains);
+        return Some(
+            crate::served_domains::collect(&state.domains, Some(tenant.id.to_string())).await.ok()?.domains,
+        );
     };
     let latest = Latest::of(&history.state().catalogue, &tenant.id);
     // The history can be ahead of the documents in force, and have the next tenant with this id.
@@ -134,7 +140,7 @@ fn bad_body(pointer: &str, detail: String) -> Refusal {
     }])
 }
 
-fn elsewhere(state: &AdminState, policy: &Policy, tenant: &Tenant) -> Refusal {
+fn elsewhere(state: &TenantApiState, policy: &Policy, tenant: &Tenant) -> Refusal {
     let regions = tenant.portal_regions().iter().filter_map(|index| policy.fleet.region(index));
     let regions: Vec<_> = regions.map(|region| region.name.to_string()).collect();
     let advice = if regions.is_empty() {
@@ -144,7 +150,7 @@ fn elsewhere(state: &AdminState, policy: &Policy, tenant: &Tenant) -> Refusal {
     };
     let detail = format!(
         "this node is in {}, which may not know the users of `{}`; {advice}",
-        state.region, tenant.id
+        state.peers.region, tenant.id
     );
     Refusal::new(409, "outside-regions", "Outside the tenant's regions", detail)
 }

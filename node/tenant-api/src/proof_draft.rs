@@ -9,8 +9,8 @@ use graticule_node_ownership::{Claimant, Holder, Observation, Obstacle, Verdict,
 use graticule_node_policy::document::{Plans, TenantDocument};
 use graticule_node_policy::policy::{HostPattern, Policy, ProofState, TenantId};
 
-use super::draft::{NOTE_PREFIX, NextVersion, Signer};
-use super::resources::Latest;
+use crate::draft::{NOTE_PREFIX, NextVersion, Signer};
+use crate::resources::Latest;
 
 /// An unproven claim, and the state that its proof applies to.
 pub(super) struct ProofDraft<'p> {

@@ -15,15 +15,14 @@ use graticule_node_ownership::{Observation, Obstacle, Schedule, probe_name};
 use graticule_node_policy::policy::{HostPattern, HostProof, TenantId};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::call::random;
-use super::lookups::Lookups;
-use super::proof_draft::ProofDraft;
-use super::rollouts;
-use crate::AdminState;
-use crate::domains::fleet_addresses;
+use crate::call::random;
+use crate::lookups::Lookups;
+use crate::proof_draft::ProofDraft;
+use crate::served_domains::fleet_addresses;
+use crate::{TenantApiState, rollouts};
 
 /// Runs until the future is dropped.
-pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
+pub(super) async fn watch(state: &TenantApiState, history: &HistoryHandle) {
     let begin = Instant::now();
     let mut published = state.shared.published();
     let mut schedule = Schedule::default();
@@ -50,7 +49,7 @@ pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
         let round = async {
             sleep(ROUND_TIME).await;
             let (schedule, due) = planning.await?;
-            let fleet = if due.is_empty() { Vec::new() } else { fleet_addresses(state).await };
+            let fleet = if due.is_empty() { Vec::new() } else { fleet_addresses(&state.domains).await };
             Some((schedule, due, fleet))
         };
         let running = async {
@@ -76,7 +75,7 @@ pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
 
 /// A host that was proven early is watched until it leads to the fleet, which tells a later move from the wait for it.
 async fn check(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     tenant: TenantId,
     proof: HostProof,
@@ -100,13 +99,13 @@ async fn check(
 
 /// Publishes the proof that `found` has. Returns whether it has published anything, which this node has then applied.
 pub(super) async fn record(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     tenant: &TenantId,
     host: &HostPattern,
     found: &Observation,
 ) -> Result<bool, Obstacle> {
-    let publisher = state.tenant_publisher.as_ref().ok_or(Obstacle::NotRecorded)?;
+    let publisher = state.publisher.as_ref().ok_or(Obstacle::NotRecorded)?;
     let publishing = async {
         let _turn = publisher.turn(tenant).await;
         let mut known = history.state();
@@ -127,13 +126,13 @@ pub(super) async fn record(
 
 /// Returns the change that `found` justifies; `None` if there is nothing to record.
 pub(super) async fn draft(
-    state: &AdminState,
+    state: &TenantApiState,
     history: Arc<HistoryState>,
     tenant: &TenantId,
     host: &HostPattern,
     found: &Observation,
 ) -> Result<Option<Change>, Obstacle> {
-    let signer = state.tenant_publisher.as_ref().map(|publisher| Arc::clone(&publisher.signer));
+    let signer = state.publisher.as_ref().map(|publisher| Arc::clone(&publisher.signer));
     let policy = Arc::clone(&state.shared.snapshot().policy);
     let seed = random().map_err(|_| Obstacle::NotRecorded)?;
     let tenant = tenant.clone();

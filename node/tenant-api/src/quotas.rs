@@ -4,61 +4,31 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
-use graticule_node_api::{Problem, QuotaCost, QuotaQuery, QuotaResetQuery, QuotaUsage, UnconfirmedNode};
+use futures_util::future::BoxFuture;
+use graticule_node_api::{Problem, QuotaCost, QuotaUsage, UnconfirmedNode};
 use graticule_node_base::cost::Cost;
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::quota::Call;
+use graticule_node_control::history_position;
+use graticule_node_control::problems::{problem, tenant_index};
 use graticule_node_policy::policy::{Budget, BudgetLimit, BudgetUnit, Tenant};
 use graticule_node_routing::quota::Tally;
 use tokio::time::timeout;
 
-use super::budget_states::unit_shown;
-use super::problems::{self, by_a_page, parameters};
-use super::{AdminState, confirmation, history_position, problem, responses};
-
-pub(super) async fn get(
-    State(state): State<Arc<AdminState>>,
-    query: Result<Query<QuotaQuery>, QueryRejection>,
-) -> Response {
-    let usage = async {
-        let QuotaQuery { tenant, consumer } = parameters(query)?;
-        read(&state, &tenant, consumer.as_deref()).await
-    };
-    usage.await.map_or_else(problems::problem, |usage| Json(usage).into_response())
-}
-
-pub(super) async fn post_reset(
-    State(state): State<Arc<AdminState>>,
-    headers: HeaderMap,
-    query: Result<Query<QuotaResetQuery>, QueryRejection>,
-) -> Response {
-    if headers.contains_key(header::ORIGIN) {
-        return problems::problem(by_a_page());
-    }
-    let usage = async {
-        let QuotaResetQuery { tenant, budget, consumer } = parameters(query)?;
-        reset(&state, &tenant, &budget, consumer.as_deref()).await
-    };
-    usage.await.map_or_else(problems::problem, |usage| Json(usage).into_response())
-}
+use crate::TenantApiState;
 
 /// Returns the counts of a tenant's quotas: all, or those of one consumer.
-pub(super) async fn read(
-    state: &AdminState,
-    tenant: &str,
-    consumer: Option<&str>,
-) -> Result<Vec<QuotaUsage>, Problem> {
-    inquire(state, tenant, &select(state, tenant, None, consumer)?, Call::Read).await
+pub fn read<'a>(
+    state: &'a TenantApiState,
+    tenant: &'a str,
+    consumer: Option<&'a str>,
+) -> BoxFuture<'a, Result<Vec<QuotaUsage>, Problem>> {
+    Box::pin(async move { inquire(state, tenant, &select(state, tenant, None, consumer)?, Call::Read).await })
 }
 
 /// Returns the counts that limit these consumers, including those that they share with others; for `None`, all counts.
 pub(super) async fn read_limiting(
-    state: &AdminState,
+    state: &TenantApiState,
     tenant: &Tenant,
     consumers: Option<&[String]>,
 ) -> Result<Vec<QuotaUsage>, Problem> {
@@ -78,33 +48,35 @@ pub(super) async fn read_limiting(
 }
 
 /// Sets the counts of a quota to 0: all, or that of one consumer.
-pub(super) async fn reset(
-    state: &AdminState,
-    tenant: &str,
-    budget: &str,
-    consumer: Option<&str>,
-) -> Result<Vec<QuotaUsage>, Problem> {
-    let mut usage =
-        inquire(state, tenant, &select(state, tenant, Some(budget), consumer)?, Call::Reset).await?;
-    tracing::info!(tenant, budget, consumer, "reset a quota");
-    let unconfirmed = without_reset(state).await;
-    let left_nodes = confirmation::left_nodes(state);
-    for count in &mut usage {
-        count.unconfirmed_nodes = Some(unconfirmed.clone());
-        count.left_nodes.clone_from(&left_nodes);
-    }
-    Ok(usage)
+pub fn reset<'a>(
+    state: &'a TenantApiState,
+    tenant: &'a str,
+    budget: &'a str,
+    consumer: Option<&'a str>,
+) -> BoxFuture<'a, Result<Vec<QuotaUsage>, Problem>> {
+    Box::pin(async move {
+        let mut usage =
+            inquire(state, tenant, &select(state, tenant, Some(budget), consumer)?, Call::Reset).await?;
+        tracing::info!(tenant, budget, consumer, "reset a quota");
+        let unconfirmed = without_reset(state).await;
+        let left_nodes = state.peers.left_nodes();
+        for count in &mut usage {
+            count.unconfirmed_nodes = Some(unconfirmed.clone());
+            count.left_nodes.clone_from(&left_nodes);
+        }
+        Ok(usage)
+    })
 }
 
 /// Returns the nodes that may lack a reset that has just succeeded. Without a history, all live ones have answered it.
-async fn without_reset(state: &AdminState) -> Vec<UnconfirmedNode> {
+async fn without_reset(state: &TenantApiState) -> Vec<UnconfirmedNode> {
     let Some(history) = state.history.as_ref().filter(|history| history.state().catalogue.index() > 0) else {
-        return confirmation::dead_nodes(state);
+        return state.peers.dead_nodes();
     };
     // The reset is an entry of the history. If its index is unknown, no node can confirm it.
     let confirmed = timeout(RESET_WAIT_MAX, history.confirmed_state()).await.ok().and_then(Result::ok);
     let index = confirmed.map_or(u64::MAX, |known| known.catalogue.index());
-    history_position::unconfirmed_nodes(state, history, index, RESET_WAIT_MAX).await
+    history_position::unconfirmed_nodes(&state.peers, history, index, RESET_WAIT_MAX).await
 }
 
 /// A tally with the name and the unit of its budget.
@@ -112,13 +84,13 @@ type NamedTally = (Box<str>, BudgetUnit, Arc<Tally>);
 
 /// Returns tallies with the names of their budgets. It is an error if `budget` or `consumer` selects none.
 fn select(
-    state: &AdminState,
+    state: &TenantApiState,
     id: &str,
     budget: Option<&str>,
     consumer: Option<&str>,
 ) -> Result<Vec<NamedTally>, Problem> {
     let snapshot = state.shared.snapshot();
-    let index = responses::find_tenant(&snapshot, id)?;
+    let index = tenant_index(&snapshot, id)?;
     let quotas = snapshot
         .policy
         .tenant(index)
@@ -144,12 +116,12 @@ fn select(
 }
 
 async fn inquire(
-    state: &AdminState,
+    state: &TenantApiState,
     tenant: &str,
     tallies: &[NamedTally],
     call: fn(Vec<CountKey>) -> Call,
 ) -> Result<Vec<QuotaUsage>, Problem> {
-    let now_s = state.shared.time.now_s(&*state.clock);
+    let now_s = state.shared.time.now_s(&*state.world.clock);
     let mut usage = Vec::new();
     for part in tallies.chunks(Call::KEYS_MAX) {
         let keys = part.iter().map(|(.., tally)| CountKey::of(tally, now_s)).collect();
@@ -185,6 +157,11 @@ async fn inquire(
         }
     }
     Ok(usage)
+}
+
+/// Returns the unit as the admin API has it.
+pub fn unit_shown(unit: BudgetUnit) -> Option<String> {
+    (unit != BudgetUnit::Requests).then(|| unit.label().to_owned())
 }
 
 /// How long a reset waits for the leader, and then for the nodes.

@@ -8,26 +8,25 @@ use graticule_node_api::tenants::{
 };
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_control::problems::panicked;
 use graticule_node_editing::{self as editing, METADATA, Object, Target, entity_tag};
 use graticule_node_policy::policy::{PlanName, TenantId};
 use graticule_node_reader::source::Source;
 use graticule_node_state::KeyHours;
 use time::UtcDateTime;
 
-use super::call::{Call, Options};
-use super::draft::NOTE_PREFIX;
-use super::owners;
-use super::refusal::Refusal;
-use super::resources::{self, Latest, Shown};
-use crate::AdminState;
-use crate::history::document_texts;
-use crate::problems::panicked;
+use crate::call::{Call, Options};
+use crate::draft::NOTE_PREFIX;
+use crate::refusal::Refusal;
+use crate::resources::{self, Latest, Shown};
+use crate::texts::document_texts;
+use crate::{TenantApiState, owners};
 
 pub(super) type Read = fn(&HistoryState, &Call) -> Result<Response, Refusal>;
 
 /// Responds on the background thread, because documents can be large.
 pub(super) async fn in_background(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
     respond: impl FnOnce(&HistoryState, &Call) -> Result<Response, Refusal> + Send + 'static,

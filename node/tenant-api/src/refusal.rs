@@ -8,11 +8,10 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::Problem;
 use graticule_node_api::tenants::{FieldError, TenantProblem};
 use graticule_node_consensus::history::SubmitError;
+use graticule_node_control::problems::problem;
 use graticule_node_editing::{InvalidValue, Target};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::diagnostics::Diagnostic;
-
-use crate::problem;
 
 /// The response to a call that has failed.
 #[derive(Debug)]

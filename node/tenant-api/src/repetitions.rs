@@ -7,9 +7,9 @@ use graticule_node_consensus::history::{
 };
 use graticule_node_policy::document::{Canonical, DocumentFormat};
 
-use super::call::{Call, short_hash};
-use super::refusal::Refusal;
-use crate::AdminState;
+use crate::TenantApiState;
+use crate::call::{Call, short_hash};
+use crate::refusal::Refusal;
 
 /// What identifies a call with an `Idempotency-Key`.
 #[derive(Debug, Clone)]
@@ -22,7 +22,7 @@ pub(super) struct Identity {
 
 /// A call that changes something outside the tenant's document. Its key is recorded after it has succeeded.
 pub(super) struct Repetition<'s> {
-    state: &'s AdminState,
+    state: &'s TenantApiState,
     identity: Option<Identity>,
     is_repeated: bool,
 }
@@ -59,12 +59,12 @@ impl Identity {
 
     /// Adds this call to the history, unless the change that it has published has done so. Returns whether it is there,
     /// or need not be.
-    pub(super) async fn remember(&self, state: &AdminState, result: CallRecord) -> bool {
+    pub(super) async fn remember(&self, state: &TenantApiState, result: CallRecord) -> bool {
         let Some(history) = &state.history else { return true };
         let known = history.state();
         if known.catalogue.latest_version(&self.path) == 0
             || !all_nodes_amend(state)
-            || !matches!(self.earlier(&known.catalogue, state.clock.wall_s()), Ok(None))
+            || !matches!(self.earlier(&known.catalogue, state.world.clock.wall_s()), Ok(None))
         {
             return true;
         }
@@ -75,7 +75,7 @@ impl Identity {
 
 impl<'s> Repetition<'s> {
     /// Finds out whether a call with this body has been made before.
-    pub(super) async fn begin(state: &'s AdminState, call: &Call, body: &[u8]) -> Result<Self, Refusal> {
+    pub(super) async fn begin(state: &'s TenantApiState, call: &Call, body: &[u8]) -> Result<Self, Refusal> {
         let consumer = call.options.consumer.as_deref().unwrap_or_default();
         // A repetition asks no node, so it can only stand for a call that has required as much.
         let request =
@@ -86,7 +86,7 @@ impl<'s> Repetition<'s> {
             return Ok(Self { state, identity: None, is_repeated: false });
         };
         let known = history.confirmed_state().await?;
-        let is_repeated = identity.earlier(&known.catalogue, state.clock.wall_s())?.is_some();
+        let is_repeated = identity.earlier(&known.catalogue, state.world.clock.wall_s())?.is_some();
         Ok(Self { state, identity: Some(identity), is_repeated })
     }
 
@@ -114,8 +114,8 @@ pub(super) fn mark_as_replayed(response: &mut Response) {
 }
 
 /// Returns whether all live nodes know amendments and memos.
-pub(super) fn all_nodes_amend(state: &AdminState) -> bool {
-    let view = state.view.borrow();
+pub(super) fn all_nodes_amend(state: &TenantApiState) -> bool {
+    let view = state.peers.view.borrow();
     view.live().all(|node| {
         DocumentFormat::of_node(node.document_format, &node.software) >= DocumentFormat::AMENDMENTS
     })

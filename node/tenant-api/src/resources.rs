@@ -17,7 +17,7 @@ use graticule_node_policy::policy::{Life, Policy, TenantId};
 use graticule_node_reader::source::Source;
 use serde_json::Value;
 
-use super::refusal::Refusal;
+use crate::refusal::Refusal;
 
 /// The last document that was asked for and is in force somewhere: that of a rollout or a halted change, or the active one.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use graticule_node_editing::{
 use graticule_node_policy::policy::ApiKeyDigest;
 use serde_json::Value;
 
-use super::refusal::Refusal;
+use crate::refusal::Refusal;
 
 /// Completes `new`, the document that an edit makes of `old`. `earlier` are the fingerprints of the keys that were
 /// revoked before.

@@ -10,15 +10,14 @@ use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_policy::policy::TenantId;
 use tokio::time::{sleep, timeout};
 
-use super::call::Call;
-use super::refusal::Refusal;
-use super::resources::Latest;
-use super::serving;
-use crate::{AdminState, confirmation, requirement};
+use crate::call::Call;
+use crate::refusal::Refusal;
+use crate::resources::Latest;
+use crate::{TenantApiState, requirement, serving};
 
 /// Responds with the rollout of the change in the path.
 pub(super) async fn respond(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: &Call,
 ) -> Result<Response, Refusal> {
@@ -56,7 +55,7 @@ pub(super) fn check_not_failed(rollout: &Rollout) -> Result<(), Refusal> {
 /// Returns a rollout with the nodes that have not confirmed it, after its end if `waits`. For an active change, it waits
 /// until all live nodes serve it.
 pub(super) async fn follow(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     tenant: &TenantId,
     mut rollout: Rollout,
@@ -81,10 +80,10 @@ pub(super) async fn follow(
             let serving = serving::until_served(state, tenant, rollout.version).await;
             rollout.pending_nodes = serving.pending_nodes;
             rollout.warnings.extend(serving.warning);
-            rollout.left_nodes = confirmation::left_nodes(state);
+            rollout.left_nodes = state.peers.left_nodes();
             Some(serving.unconfirmed_nodes)
         }
-        RolloutState::Rolling => Some(confirmation::during_rollout(state)),
+        RolloutState::Rolling => Some(state.peers.during_rollout()),
         RolloutState::RolledBack | RolloutState::Halted => None,
     };
     rollout

@@ -3,17 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::FieldError;
 use graticule_node_consensus::history::DocumentPath;
+use graticule_node_control::peer_calls::{
+    ANSWER_DELAY_MAX, Access, Audience, CONFIRMATION_TIME_MAX, CallError, CallRefusal, Deadline, Pace,
+    PeerCall, Reply, body_of,
+};
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::policy::{HostPattern, MisplacedKey, TenantId};
 use tokio::time::timeout;
 
-use crate::AdminState;
-use crate::confirmation::{self, ANSWER_DELAY_MAX, Answers};
+use crate::TenantApiState;
 
 /// What the known nodes say about a version.
 pub(super) struct Serving {
@@ -26,12 +28,14 @@ pub(super) struct Serving {
 }
 
 /// Waits until all live nodes serve this version or a later one.
-pub(super) async fn until_served(state: &AdminState, tenant: &TenantId, version: u64) -> Serving {
+pub(super) async fn until_served(state: &TenantApiState, tenant: &TenantId, version: u64) -> Serving {
     let ask = |node: NodeName| async move { Ok(until_served_at(state, &node, tenant, version).await) };
-    let Answers { confirmed, unconfirmed, late } =
-        confirmation::ask_all(state, confirmation::WAIT_MAX, ask).await;
+    let answers = state
+        .peers
+        .ask_all(Audience::Confirming, Pace::AllAtOnce, Deadline::Total(CONFIRMATION_TIME_MAX), ask)
+        .await;
     let with_key: Vec<_> =
-        confirmed.into_iter().filter_map(|(node, misplaced)| Some((node, misplaced?))).collect();
+        answers.replies.iter().filter_map(|(node, misplaced)| Some((node, misplaced.as_ref()?))).collect();
     let warning = with_key.first().map(|(node, host)| {
         let more = if with_key.len() > 1 {
             format!(" (nodes with such a key: {})", with_key.len())
@@ -47,49 +51,81 @@ pub(super) async fn until_served(state: &AdminState, tenant: &TenantId, version:
         }
     });
     Serving {
-        pending_nodes: late.iter().map(ToString::to_string).collect(),
-        unconfirmed_nodes: unconfirmed,
+        pending_nodes: answers.late().iter().map(ToString::to_string).collect(),
+        unconfirmed_nodes: answers.unconfirmed(),
         warning,
     }
 }
 
-/// Responds to another node that asks whether this one serves a version. The call needs no token, because every node
-/// may copy the history. The body is empty, or has a host of the tenant whose key this node must not have.
-pub(crate) async fn answer_remote(state: &AdminState, path: &str) -> AdminAnswer {
-    let waiting = async {
-        let (tenant, version) = path.strip_prefix(PATH)?.split_once('/')?;
-        let tenant = tenant.parse().ok()?;
-        timeout(ANSWER_DELAY_MAX, until_served_here(state, &tenant, version.parse().ok()?)).await.ok()?;
-        Some(tenant)
-    };
-    let Some(tenant) = waiting.await else { return AdminAnswer { status: NOT_SERVED, body: Bytes::new() } };
-    let host = misplaced_host(state, &tenant).await;
-    AdminAnswer { status: SERVED, body: host.map(|host| host.to_string().into()).unwrap_or_default() }
+/// Asks whether a node serves this version or a later one. It waits a little for that.
+pub(super) struct Serves {
+    tenant: TenantId,
+    version: u64,
 }
 
-/// Returns whether a call of another node is one for [`answer_remote`].
-pub(crate) fn is_remote_call(path: &str) -> bool {
-    path.starts_with(PATH)
+pub(super) struct Served {
+    /// A host of the tenant whose key the node has, although it must not.
+    misplaced: Option<HostPattern>,
+}
+
+impl PeerCall for Serves {
+    type Reply = Served;
+    const PREFIX: &'static str = "/v1/serves/";
+
+    /// Every node may copy the history.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.tenant, self.version)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenant, version) = arguments.split_once('/')?;
+        Some(Self { tenant: tenant.parse().ok()?, version: version.parse().ok()? })
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Err(CallRefusal::Status(NOT_SERVED)))
+    }
+}
+
+impl Reply for Served {
+    fn into_answer(self) -> AdminAnswer {
+        AdminAnswer {
+            status: SERVED,
+            body: self.misplaced.map(|host| host.to_string().into()).unwrap_or_default(),
+        }
+    }
+
+    fn from_answer(answer: AdminAnswer) -> Result<Self, CallError> {
+        Ok(Self { misplaced: String::from_utf8_lossy(&body_of(answer, SERVED)?).parse().ok() })
+    }
+}
+
+pub(super) async fn answer_peer(state: &Arc<TenantApiState>, call: Serves) -> Result<Served, CallRefusal> {
+    let waiting = timeout(ANSWER_DELAY_MAX, until_served_here(state, &call.tenant, call.version));
+    waiting.await.map_err(|_| CallRefusal::Status(NOT_SERVED))?;
+    Ok(Served { misplaced: misplaced_host(state, &call.tenant).await })
 }
 
 /// Waits until a node serves the version. Returns a host whose key it must not have.
 async fn until_served_at(
-    state: &AdminState,
+    state: &TenantApiState,
     node: &NodeName,
     tenant: &TenantId,
     version: u64,
 ) -> Option<HostPattern> {
-    if *node == state.node {
+    if *node == state.peers.node {
         until_served_here(state, tenant, version).await;
         return misplaced_host(state, tenant).await;
     }
-    let read = |answer: AdminAnswer| (answer.status == SERVED).then_some(answer.body);
-    let body = confirmation::call_until(state, node, &format!("{PATH}{tenant}/{version}"), read).await;
-    str::from_utf8(&body).ok()?.parse().ok()
+    state.peers.ask_until(node, &Serves { tenant: tenant.clone(), version }, Result::ok).await.misplaced
 }
 
 /// Returns the first host of a tenant whose key this node has although it must not.
-async fn misplaced_host(state: &AdminState, id: &TenantId) -> Option<HostPattern> {
+async fn misplaced_host(state: &TenantApiState, id: &TenantId) -> Option<HostPattern> {
     let snapshot = state.shared.snapshot();
     let here = snapshot.here.region;
     let tenant = Arc::clone(snapshot.policy.tenant(snapshot.policy.tenant_by_id(id)?)?);
@@ -97,14 +133,14 @@ async fn misplaced_host(state: &AdminState, id: &TenantId) -> Option<HostPattern
     if !tenant.forbids_keys_in(here) {
         return None;
     }
-    let certificates = state.certificates.clone();
+    let certificates = state.domains.certificates.clone();
     let finding = state.background.run(move || certificates.misplaced_keys(&[tenant], here));
     // A busy background thread must not delay the sign-up.
     let misplaced = timeout(KEY_CHECK_TIME_MAX, finding).await.ok()??;
     misplaced.into_iter().next().map(|key| key.host)
 }
 
-async fn until_served_here(state: &AdminState, tenant: &TenantId, version: u64) {
+async fn until_served_here(state: &TenantApiState, tenant: &TenantId, version: u64) {
     let mut snapshots = state.shared.published();
     while !is_served_here(state, tenant, version) {
         // A removal of a tenant that is not served changes no snapshot.
@@ -112,7 +148,7 @@ async fn until_served_here(state: &AdminState, tenant: &TenantId, version: u64) 
     }
 }
 
-fn is_served_here(state: &AdminState, tenant: &TenantId, version: u64) -> bool {
+fn is_served_here(state: &TenantApiState, tenant: &TenantId, version: u64) -> bool {
     let snapshot = state.shared.snapshot();
     if let Some(served) = snapshot.policy.tenant_by_id(tenant).and_then(|at| snapshot.policy.tenant(at)) {
         return served.version.0 >= version;
@@ -125,8 +161,6 @@ fn is_served_here(state: &AdminState, tenant: &TenantId, version: u64) -> bool {
     active.is_some_and(|active| active.contents.is_none() && active.version >= version)
 }
 
-/// The path between nodes, which the id and the version follow.
-const PATH: &str = "/v1/serves/";
 const SERVED: u16 = 204;
 const NOT_SERVED: u16 = 404;
 

@@ -11,11 +11,10 @@ use graticule_node_control::history::HistoryHandle;
 use graticule_node_policy::policy::TenantId;
 use tokio::time::sleep;
 
-use super::rollouts;
-use crate::AdminState;
+use crate::{TenantApiState, rollouts};
 
 /// Runs until the future is dropped.
-pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
+pub(super) async fn watch(state: &TenantApiState, history: &HistoryHandle) {
     loop {
         let presentation = history.state().presentation;
         let is_decided = remove(state, history, None).await;
@@ -27,7 +26,7 @@ pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
 }
 
 /// Removes those of a tenant that is about to be erased. The erasure names any that remain.
-pub(super) async fn remove_of(state: &AdminState, history: &HistoryHandle, tenant: &TenantId) {
+pub(super) async fn remove_of(state: &TenantApiState, history: &HistoryHandle, tenant: &TenantId) {
     let has_uploads = || !history.state().catalogue.uploads(tenant).is_empty();
     // Another node may be removing them at the same time.
     for _ in 0..2 {
@@ -38,8 +37,8 @@ pub(super) async fn remove_of(state: &AdminState, history: &HistoryHandle, tenan
 }
 
 /// Returns `false` if the leader could not be asked.
-async fn remove(state: &AdminState, history: &HistoryHandle, tenant: Option<TenantId>) -> bool {
-    let Some(publisher) = &state.tenant_publisher else { return true };
+async fn remove(state: &TenantApiState, history: &HistoryHandle, tenant: Option<TenantId>) -> bool {
+    let Some(publisher) = &state.publisher else { return true };
     let signer = Arc::clone(&publisher.signer);
     let known = history.state();
     let mesh = state.shared.snapshot().policy.fleet.mesh.clone();

@@ -16,7 +16,7 @@ use http_body::Body as _;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-use super::refusal::Refusal;
+use crate::refusal::Refusal;
 
 /// A valid description, in the form in which it is published.
 #[derive(Debug)]

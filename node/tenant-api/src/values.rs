@@ -8,8 +8,8 @@ use graticule_node_consensus::history::Catalogue;
 use graticule_node_editing::{Object, date_billing_day, date_top_ups};
 use graticule_node_policy::policy::{Budget, TenantId};
 
-use super::refusal::Refusal;
-use super::resources::Latest;
+use crate::refusal::Refusal;
+use crate::resources::Latest;
 
 /// Completes the document `new`, which replaces `old` at the fleet's time `now_s`.
 pub(super) fn date(catalogue: &Catalogue, tenant: &TenantId, old: &Object, new: &mut Object, now_s: u64) {

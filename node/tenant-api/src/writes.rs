@@ -7,27 +7,26 @@ use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState, TenantRoute};
-use graticule_node_base::text::Hex;
 use graticule_node_consensus::history::{CallRecord, Change, SubmitError};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_control::problems::panicked;
+use graticule_node_control::tokens::new_api_key;
 use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
 use graticule_node_policy::document::{Canonical, DocumentFormat};
 use graticule_node_policy::policy::{Digest, TenantId};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::call::{Call, EXPECTED_NAME, is_name, random};
-use super::draft::{Draft, DraftKind, Proposal, conflict};
-use super::refusal::{IN_PROGRESS, Refusal};
-use super::repetitions::{Identity, all_nodes_amend, mark_as_replayed};
-use super::resources::{Shown, failed_change};
-use super::{TenantPublisher, domains, owners, rollouts};
-use crate::problems::panicked;
-use crate::{AdminState, requirement};
+use crate::call::{Call, EXPECTED_NAME, is_name, no_randomness};
+use crate::draft::{Draft, DraftKind, Proposal, conflict};
+use crate::refusal::{IN_PROGRESS, Refusal};
+use crate::repetitions::{Identity, all_nodes_amend, mark_as_replayed};
+use crate::resources::{Shown, failed_change};
+use crate::{TenantApiState, TenantPublisher, domains, owners, requirement, rollouts};
 
 /// Applies an action to the target of a call.
 pub(super) async fn change(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
     action: Action,
@@ -44,7 +43,7 @@ pub(super) async fn change(
 
 /// Applies a patch that stands for a `DELETE`. The node chooses it, so it does not count for `Idempotency-Key`.
 pub(super) async fn remove_by_patch(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
     patch: Object,
@@ -56,7 +55,7 @@ pub(super) async fn remove_by_patch(
 
 /// Publishes an edit, and returns without waiting for the nodes.
 pub(super) async fn publish(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
     edit: Edit,
@@ -66,18 +65,9 @@ pub(super) async fn publish(
     Ok(outcome.rollout(&history.state(), &tenant, false))
 }
 
-/// Returns `None` if there are no random numbers.
-pub(crate) fn new_api_key() -> Option<String> {
-    generate_key().ok()
-}
-
-fn generate_key() -> Result<String, Refusal> {
-    Ok(format!("gk_{}", Hex(&random::<KEY_BYTES>()?)))
-}
-
 /// Generates a key for the consumer of a call. `new` has its name and expiry.
 pub(super) async fn create_key(
-    state: &AdminState,
+    state: &TenantApiState,
     history: &HistoryHandle,
     call: Call,
     mut new: Object,
@@ -93,7 +83,7 @@ pub(super) async fn create_key(
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };
     let identity = identity(state, &call, &new).await?;
-    let secret = generate_key()?;
+    let secret = new_api_key().map_err(|_| no_randomness())?;
     let digest = Digest::of(&secret).to_string();
     let name = match new.get("name") {
         None | Some(Value::Null) => digest.chars().take(GENERATED_NAME_DIGITS).collect(),
@@ -109,7 +99,7 @@ pub(super) async fn create_key(
 }
 
 /// Returns the identity of a call with an `Idempotency-Key`. The layout of its body does not count.
-async fn identity(state: &AdminState, call: &Call, body: &Object) -> Result<Option<Identity>, Refusal> {
+async fn identity(state: &TenantApiState, call: &Call, body: &Object) -> Result<Option<Identity>, Refusal> {
     if call.idempotency_key.is_none() {
         return Ok(None);
     }
@@ -125,7 +115,7 @@ async fn identity(state: &AdminState, call: &Call, body: &Object) -> Result<Opti
 
 /// A call that changes a tenant.
 struct Write<'w> {
-    state: &'w AdminState,
+    state: &'w TenantApiState,
     history: &'w HistoryHandle,
     publisher: &'w TenantPublisher,
     call: Arc<Call>,
@@ -154,18 +144,18 @@ impl Failed {
 
 impl<'w> Write<'w> {
     fn new(
-        state: &'w AdminState,
+        state: &'w TenantApiState,
         history: &'w HistoryHandle,
         call: Call,
         edit: Edit,
         identity: Option<Identity>,
     ) -> Result<Self, Refusal> {
-        let publisher = state.tenant_publisher.as_ref().ok_or_else(no_signing_key)?;
+        let publisher = state.publisher.as_ref().ok_or_else(no_signing_key)?;
         if history.state().catalogue.index() == 0 {
             let detail = "the fleet has no history yet; begin one with `graticule history init DIR`";
             return Err(Refusal::new(409, "no-history", "No history", detail));
         }
-        let view = state.view.borrow();
+        let view = state.peers.view.borrow();
         let mut live = view.live();
         let needed = match call.route {
             TenantRoute::PutDomain => DocumentFormat::DOMAINS,
@@ -382,7 +372,7 @@ impl<'w> Write<'w> {
         let edit = Arc::clone(&self.edit);
         let identity = self.identity.clone();
         let may_amend = all_nodes_amend(self.state);
-        let wall_s = self.state.clock.wall_s();
+        let wall_s = self.state.world.clock.wall_s();
         let drafting = self.state.background.run(move || {
             Proposal {
                 signer: &signer,
@@ -474,6 +464,4 @@ const PUBLISH_TIME_MAX: Duration = Duration::from_secs(30);
 /// Lets waiting changes of access go first, which would otherwise wait for another rollout.
 const STAGED_PAUSE: Duration = Duration::from_secs(1);
 
-/// As many as `graticule consumer key` draws.
-const KEY_BYTES: usize = 24;
 const GENERATED_NAME_DIGITS: usize = 12;

@@ -4,13 +4,14 @@ use axum::extract::Query;
 use axum::http::Uri;
 use graticule_gossip_core::RegionName;
 use graticule_node_api::{DialQuery, DrainQuery, Drained, Problem};
+use graticule_node_control::problems::{bad_query, tenant_index};
 use graticule_node_mesh::cordons::{CordonTarget, Cordons, DialTarget, Dials, Ramp};
 use graticule_node_policy::policy::{Life, Tenant};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 
-use crate::problems::{bad_query, parameters};
-use crate::{AdminState, problem, responses};
+use crate::problems::parameters;
+use crate::{AdminState, problem};
 
 pub(super) async fn answer(
     state: &AdminState,
@@ -98,7 +99,7 @@ fn check_target(state: &AdminState, target: &DialTarget, percent: u8) -> Result<
     let snapshot = state.shared.snapshot();
     let index = snapshot.policy.fleet.region_by_name(region);
     let can_move = |tenant: &Tenant| tenant.served_in().iter().any(|other| Some(other) != index);
-    match snapshot.policy.tenant(responses::find_tenant(&snapshot, id.as_str())?) {
+    match snapshot.policy.tenant(tenant_index(&snapshot, id.as_str())?) {
         Some(tenant) if percent == 0 || can_move(tenant) => {
             Ok(tenant.is_life_written.then(|| tenant.life.clone()))
         }

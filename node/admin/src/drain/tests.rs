@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use graticule_node_control::peer_calls::{RemoteCall, TransportError};
 use graticule_node_link::testing::run;
 use graticule_node_mesh::shutdown::{ShutdownOutput, ShutdownStage};
 use graticule_node_state::testing::raw;
@@ -9,8 +10,8 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
 use super::*;
-use crate::tests::{Server, member, start, start_with, state};
-use crate::{LIMITS, RemoteCall, answer_remote};
+use crate::LIMITS;
+use crate::tests::{Server, answer_remote, member, start, start_with, state};
 
 impl Server {
     async fn post(&self, path: &str) -> (u16, Value) {
@@ -46,11 +47,11 @@ fn drain_warns_only_if_no_other_node_stays_in_region() {
     run(async {
         let warning_with_neighbour = |draining: bool| {
             let server = start_with(LIMITS, |state| {
-                let mut view = (**state.view.borrow()).clone();
+                let mut view = (**state.peers.view.borrow()).clone();
                 let mut member = member("node-2", "eu", true);
                 member.announcement.draining = draining;
                 view.members.insert(member.announcement.node.clone(), member);
-                state.view = watch::channel(Arc::new(view)).1;
+                state.peers.view = watch::channel(Arc::new(view)).1;
             });
             async move { server.post("/v1/drain").await.1[0]["warning"].clone() }
         };
@@ -99,13 +100,13 @@ fn drain_of_region_applies_to_every_live_node() {
         let region = "POST /v1/drain?region=us HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
         let failing = async {
             let RemoteCall { node, answer, .. } = server.calls.recv().await.unwrap();
-            answer.send(Err("there is no tunnel to it".to_owned())).unwrap();
+            answer.send(Err(TransportError::NoTunnel("edge-1".parse().unwrap()))).unwrap();
             node
         };
         let (answer, called_node) = tokio::join!(raw(server.address, region), failing);
         assert_eq!(called_node.as_str(), "edge-1", "old-1 is dead");
         assert!(
-            answer.starts_with("HTTP/1.1 200") && answer.contains("there is no tunnel to it"),
+            answer.starts_with("HTTP/1.1 200") && answer.contains("there is no tunnel to `edge-1`"),
             "{answer}"
         );
         assert!(server.calls.try_recv().is_err(), "no other node is called");

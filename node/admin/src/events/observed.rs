@@ -33,9 +33,9 @@ impl ObservedState {
         let mut conditions = State::new();
         let ready = responses::ready(state);
         let ready = if ready.ready { "ready".to_owned() } else { ready.reasons.join(",") };
-        conditions.insert(("ready", state.node.to_string()), ready);
-        conditions.insert(("documents", state.node.to_string()), snapshot.policy.digest.to_string());
-        for (name, member) in &state.view.borrow().members {
+        conditions.insert(("ready", state.peers.node.to_string()), ready);
+        conditions.insert(("documents", state.peers.node.to_string()), snapshot.policy.digest.to_string());
+        for (name, member) in &state.peers.view.borrow().members {
             conditions.insert(("node", name.to_string()), member.state().label().to_owned());
         }
         for tunnel in responses::tunnels(state) {

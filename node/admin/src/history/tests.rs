@@ -1,5 +1,6 @@
 //! Tests of the conversions between the history and its API.
 
+use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{Catalogue, Signature, VoterChange};
 use graticule_node_link::testing::{fields, run};
 

@@ -5,17 +5,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, Stream, StreamExt};
+use futures_util::FutureExt;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_api::List;
-use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_control::peer_calls::{
+    Answers, Audience, CallError, CallRefusal, Deadline, LargeJson, Pace,
+};
 use graticule_node_telemetry::change_log::LogPosition;
 use tokio::time::{sleep, timeout};
 
-use super::super::{AdminState, remote, responses};
+use super::super::{AdminState, responses};
 use super::fleet::{FleetKey, FleetList, Reader};
-use super::part::{OLD_RELEASE, Part, Progress, Reporter, is_own, is_record, retain_nodes};
-use super::report;
+use super::part::{Part, Progress, Reporter, is_own, is_record, retain_nodes};
+use super::report::{ReadList, Report};
 
 /// The collection of one list.
 struct Collector {
@@ -59,23 +61,26 @@ impl Collector {
 
     /// Queries all `reporters` once, and returns their new positions.
     async fn collect(&self, reporters: &[Reporter], positions: &Positions) -> Positions {
-        let requests = stream::iter(reporters)
-            .map(|reporter| self.ask(reporter, positions.get(&reporter.node).cloned()));
-        let positions = gather(requests.buffer_unordered(CALLS_MAX), &self.list).await;
+        let by_node: BTreeMap<_, _> =
+            reporters.iter().map(|reporter| (reporter.node.clone(), reporter)).collect();
+        let audience = Audience::Nodes(reporters.iter().map(|reporter| reporter.node.clone()).collect());
+        let ask = |node: NodeName| self.ask(by_node[&node], positions.get(&node).cloned()).map(Ok);
+        let asking = self.state.peers.ask_all(audience, Pace::Limited, Deadline::PerCall, ask);
+        let positions = gather(asking, &self.list).await;
         self.remove_others(reporters).await;
         self.list.finish_round();
         positions
     }
 
     /// Reads the changes in one node's part of the list since `position`, and returns the new position.
-    async fn ask(&self, reporter: &Reporter, position: Option<String>) -> (NodeName, Option<String>) {
-        let read = if reporter.node == self.state.node {
+    async fn ask(&self, reporter: &Reporter, position: Option<String>) -> Option<String> {
+        let read = if reporter.node == self.state.peers.node {
             self.read_own(reporter, position.as_deref()).await
         } else {
             self.read_remote(reporter, position.clone()).await
         };
         // A failure may have changed the part, so it is read again as a whole.
-        (reporter.node.clone(), read.or(position.filter(|_| is_record(self.key.list.list))))
+        read.or(position.filter(|_| is_record(self.key.list.list)))
     }
 
     async fn read_own(&self, reporter: &Reporter, position: Option<&str>) -> Option<String> {
@@ -99,16 +104,20 @@ impl Collector {
 
     async fn read_remote(&self, reporter: &Reporter, mut position: Option<String>) -> Option<String> {
         if let Some(reason) = unreachable_reason(&self.state, &reporter.node) {
-            self.merge(reporter, Err(reason)).await;
+            self.merge(reporter, Err(CallError::Unable(reason))).await;
             return None;
         }
+        let token = match &self.key.reader {
+            Reader::Client(token) => token.as_ref().map(|token| &*token.0),
+            Reader::Metrics => None,
+        };
         // A node that always has more changes is queried again in the next round.
         for _ in 0..REPORTS_MAX {
-            let call = report::call(&self.key, position.as_deref());
-            let answer = match remote::ask(&self.state, &reporter.node, call).await {
+            let call = ReadList::new(&self.key, position.as_deref());
+            let answer = match self.state.peers.ask(&reporter.node, &call, token).await {
                 // Earlier releases require a token for every report.
-                Ok(AdminAnswer { status: 401, .. }) if self.key.reader == Reader::Metrics => {
-                    Err(OLD_RELEASE.to_owned())
+                Err(error) if error.status() == Some(401) && self.key.reader == Reader::Metrics => {
+                    Err(CallRefusal::unknown_call().into())
                 }
                 answer => answer,
             };
@@ -122,7 +131,11 @@ impl Collector {
     }
 
     /// Merges another node's response into the list. Returns `None` if it has no usable report.
-    async fn merge(&self, reporter: &Reporter, answer: Result<AdminAnswer, String>) -> Option<Progress> {
+    async fn merge(
+        &self,
+        reporter: &Reporter,
+        answer: Result<LargeJson<Report>, CallError>,
+    ) -> Option<Progress> {
         let part = self.part(reporter);
         let list = Arc::clone(&self.list);
         self.state.background.run(move || list.update(|log| part.merge_answer(log, answer))).await?
@@ -144,15 +157,17 @@ impl Collector {
 }
 
 /// Waits for all responses. Publishes those that have arrived without waiting for the others.
-async fn gather(answers: impl Stream<Item = (NodeName, Option<String>)>, list: &FleetList) -> Positions {
-    let mut answers = pin!(answers);
-    let mut positions = BTreeMap::new();
+async fn gather(asking: impl Future<Output = Answers<Option<String>>>, list: &FleetList) -> Positions {
+    let mut asking = pin!(asking);
     loop {
-        match timeout(PUBLISH_INTERVAL, answers.next()).await {
-            Ok(Some((node, position))) => positions.extend(position.map(|position| (node, position))),
-            Ok(None) => return positions,
-            Err(_) => list.publish(),
+        if let Ok(answers) = timeout(PUBLISH_INTERVAL, &mut asking).await {
+            return answers
+                .replies
+                .into_iter()
+                .filter_map(|(node, position)| Some((node, position?)))
+                .collect();
         }
+        list.publish();
     }
 }
 
@@ -169,16 +184,18 @@ fn pause(list: List, nodes: usize, round: u64) -> Duration {
 
 /// Returns the nodes that have a part of the list.
 fn reporters(state: &AdminState, list: List) -> Vec<Reporter> {
-    let own = Reporter { node: state.node.clone(), region: state.region.clone() };
-    let view = state.view.borrow();
+    let own = Reporter { node: state.peers.node.clone(), region: state.peers.region.clone() };
+    let view = state.peers.view.borrow();
     match list {
         list if is_own(list) => vec![own],
         List::Pools => one_of_each_region(&view, own),
         _ => {
-            let others =
-                view.live().filter(|announcement| announcement.node != state.node).map(|announcement| {
-                    Reporter { node: announcement.node.clone(), region: announcement.region.clone() }
-                });
+            let others = view.live().filter(|announcement| announcement.node != state.peers.node).map(
+                |announcement| Reporter {
+                    node: announcement.node.clone(),
+                    region: announcement.region.clone(),
+                },
+            );
             [own].into_iter().chain(others).collect()
         }
     }
@@ -194,7 +211,7 @@ fn one_of_each_region(view: &View, own: Reporter) -> Vec<Reporter> {
 
 /// Returns the reason if a node is known to be unreachable, so that no client waits for its response.
 fn unreachable_reason(state: &AdminState, node: &NodeName) -> Option<String> {
-    let tunnels = Arc::clone(&state.tunnels.borrow());
+    let tunnels = Arc::clone(&state.peers.tunnels.borrow());
     let tunnel = tunnels.iter().find(|tunnel| tunnel.node == *node)?;
     let is_silent =
         matches!(responses::condition(&state.shared.snapshot(), tunnel.id), "suspect" | "unreachable");
@@ -211,8 +228,6 @@ const OWN_INTERVAL: Duration = Duration::from_millis(250);
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 /// The time between two calls on average, which limits large fleets to 100 calls per second.
 const CALL_PAUSE: Duration = Duration::from_millis(10);
-/// The maximum number of concurrent calls.
-const CALLS_MAX: usize = 16;
 /// The maximum number of calls to one node in a round.
 const REPORTS_MAX: usize = 100;
 /// The amount of this node's own list that is read at once.
@@ -272,10 +287,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn responses_are_published_while_a_slow_node_is_waited_for() {
-        let list = FleetList::new(&state().0);
-        let answers = stream::iter([("us-1", 0), ("us-2", 2)]).then(|(node, seconds)| async move {
+        let (state, _calls) = state();
+        let list = FleetList::new(&state);
+        let audience = Audience::Nodes(["us-1", "us-2"].map(|node| node.parse().unwrap()).into());
+        let answers = state.peers.ask_all(audience, Pace::Limited, Deadline::PerCall, |node| async move {
+            let seconds = if node.as_str() == "us-1" { 0 } else { 2 };
             sleep(Duration::from_secs(seconds)).await;
-            (node.parse().unwrap(), (seconds == 0).then(|| "1-1".to_owned()))
+            Ok((seconds == 0).then(|| "1-1".to_owned()))
         });
         let mut gathering = pin!(gather(answers, &list));
         assert!(timeout(Duration::from_secs(1), &mut gathering).await.is_err());

@@ -7,12 +7,11 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_api::{Finding, List};
+use graticule_node_control::peer_calls::{Access, CallRefusal, LargeJson, PeerCall};
 use graticule_node_diagnosis::ProblemSeries;
-use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use tokio::time::{Instant, sleep};
 
-use super::super::problems::for_peer;
-use super::super::{AdminState, problem, remote};
+use super::super::{AdminState, problem};
 use super::ListKey;
 use super::fleet::{FleetKey, FleetList, Reader};
 
@@ -33,8 +32,8 @@ async fn export_while_read(state: &Arc<AdminState>) {
     let mut copied = read;
     let mut own = None;
     while read.elapsed() < UNREAD_TIME_MAX {
-        let view = Arc::clone(&state.view.borrow());
-        let sources = sources(&view, &state.node);
+        let view = Arc::clone(&state.peers.view.borrow());
+        let sources = sources(&view, &state.peers.node);
         if let Some(series) = copy(state, &sources).await {
             copied = Instant::now();
             own = None;
@@ -66,9 +65,8 @@ fn sources(view: &View, own: &NodeName) -> Vec<NodeName> {
 
 async fn copy(state: &AdminState, sources: &[NodeName]) -> Option<ProblemSeries> {
     for source in sources {
-        let call = AdminCall { path: SERIES_PATH.to_owned(), token: None };
-        if let Ok(AdminAnswer { status: 200, body }) = remote::ask(state, source, call).await {
-            let parse = move || serde_json::from_slice::<Vec<_>>(&body).ok().map(ProblemSeries::from_iter);
+        if let Ok(json) = state.peers.ask(source, &CopySeries, None).await {
+            let parse = move || json.parse().ok().map(ProblemSeries::from_iter);
             return state.background.run(parse).await.flatten();
         }
     }
@@ -80,19 +78,41 @@ async fn series_of(state: &AdminState, list: Arc<FleetList>) -> Option<ProblemSe
     state.background.run(move || ProblemSeries::of(&list.items::<Finding>())).await
 }
 
-/// Responds to a node that copies the series.
-pub(super) async fn answer_remote(state: &AdminState) -> AdminAnswer {
-    let series = state.problem_metrics.read(ANSWER_PATIENCE).await;
-    match series.and_then(|series| serde_json::to_vec(&series.counts().collect::<Vec<_>>()).ok()) {
-        Some(body) => AdminAnswer { status: 200, body: body.into() },
-        None => {
-            for_peer(&problem(503, "not-known", "Not known yet", "the node is collecting reports".to_owned()))
-        }
+/// Asks for the series of the metric of problems.
+pub(super) struct CopySeries;
+
+/// The values of the labels of each series, and its count.
+type Counts = Vec<([String; ProblemSeries::LABELS.len()], u32)>;
+
+impl PeerCall for CopySeries {
+    type Reply = LargeJson<Counts>;
+    const PREFIX: &'static str = "/v1/problem-series";
+
+    /// A scraper of metrics may have no token.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        String::new()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        arguments.is_empty().then_some(Self)
     }
 }
 
-/// The path of calls between nodes. It is not for other clients.
-pub(super) const SERIES_PATH: &str = "/v1/problem-series";
+pub(super) async fn answer_peer(
+    state: &Arc<AdminState>,
+    _: CopySeries,
+) -> Result<LargeJson<Counts>, CallRefusal> {
+    let series = state.problem_metrics.read(ANSWER_PATIENCE).await;
+    let series = series.ok_or_else(|| {
+        problem(503, "not-known", "Not known yet", "the node is collecting reports".to_owned())
+    })?;
+    Ok(LargeJson::encode(&series.counts().map(|(labels, count)| (labels.clone(), count)).collect()))
+}
+
 /// Up to this size of the fleet, each node collects the reports by itself.
 const INDEPENDENT_NODES_MAX: usize = 16;
 const SOURCES_MAX: usize = 2;

@@ -203,9 +203,9 @@ fn items(state: &AdminState, key: &ListKey) -> BTreeMap<String, String> {
             by_key(changes.unwrap_or_default(), |change| change.index.to_string())
         }
         List::Domains => {
-            let domains = match &state.acme {
+            let domains = match &state.domains.acme {
                 Some(acme) => graticule_node_acme::report(acme, |_| true).domains,
-                None => state.uploads.domains(None),
+                None => state.domains.uploads.domains(None),
             };
             by_key(domains, |domain| format!("{}/{}", domain.tenant, domain.host))
         }
@@ -291,7 +291,7 @@ fn json(item: &impl Serialize) -> String {
 
 fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
     let shared = &state.shared;
-    let view = state.view.borrow();
+    let view = state.peers.view.borrow();
     let others = view.members.iter().filter(|(_, member)| member.state() != MemberState::Alive);
     api::Status {
         error: None,

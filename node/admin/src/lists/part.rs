@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_api::{List, Problem, Status, Update};
-use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_api::{List, Status, Update};
+use graticule_node_control::peer_calls::{CallError, LargeJson};
 use graticule_node_telemetry::change_log::{ChangeLog, Delta};
 
 use super::own::{RECORDS_MAX, STATUS_KEY};
@@ -46,10 +46,10 @@ impl Part {
     pub(super) fn merge_answer(
         &self,
         log: &mut ChangeLog,
-        answer: Result<AdminAnswer, String>,
+        answer: Result<LargeJson<Report>, CallError>,
     ) -> Option<Progress> {
-        let report = answer.and_then(|answer| read_report(&answer));
-        let Report { position, more, update } = report.map_err(|error| self.note_error(log, error)).ok()?;
+        let report = answer.and_then(|json| json.parse());
+        let Report { position, more, update } = report.map_err(|error| self.note_error(log, &error)).ok()?;
         let Update { complete, items, removed } = update;
         let items = items.into_iter().filter(|(name, _)| name.len() <= KEY_BYTES_MAX);
         let checked = items.filter_map(|(name, item)| Some((name, self.list.checked(item.get())?)));
@@ -88,16 +88,19 @@ impl Part {
     }
 
     /// Records in the list of states that the node does not respond, and why. Its last measurements would look current.
-    fn note_error(&self, log: &mut ChangeLog, error: String) {
+    fn note_error(&self, log: &mut ChangeLog, error: &CallError) {
         if matches!(self.list, List::Traffic | List::Refusals | List::Tunnels) {
             self.merge_items(log, std::iter::empty(), true);
         }
         if self.list != List::Status {
             return;
         }
-        let status = match error.as_str() {
-            OLD_RELEASE => Status { stage: "unknown".to_owned(), ..Status::default() },
-            _ => Status { error: Some(error), ..Status::default() },
+        let failed = |error| Status { error: Some(error), ..Status::default() };
+        let status = match error {
+            // A node whose release does not have the list is healthy.
+            _ if error.is_unsupported() => Status { stage: "unknown".to_owned(), ..Status::default() },
+            CallError::Malformed(cause) => failed(format!("its report cannot be read: {cause}")),
+            _ => failed(error.to_string()),
         };
         log.set(&self.key(STATUS_KEY), &self.attributed(serde_json::to_string(&status).unwrap_or_default()));
     }
@@ -114,15 +117,6 @@ impl Part {
         }
         let Reporter { node, region } = &self.reporter;
         format!(r#"{{"reporter":"{node}","reporter_region":"{region}","item":{item}}}"#)
-    }
-}
-
-fn read_report(AdminAnswer { status, body }: &AdminAnswer) -> Result<Report, String> {
-    match status {
-        200 => serde_json::from_slice(body).map_err(|error| format!("its report cannot be read: {error}")),
-        400 => Err(OLD_RELEASE.to_owned()),
-        _ => Err(serde_json::from_slice::<Problem>(body)
-            .map_or_else(|_| format!("it answered with status {status}"), |problem| problem.detail)),
     }
 }
 
@@ -146,8 +140,6 @@ pub(super) fn is_record(list: List) -> bool {
     matches!(list, List::Events | List::Requests)
 }
 
-/// The error of a node whose release does not have the list. Such a node is healthy.
-pub(super) const OLD_RELEASE: &str = "its release does not report this";
 /// Longer keys are ignored. A tenant, a pool and an address have fewer bytes.
 const KEY_BYTES_MAX: usize = 512;
 

@@ -13,7 +13,7 @@ use graticule_node_routing::request_counters::TenantCounters;
 use graticule_node_shared::Moment;
 use tokio::time::sleep;
 
-use super::super::AdminState;
+use super::super::Observer;
 
 /// The rates of this node. Only the background thread takes the lock.
 #[derive(Debug, Default)]
@@ -27,12 +27,13 @@ struct Sampled {
 }
 
 /// Takes samples until the future is dropped.
-pub(crate) async fn sample_rates(state: &Arc<AdminState>) {
+pub(crate) async fn sample_rates(observer: &Arc<Observer>) {
     loop {
-        let sampled = Arc::clone(state);
-        let sample = move || sampled.own_lists.rates.sample(&sampled.shared.snapshot(), sampled.clock.now());
-        state.background.run(sample).await;
-        let tenants = state.shared.snapshot().policy.tenants.len() as u32;
+        let sampled = Arc::clone(observer);
+        let sample =
+            move || sampled.own_lists.rates.sample(&sampled.shared.snapshot(), sampled.world.clock.now());
+        observer.background.run(sample).await;
+        let tenants = observer.shared.snapshot().policy.tenants.len() as u32;
         sleep(INTERVAL_MIN.max(INTERVAL_PER_TENANT * tenants)).await;
     }
 }

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use axum::extract::Query;
-use bytes::Bytes;
 use graticule_node_api::{List, Problem, Update, WatchQuery, client};
-use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Access, CallRefusal, LargeJson, PeerCall};
+use graticule_node_control::problems::bad_query;
 use graticule_node_telemetry::access_log::EntryFilter;
 use graticule_node_telemetry::change_log::{Delta, LogPosition};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::super::problems::{bad_query, for_peer, parameters};
 use super::super::{AdminState, problem};
 use super::fleet::{FleetKey, Reader};
 use super::{Audience, ListKey};
+use crate::problems::decode_query;
 
 /// Another node's part of a list.
 #[derive(Debug, Deserialize)]
@@ -50,38 +50,45 @@ pub(super) fn read_query(query: &WatchQuery) -> Result<(Vec<List>, EntryFilter),
     Ok((lists, EntryFilter { tenant, region, outcome }))
 }
 
-/// Returns the call that reads another node's part of a list.
-pub(super) fn call(FleetKey { list: key, reader }: &FleetKey, after: Option<&str>) -> AdminCall {
-    let EntryFilter { tenant, region, outcome } = key.filter.clone();
-    let lists = key.list.name().to_owned();
-    let query = WatchQuery { lists, after: after.map(str::to_owned), tenant, region, outcome };
-    let path = client::watch_path(&query).replacen("/v1/watch", REPORT_PATH, 1);
-    match reader {
-        Reader::Client(token) => AdminCall { path, token: token.as_ref().map(|token| token.0.to_string()) },
-        Reader::Metrics => AdminCall { path: path + FOR_METRICS, token: None },
+/// Asks for a node's part of a list.
+pub(super) struct ReadList {
+    query: WatchQuery,
+    is_for_metrics: bool,
+}
+
+impl ReadList {
+    pub(super) fn new(FleetKey { list: key, reader }: &FleetKey, after: Option<&str>) -> Self {
+        let EntryFilter { tenant, region, outcome } = key.filter.clone();
+        let lists = key.list.name().to_owned();
+        let query = WatchQuery { lists, after: after.map(str::to_owned), tenant, region, outcome };
+        Self { query, is_for_metrics: *reader == Reader::Metrics }
     }
 }
 
-/// Returns whether a call reads only a list from which problems are derived, for their metric.
-pub(super) fn is_for_metrics(path: &str) -> bool {
-    let uri =
-        path.parse::<http::Uri>().ok().filter(|uri| uri.path() == REPORT_PATH && path.ends_with(FOR_METRICS));
-    let query = uri.and_then(|uri| Query::<WatchQuery>::try_from_uri(&uri).ok());
-    query.and_then(|query| List::find(&query.lists)).is_some_and(|list| SOURCES_OF_PROBLEMS.contains(&list))
+impl PeerCall for ReadList {
+    type Reply = LargeJson<Report>;
+    const PREFIX: &'static str = "/v1/report?";
+
+    /// The metric of problems is derived from some lists, and its scraper may have no token.
+    fn access(&self) -> Access {
+        let is_source = List::find(&self.query.lists).is_some_and(|list| SOURCES_OF_PROBLEMS.contains(&list));
+        if self.is_for_metrics && is_source { Access::Member } else { Access::Role(AdminRole::Viewer) }
+    }
+
+    fn encode(&self) -> String {
+        let purpose = if self.is_for_metrics { FOR_METRICS } else { "" };
+        [client::watch_path(&self.query).trim_start_matches("/v1/watch?"), purpose].concat()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        Some(Self { query: decode_query(arguments)?, is_for_metrics: arguments.ends_with(FOR_METRICS) })
+    }
 }
 
-/// Responds to a call from another node. Returns `None` if the call is not for a list.
-pub(super) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
-    let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == REPORT_PATH)?;
-    Some(match read_own(state, &uri).await {
-        Ok(report) => AdminAnswer { status: 200, body: Bytes::from(report) },
-        Err(problem) => for_peer(&problem),
-    })
-}
-
-/// Returns the [`Report`] of this node that `uri` asks for, as JSON.
-async fn read_own(state: &Arc<AdminState>, uri: &http::Uri) -> Result<String, Problem> {
-    let query = parameters(Query::<WatchQuery>::try_from_uri(uri))?;
+pub(super) async fn answer_peer(
+    state: &Arc<AdminState>,
+    ReadList { query, .. }: ReadList,
+) -> Result<LargeJson<Report>, CallRefusal> {
     let (lists, filter) = read_query(&query)?;
     let key = ListKey { list: lists[0], filter, audience: Audience::Mesh };
     // Without a position in this log, the whole list is returned.
@@ -96,9 +103,8 @@ async fn read_own(state: &Arc<AdminState>, uri: &http::Uri) -> Result<String, Pr
             written(&delta)
         )
     });
-    report
-        .await
-        .ok_or_else(|| problem(500, "panicked", "Internal error", "the list could not be read".to_owned()))
+    let failed = || problem(500, "panicked", "Internal error", "the list could not be read".to_owned());
+    Ok(LargeJson::from_encoded(report.await.ok_or_else(failed)?))
 }
 
 /// Serializes a delta as an [`Update`]. Its values are JSON already.
@@ -129,8 +135,6 @@ fn quoted(text: &str) -> String {
     serde_json::to_string(text).unwrap_or_default()
 }
 
-/// The path of calls between nodes. It is not for other clients.
-const REPORT_PATH: &str = "/v1/report";
 /// Earlier releases ignore this parameter.
 const FOR_METRICS: &str = "&for=metrics";
 /// None of them has anything of a single request.
@@ -163,12 +167,14 @@ mod tests {
 
     #[test]
     fn only_the_sources_of_problems_are_read_for_metrics() {
-        let path = |list, reader| call(&FleetKey { list: ListKey::whole(list), reader }, Some("1-1")).path;
+        let path = |list, reader| {
+            ReadList::new(&FleetKey { list: ListKey::whole(list), reader }, Some("1-1")).encode()
+        };
+        let is_for_metrics = |query: &str| ReadList::decode(query).unwrap().access() == Access::Member;
         assert!(is_for_metrics(&path(List::Findings, Reader::Metrics)));
         assert!(!is_for_metrics(&path(List::Findings, Reader::Client(None))));
         assert!(!is_for_metrics(&path(List::Requests, Reader::Metrics)));
-        assert!(!is_for_metrics("/v1/report?lists=requests,status&for=metrics"));
-        assert!(!is_for_metrics("/v1/drain?lists=status&for=metrics"));
+        assert!(!is_for_metrics("lists=requests,status&for=metrics"));
     }
 
     #[test]

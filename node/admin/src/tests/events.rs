@@ -95,8 +95,8 @@ fn subscriber_limit_counts_only_connected_clients() {
 fn drained_node_is_reported_as_left_and_failed_node_as_dead() {
     run(async {
         let (state, _calls) = state();
-        let (views, view) = watch::channel(Arc::new(View::clone(&state.view.borrow())));
-        let server = start_with(LIMITS, |state| state.view = view);
+        let (views, view) = watch::channel(Arc::new(View::clone(&state.peers.view.borrow())));
+        let server = start_with(LIMITS, |state| state.peers.view = view);
         let mut stream = subscribe(&server).await;
         until(&mut stream, ": from now on").await;
         let change_member = |node: &str, change: fn(&mut Member)| {

@@ -7,7 +7,7 @@ fn forecast_lists_leaving_nodes_and_refused_tenants() {
     run(async {
         let mut server = start();
         let there = Arc::new(state().0);
-        let sampled = Arc::clone(&there);
+        let sampled = there.observer();
         let _sampling = task::spawn("rates", async move { lists::sample_rates(&sampled).await });
         let answering = async {
             while let Some(RemoteCall { call, answer, .. }) = server.calls.recv().await {

@@ -2,10 +2,11 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_config::config::{AdminRole, AdminToken};
+use graticule_node_control::peer_calls::TransportError;
 
 use super::*;
 
-fn access() -> Arc<Access> {
+fn access() -> Arc<ApiAccess> {
     let token = |role, token: &str| AdminToken {
         name: token.to_owned(),
         role,
@@ -13,7 +14,7 @@ fn access() -> Arc<Access> {
         owner: None,
         tenants: (token == "acme").then(|| vec!["acme".parse().unwrap()]),
     };
-    Arc::new(Access::new(
+    Arc::new(ApiAccess::new(
         vec![
             token(AdminRole::Viewer, "see"),
             token(AdminRole::Operator, "do"),
@@ -144,7 +145,7 @@ fn token_is_forwarded_with_call() {
         let answering = async {
             let RemoteCall { call, answer, .. } = server.calls.recv().await.unwrap();
             assert_eq!(call.token.as_deref(), Some("secret"));
-            answer.send(Err("no".to_owned())).unwrap();
+            answer.send(Err(TransportError::NoTunnel("edge-1".parse().unwrap()))).unwrap();
         };
         let request = "GET /v1/why?tenant=acme&edge=edge-1 HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
                        authorization: bearer secret\r\n\r\n";

@@ -49,7 +49,8 @@ fn why_with(policy: Policy, query: &str) -> Result<Why, Problem> {
     let mut snapshot = snapshot(policy, ("node-1", "eu"), &[peer]);
     snapshot.budgets = Arc::new(Budgets::new(&snapshot.policy, 1));
     let state = AdminState { shared: Arc::new(NodeState::new(snapshot, 1).0), ..state().0 };
-    answer_remote(&state, &format!("/v1/why?tenant=shop&{query}"))
+    let call = Explain::decode(&format!("tenant=shop&{query}")).unwrap();
+    here(&state, &call.query)
 }
 
 #[test]
@@ -174,7 +175,8 @@ fn invalid_credentials_are_a_bad_query_that_says_why() {
 
 #[test]
 fn consumer_of_a_tenant_without_consumers_points_to_refused_documents() {
-    let problem = answer_remote(&state().0, "/v1/why?tenant=acme&consumer=app").unwrap_err();
+    let call = Explain::decode("tenant=acme&consumer=app").unwrap();
+    let problem = here(&state().0, &call.query).unwrap_err();
     assert!(problem.detail.contains("refused documents"), "{problem:?}");
 }
 

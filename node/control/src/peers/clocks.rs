@@ -4,18 +4,18 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::BytesMut;
 use graticule_node_base::BodyError;
 use graticule_node_consensus::fleet_clock::{ClockReading, FleetClock};
-use graticule_node_mesh::framing::{AdminAnswer, AdminAnswerDecoder, AdminCall, StreamKind};
+use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
 use graticule_node_tls::identity::protocol_version;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::streams::{exchange, only};
+use super::streams::exchange_call;
 use super::{Link, Mesh};
+use crate::peer_calls::{Access, CallError, PeerCall, Reply, body_of, encode_call};
 
 /// What a node knows about clocks. It is never borrowed across an `await`.
 #[derive(Debug)]
@@ -25,6 +25,38 @@ pub(super) struct Clocks {
     has_news: Cell<bool>,
     /// Changes when this node's wall clock jumps.
     jumps: watch::Sender<()>,
+}
+
+/// Asks for the wall clock of a peer.
+pub(super) struct ReadClock;
+
+pub(super) struct Time(ClockReading);
+
+impl PeerCall for ReadClock {
+    type Reply = Time;
+    const PREFIX: &'static str = "/v1/clock";
+
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        String::new()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        arguments.is_empty().then_some(Self)
+    }
+}
+
+impl Reply for Time {
+    fn into_answer(self) -> AdminAnswer {
+        AdminAnswer { status: 200, body: self.0.encode().into() }
+    }
+
+    fn from_answer(answer: AdminAnswer) -> Result<Self, CallError> {
+        ClockReading::decode(&body_of(answer, 200)?).map(Self).map_err(CallError::malformed)
+    }
 }
 
 impl Clocks {
@@ -85,11 +117,10 @@ impl Mesh {
     }
 
     async fn read_clock(&self, link: &Link) -> Result<(), BodyError> {
-        let mut message = BytesMut::new();
-        AdminCall { path: PATH.to_owned(), token: None }.encode(&mut message)?;
+        let call = encode_call(&ReadClock, None);
         let sent_at = self.world.clock.now();
-        let bytes = exchange(&link.connection, StreamKind::Admin, &message, ANSWER_BYTES_MAX).await?;
-        let reading = ClockReading::decode(&only(AdminAnswerDecoder::new(), bytes)?.body)?;
+        let Time(reading) =
+            Time::from_answer(exchange_call(&link.connection, &call, ANSWER_BYTES_MAX).await?)?;
         self.clocks.fleet.borrow_mut().observe_peer(
             &link.peer.node,
             reading,
@@ -99,12 +130,10 @@ impl Mesh {
         Ok(())
     }
 
-    /// Answers a peer that reads this node's clock; `None` for other calls. It needs no token.
-    pub(super) fn tell_time(&self, call: &AdminCall) -> Option<AdminAnswer> {
-        (call.path == PATH).then(|| {
-            let now = self.update_time();
-            AdminAnswer { status: 200, body: self.clocks.fleet.borrow().reading(now).encode().into() }
-        })
+    /// Answers a peer that reads this node's clock.
+    pub(super) fn tell_time(&self, _: ReadClock) -> Time {
+        let now = self.update_time();
+        Time(self.clocks.fleet.borrow().reading(now))
     }
 }
 
@@ -120,7 +149,6 @@ fn read(clock: &dyn Clock) -> (Duration, Moment) {
     }
 }
 
-const PATH: &str = "/v1/clock";
 const ANSWER_BYTES_MAX: usize = 1024;
 /// How often this node's wall clock is read.
 const TICK: Duration = Duration::from_millis(100);

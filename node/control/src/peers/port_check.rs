@@ -3,20 +3,19 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use graticule_gossip_core::MeshAddress;
 use graticule_node_base::BodyError;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_link::tunnel::{self, Dial, TunnelPurpose};
-use graticule_node_mesh::framing::{AdminAnswer, AdminAnswerDecoder, AdminCall, StreamKind};
 use graticule_node_runtime::task;
 use graticule_node_tls::identity::{ExpectedPeer, Identity, PeerIdentity};
 use quinn::{Connection, Endpoint};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::streams::{exchange, only};
+use super::streams::exchange_call;
 use super::{Link, Mesh};
+use crate::peer_calls::{Access, CallRefusal, PeerCall, Reply, encode_call};
 
 /// What a running node reports to a machine that is about to join.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,15 +32,33 @@ pub struct PortReport {
     pub policy_digest: String,
 }
 
+/// Makes a node dial every port of the caller, who advertises this address.
+pub(super) struct DialBack(MeshAddress);
+
+impl PeerCall for DialBack {
+    type Reply = PortReport;
+    const PREFIX: &'static str = "/v1/dial-back/";
+
+    /// Every member can make nodes dial an address by announcing it.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.0.base, self.0.workers)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (base, workers) = arguments.split_once('/')?;
+        Some(Self(MeshAddress { base: base.parse().ok()?, workers: workers.parse().ok()? }))
+    }
+}
+
 /// Makes the node at the other end of a control tunnel dial every port of `own`.
 pub async fn request_port_check(connection: &Connection, own: MeshAddress) -> Result<PortReport, BodyError> {
-    let path = format!("{PATH}{}/{}", own.base, own.workers);
-    let mut message = BytesMut::new();
-    AdminCall { path, token: None }.encode(&mut message)?;
-    let bytes = exchange(connection, StreamKind::Admin, &message, REPORT_BYTES_MAX).await?;
-    let answer = only(AdminAnswerDecoder::new(), bytes)?;
+    let answer = exchange_call(connection, &encode_call(&DialBack(own), None), REPORT_BYTES_MAX).await?;
     match answer.status {
-        200 => Ok(serde_json::from_slice(&answer.body)?),
+        200 => Ok(PortReport::from_answer(answer)?),
         503 => Err("it is testing too many other machines; try again".into()),
         _ => Err("its release cannot test ports; upgrade it".into()),
     }
@@ -85,33 +102,31 @@ pub async fn unreachable_ports(
 }
 
 impl Mesh {
-    /// Answers a call of [`request_port_check`]; `None` for other calls. It needs no token, because every member can
-    /// make nodes dial an address by announcing it.
-    pub(super) async fn answer_port_check(&self, link: &Link, call: &AdminCall) -> Option<AdminAnswer> {
-        let (advertised, workers) = call.path.strip_prefix(PATH)?.split_once('/')?;
-        let advertised: SocketAddr = advertised.parse().ok()?;
+    pub(super) async fn answer_port_check(
+        &self,
+        link: &Link,
+        call: DialBack,
+    ) -> Result<PortReport, CallRefusal> {
+        let DialBack(MeshAddress { base: advertised, workers }) = call;
         let base = self.settings.dial.get(&link.peer.node).copied().unwrap_or(advertised);
-        let address = MeshAddress { base, workers: workers.parse().ok()? };
-        let Ok(_permit) = self.port_checks.try_acquire() else {
-            return Some(AdminAnswer { status: 503, body: bytes::Bytes::new() });
-        };
+        let address = MeshAddress { base, workers };
+        let _permit = self.port_checks.try_acquire().map_err(|_| CallRefusal::Status(503))?;
         let unreachable = unreachable_ports(&self.endpoint, &self.identity, &link.peer, address).await;
         let snapshot = self.shared.snapshot();
         let view = self.view.borrow();
         let namesake = view.member(&link.peer.node).filter(|member| member.alive);
-        let report = PortReport {
+        let own = view.member(&snapshot.here.node).ok_or(CallRefusal::Status(503))?;
+        Ok(PortReport {
             unreachable,
             namesake: namesake.map(|member| member.announcement.mesh.base).filter(|base| *base != advertised),
-            workers: view.member(&snapshot.here.node)?.announcement.mesh.workers,
+            workers: own.announcement.mesh.workers,
             has_history: !self.voters().is_empty(),
             policy_digest: snapshot.policy.digest.to_string(),
-        };
-        Some(AdminAnswer { status: 200, body: serde_json::to_vec(&report).ok()?.into() })
+        })
     }
 }
 
 /// Maximum number of machines whose ports a node tests at the same time.
 pub(super) const PORT_CHECKS_MAX: usize = 8;
-const PATH: &str = "/v1/dial-back/";
 const REPORT_BYTES_MAX: usize = 16 * 1024;
 const EXPECTED_RTT: Duration = Duration::from_millis(100);

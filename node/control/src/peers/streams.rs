@@ -1,11 +1,10 @@
 //! The streams of control tunnels: gossip, requests for exceptions, and admin calls.
 
-use std::fmt;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::LocalBoxFuture;
 use graticule_gossip::Inbound;
 use graticule_gossip_core::NodeName;
 use graticule_node_base::BodyError;
@@ -17,29 +16,23 @@ use graticule_node_mesh::framing::{
 use graticule_node_runtime::task;
 use graticule_node_tls::identity::PeerIdentity;
 use quinn::{Connection, RecvStream, SendStream};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::{Link, Mesh, Role};
+use crate::peer_calls::{CallRefusal, RemoteCall, Reply, TransportError};
 
-/// Handles admin calls of other nodes.
-#[derive(Clone)]
-pub struct AdminHandler(Rc<dyn Fn(PeerIdentity, AdminCall) -> Answering>);
-
-type Answering = Pin<Box<dyn Future<Output = AdminAnswer>>>;
-
-impl AdminHandler {
-    /// Creates a handler that calls `answer` with the node at the other end of the tunnel, which may have forwarded the call.
-    pub fn new<F: Future<Output = AdminAnswer> + 'static>(
-        answer: impl Fn(PeerIdentity, AdminCall) -> F + 'static,
-    ) -> Self {
-        Self(Rc::new(move |peer, call| Box::pin(answer(peer, call))))
-    }
-}
-
-impl fmt::Debug for AdminHandler {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AdminHandler")
-    }
+/// Sends the calls of this node to the nodes that they are for.
+pub fn send_calls(mesh: Rc<Mesh>, mut calls: mpsc::Receiver<RemoteCall>) -> LocalBoxFuture<'static, ()> {
+    Box::pin(async move {
+        while let Some(RemoteCall { node, call, may_pass_on, answer }) = calls.recv().await {
+            let mesh = Rc::clone(&mesh);
+            task::spawn_detached("remote admin call", async move {
+                // Fails if the caller has stopped waiting.
+                let _ = answer.send(mesh.call_admin(&node, call, may_pass_on).await);
+            });
+        }
+    })
 }
 
 impl Mesh {
@@ -163,14 +156,17 @@ impl Mesh {
             }
             StreamKind::Admin => {
                 let call = only(AdminCallDecoder::new(), bytes)?;
-                if let Some(report) =
-                    self.answer_port_check(link, &call).await.or_else(|| self.tell_time(&call))
-                {
-                    report.encode(&mut answer)?;
+                let reply = if let Some(call) = self.admin.admit(&link.peer, &call) {
+                    self.answer_port_check(link, call)
+                        .await
+                        .map_or_else(CallRefusal::into_answer, Reply::into_answer)
+                } else if let Some(call) = self.admin.admit(&link.peer, &call) {
+                    self.tell_time(call).into_answer()
                 } else {
                     self.on_demand.record_call(&link.peer.node);
-                    (self.admin.0)(link.peer.clone(), call).await.encode(&mut answer)?;
-                }
+                    self.admin.answer(&link.peer, call).await
+                };
+                reply.encode(&mut answer)?;
             }
             kind => return Err(format!("unexpected kind {kind:?} of a stream on a control tunnel").into()),
         }
@@ -182,12 +178,12 @@ impl Mesh {
 
     /// Sends an admin call to a node and returns its answer. If there is no tunnel to it, none can be dialled and
     /// `may_pass_on` is set, the call is forwarded by another node of its region.
-    pub async fn call_admin(
+    async fn call_admin(
         self: &Rc<Self>,
         node: &NodeName,
         call: AdminCall,
         may_pass_on: bool,
-    ) -> Result<AdminAnswer, String> {
+    ) -> Result<AdminAnswer, TransportError> {
         let was_dialled = if may_pass_on {
             self.dial_on_demand(node).await
         } else {
@@ -220,18 +216,27 @@ impl Mesh {
         others.cloned().collect()
     }
 
-    async fn call_peer(&self, node: &NodeName, call: &AdminCall) -> Result<AdminAnswer, String> {
-        let link = self.links.to(node).ok_or_else(|| format!("there is no tunnel to `{node}`"))?;
-        let failed = |error: BodyError| format!("the call to `{node}` failed: {error}");
-        let mut message = BytesMut::new();
-        call.encode(&mut message).map_err(|error| failed(error.into()))?;
-        let exchange = exchange(&link.connection, StreamKind::Admin, &message, REMOTE_ADMIN_BYTES_MAX);
-        let bytes = timeout(REMOTE_ADMIN_TIMEOUT, exchange)
+    async fn call_peer(&self, node: &NodeName, call: &AdminCall) -> Result<AdminAnswer, TransportError> {
+        let link = self.links.to(node).ok_or_else(|| TransportError::NoTunnel(node.clone()))?;
+        timeout(REMOTE_ADMIN_TIMEOUT, exchange_call(&link.connection, call, REMOTE_ADMIN_BYTES_MAX))
             .await
-            .map_err(|_| format!("`{node}` did not answer within {} s", REMOTE_ADMIN_TIMEOUT.as_secs()))?
-            .map_err(failed)?;
-        only(AdminAnswerDecoder::new(), bytes).map_err(failed)
+            .map_err(|_| TransportError::TimedOut { node: node.clone(), time: REMOTE_ADMIN_TIMEOUT })?
+            .map_err(|source| TransportError::Failed { node: node.clone(), source })
     }
+}
+
+/// Sends an admin call on this very tunnel, and returns its answer.
+pub(super) async fn exchange_call(
+    connection: &Connection,
+    call: &AdminCall,
+    answer_bytes_max: usize,
+) -> Result<AdminAnswer, BodyError> {
+    let mut message = BytesMut::new();
+    call.encode(&mut message)?;
+    only(
+        AdminAnswerDecoder::new(),
+        exchange(connection, StreamKind::Admin, &message, answer_bytes_max).await?,
+    )
 }
 
 /// Sends a message on a new stream and returns the whole answer.
@@ -279,7 +284,7 @@ pub(super) async fn read_all(stream: &mut RecvStream, bytes_max: usize) -> Resul
 /// Maximum number of nodes that are tried to forward a call.
 const NEIGHBOURS_MAX: usize = 4;
 /// Maximum size of the answer to an admin call between nodes.
-pub const REMOTE_ADMIN_BYTES_MAX: usize = framing::ADMIN_BODY_BYTES_MAX + 64;
+const REMOTE_ADMIN_BYTES_MAX: usize = framing::ADMIN_BODY_BYTES_MAX + 64;
 const REMOTE_ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a forwarded call waits for a tunnel within the region.
 const FORWARDED_DIAL_TIMEOUT: Duration = Duration::from_millis(750);

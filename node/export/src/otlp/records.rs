@@ -145,7 +145,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(in crate::telemetry::otlp) fn span() -> Span {
+    pub(in crate::otlp) fn span() -> Span {
         let outcome = Outcome {
             status: Some(200),
             reason: None,

@@ -30,7 +30,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use super::records::tests::span;
 use super::*;
-use crate::telemetry::MetricsSources;
+use crate::MetricsSources;
 
 /// A node in Germany with a running export.
 struct TestNode {

@@ -1,101 +1,136 @@
 //! The call log and the daily totals of a tenant at all nodes, for its portal and the tenant API.
 
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::Problem;
 use graticule_node_api::tenants::{CallPage, Coverage, DailyUsage, Locations, UsageRows};
-use graticule_node_calls_core::{Cursor, Found, Grouping, Report, Search, UsageQuery, merge_pages};
+use graticule_node_calls_core::{
+    Cursor, Days, Filter, Found, Grouping, Report, Search, UsageQuery, merge_pages,
+};
+use graticule_node_control::peer_calls::Peers;
+use graticule_node_control::problems::bad_query;
 use graticule_node_policy::policy::Tenant;
+use graticule_node_runtime::task::Background;
+use graticule_node_state::NodeState;
 
-use crate::AdminState;
-use crate::problems::bad_query;
+use crate::CallLog;
 
 mod answer;
 mod gather;
 
-pub(crate) use answer::answer_peer;
+pub use answer::add_calls;
 use gather::gather;
-pub(crate) use graticule_node_calls_core::{Days, Filter};
+
+/// What a node needs to read the call logs of the fleet, and to tell others its own.
+#[derive(Debug)]
+pub struct FleetCalls {
+    pub shared: Arc<NodeState>,
+    pub peers: Peers,
+    pub background: Arc<Background>,
+    /// This node's log, if it is enabled or has left files.
+    pub log: Option<Arc<CallLog>>,
+}
 
 /// Selects a page of the call log.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct CallSearch {
-    pub(crate) filter: Filter,
+pub struct CallSearch {
+    pub filter: Filter,
     /// The first digit of the status.
-    pub(crate) status_class: Option<u8>,
-    pub(crate) request_id: Option<String>,
+    pub status_class: Option<u8>,
+    pub request_id: Option<String>,
     /// The `next` of the previous page.
-    pub(crate) cursor: Option<String>,
-    pub(crate) limit: usize,
+    pub cursor: Option<String>,
+    pub limit: usize,
 }
 
 /// Returns a page of calls, newest first.
-pub(crate) async fn calls(
-    state: &AdminState,
-    tenant: &Tenant,
+pub fn calls<'a>(
+    fleet_calls: &'a FleetCalls,
+    tenant: &'a Tenant,
     search: CallSearch,
-) -> Result<CallPage, Problem> {
-    let CallSearch { filter, status_class, request_id, cursor, limit } = search;
-    check(&filter, request_id.as_deref())?;
-    let cursor = cursor.as_deref().map(str::parse::<Cursor>).transpose().map_err(bad_query)?;
-    let limit = limit.clamp(1, Search::LIMIT_MAX);
-    let question = |node: &NodeName| {
-        let before_us = cursor.as_ref().map_or(u64::MAX, |cursor| cursor.before_us(node));
-        Search { filter: filter.clone(), status_class, request_id: request_id.clone(), before_us, limit }
-    };
-    let merge = move |parts: Vec<(NodeName, Found)>, coverage: Coverage| {
-        let lost_calls = parts.iter().map(|(_, found)| found.lost_calls).fold(0, u64::saturating_add);
-        let (calls, next) = merge_pages(parts, limit);
-        CallPage {
-            calls,
-            next: next.map(|next| next.to_string()),
-            coverage: Coverage { lost_calls, ..coverage },
-        }
-    };
-    gather(state, tenant, question, merge).await
+) -> BoxFuture<'a, Result<CallPage, Problem>> {
+    Box::pin(async move {
+        let CallSearch { filter, status_class, request_id, cursor, limit } = search;
+        check(&filter, request_id.as_deref())?;
+        let cursor = cursor.as_deref().map(str::parse::<Cursor>).transpose().map_err(bad_query)?;
+        let limit = limit.clamp(1, Search::LIMIT_MAX);
+        let question = |node: &NodeName| {
+            let before_us = cursor.as_ref().map_or(u64::MAX, |cursor| cursor.before_us(node));
+            Search { filter: filter.clone(), status_class, request_id: request_id.clone(), before_us, limit }
+        };
+        let merge = move |parts: Vec<(NodeName, Found)>, coverage: Coverage| {
+            let lost_calls = parts.iter().map(|(_, found)| found.lost_calls).fold(0, u64::saturating_add);
+            let (calls, next) = merge_pages(parts, limit);
+            CallPage {
+                calls,
+                next: next.map(|next| next.to_string()),
+                coverage: Coverage { lost_calls, ..coverage },
+            }
+        };
+        gather(fleet_calls, tenant, question, merge).await
+    })
 }
 
 /// Returns the totals by day, by operation and by consumer.
-pub(crate) async fn usage(
-    state: &AdminState,
-    tenant: &Tenant,
+pub fn usage<'a>(
+    fleet_calls: &'a FleetCalls,
+    tenant: &'a Tenant,
     filter: Filter,
     days: Days,
-) -> Result<DailyUsage, Problem> {
-    let groupings = vec![Grouping::Days, Grouping::Operations, Grouping::Consumers];
-    let present = move |report: Report, coverage| DailyUsage {
-        total: report.total(),
-        days: report.days(days),
-        operations: report.rows(Grouping::Operations),
-        consumers: report.rows(Grouping::Consumers),
-        truncated: report.is_truncated,
-        coverage,
-    };
-    report(state, tenant, UsageQuery { filter, days, groupings }, present).await
+) -> BoxFuture<'a, Result<DailyUsage, Problem>> {
+    Box::pin(async move {
+        let groupings = vec![Grouping::Days, Grouping::Operations, Grouping::Consumers];
+        let present = move |report: Report, coverage| DailyUsage {
+            total: report.total(),
+            days: report.days(days),
+            operations: report.rows(Grouping::Operations),
+            consumers: report.rows(Grouping::Consumers),
+            truncated: report.is_truncated,
+            coverage,
+        };
+        report(fleet_calls, tenant, UsageQuery { filter, days, groupings }, present).await
+    })
 }
 
 /// Returns one row for each day, consumer and operation.
-pub(crate) async fn usage_rows(
-    state: &AdminState,
-    tenant: &Tenant,
+pub fn usage_rows<'a>(
+    fleet_calls: &'a FleetCalls,
+    tenant: &'a Tenant,
     filter: Filter,
     days: Days,
-) -> Result<UsageRows, Problem> {
-    rows(state, tenant, filter, days, Grouping::Details).await
+) -> BoxFuture<'a, Result<UsageRows, Problem>> {
+    Box::pin(async move { rows(fleet_calls, tenant, filter, days, Grouping::Details).await })
 }
 
 /// Returns one row for each consumer and API that it has called.
-pub(crate) async fn callers(state: &AdminState, tenant: &Tenant, days: Days) -> Result<UsageRows, Problem> {
-    rows(state, tenant, Filter::default(), days, Grouping::Callers).await
+pub fn callers<'a>(
+    fleet_calls: &'a FleetCalls,
+    tenant: &'a Tenant,
+    days: Days,
+) -> BoxFuture<'a, Result<UsageRows, Problem>> {
+    Box::pin(async move { rows(fleet_calls, tenant, Filter::default(), days, Grouping::Callers).await })
 }
 
 /// Returns in which countries calls were received and served.
-pub(crate) async fn locations(state: &AdminState, tenant: &Tenant, days: Days) -> Result<Locations, Problem> {
-    let query = UsageQuery { filter: Filter::default(), days, groupings: vec![Grouping::Locations] };
-    report(state, tenant, query, |report, coverage| Locations { rows: report.locations(), coverage }).await
+pub fn locations<'a>(
+    fleet_calls: &'a FleetCalls,
+    tenant: &'a Tenant,
+    days: Days,
+) -> BoxFuture<'a, Result<Locations, Problem>> {
+    Box::pin(async move {
+        let query = UsageQuery { filter: Filter::default(), days, groupings: vec![Grouping::Locations] };
+        report(fleet_calls, tenant, query, |report, coverage| Locations {
+            rows: report.locations(),
+            coverage,
+        })
+        .await
+    })
 }
 
 async fn rows(
-    state: &AdminState,
+    fleet_calls: &FleetCalls,
     tenant: &Tenant,
     filter: Filter,
     days: Days,
@@ -106,11 +141,11 @@ async fn rows(
         truncated: report.is_truncated,
         coverage,
     };
-    report(state, tenant, UsageQuery { filter, days, groupings: vec![grouping] }, present).await
+    report(fleet_calls, tenant, UsageQuery { filter, days, groupings: vec![grouping] }, present).await
 }
 
 async fn report<T: Send + 'static>(
-    state: &AdminState,
+    fleet_calls: &FleetCalls,
     tenant: &Tenant,
     query: UsageQuery,
     present: impl FnOnce(Report, Coverage) -> T + Send + 'static,
@@ -121,7 +156,7 @@ async fn report<T: Send + 'static>(
         let coverage = Coverage { lost_calls: report.lost_calls, ..coverage };
         present(report, coverage)
     };
-    gather(state, tenant, |_| query.clone(), add_up).await
+    gather(fleet_calls, tenant, |_| query.clone(), add_up).await
 }
 
 /// Keeps a question within the size of a call between nodes.

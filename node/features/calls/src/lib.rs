@@ -5,6 +5,7 @@
 mod call_log;
 mod context;
 mod directory;
+pub mod fleet;
 pub mod metrics;
 mod open_day;
 mod store;

@@ -17,6 +17,7 @@ mod journal;
 mod keys;
 mod period;
 mod recorder;
+pub mod reports;
 mod signer;
 mod steady_time;
 mod store;

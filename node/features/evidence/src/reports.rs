@@ -4,37 +4,36 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
 use graticule_node_api::{EvidenceQuery, Problem};
-use graticule_node_evidence::{Asker, Recorder, StoreError};
+use graticule_node_control::peer_calls::Peers;
+use graticule_node_control::problems::{bad_query, problem};
 use graticule_node_evidence_core::{Checkpoint, Period, Report, Subject};
 use graticule_node_policy::policy::{Life, Tenant, TenantId};
+use graticule_node_runtime::world::Clock;
+use graticule_node_state::NodeState;
 
-use super::access::bearer;
-use super::problems::{self, bad_query, parameters};
-use super::{AdminState, problem};
+use crate::{Asker, Recorder, StoreError};
 
 mod answers;
 mod collection;
 mod inquiry;
-mod keys;
 mod turns;
 
 use answers::Transfers;
-pub(super) use answers::answer_peer;
+pub use answers::add_calls;
 use collection::collect;
 use inquiry::Inquiry;
-pub(super) use inquiry::is_peer_call;
-pub use keys::key_source;
 use turns::ReportTurns;
 
 /// The evidence of this node, and the reports in progress.
 #[derive(Debug)]
 pub struct Evidence {
-    pub(super) recorder: Arc<Recorder>,
+    shared: Arc<NodeState>,
+    clock: Arc<dyn Clock>,
+    peers: Peers,
+    /// `None` unless this node records evidence.
+    recorder: Option<Arc<Recorder>>,
     transfers: Arc<Transfers>,
     turns: ReportTurns,
 }
@@ -51,92 +50,113 @@ struct Wanted<'a> {
 }
 
 impl Evidence {
-    pub fn new(recorder: Arc<Recorder>) -> Self {
-        Self { recorder, transfers: Arc::default(), turns: ReportTurns::default() }
+    pub fn new(
+        shared: Arc<NodeState>,
+        clock: Arc<dyn Clock>,
+        peers: Peers,
+        recorder: Option<Arc<Recorder>>,
+    ) -> Self {
+        Self { shared, clock, peers, recorder, transfers: Arc::default(), turns: ReportTurns::default() }
+    }
+
+    /// Fails unless this node records evidence.
+    pub fn recorder(&self) -> Result<&Arc<Recorder>, Problem> {
+        self.recorder.as_ref().ok_or_else(|| {
+            let detail = format!(
+                "`{}` does not record evidence; add `[evidence]` to its node.toml and restart it",
+                self.peers.node
+            );
+            problem(409, "no-evidence", "No evidence", detail)
+        })
     }
 }
 
-pub(super) async fn checkpoint(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
-    let collecting = async {
-        let recorder = &enabled(&state)?.recorder;
+/// Returns the newest record of each node, in JSON.
+pub fn checkpoint<'a>(
+    evidence: &'a Evidence,
+    token: Option<&'a str>,
+) -> BoxFuture<'a, Result<Vec<u8>, Problem>> {
+    Box::pin(async move {
+        let recorder = evidence.recorder()?;
         let inquiry = Inquiry::Head { to_s: recorder.horizon_s(Asker::Operator) };
-        let collected = collect(&state, &inquiry, bearer(&headers)).await;
+        let collected = collect(evidence, &inquiry, token).await;
         let encoding = recorder.in_background(move || {
             let (heads, missing) = collected.parse();
             Checkpoint::new(heads, missing).to_json()
         });
         encoding.await.map_err(|error| unavailable(&error))
-    };
-    collecting.await.map_or_else(problems::problem, json)
+    })
 }
 
-pub(super) async fn report(
-    State(state): State<Arc<AdminState>>,
-    headers: HeaderMap,
-    query: Result<Query<EvidenceQuery>, QueryRejection>,
-) -> Response {
-    let assembling = async {
-        enabled(&state)?;
-        let EvidenceQuery { tenant, month, life } = parameters(query)?;
+/// Returns the report that an operator asks for, in JSON.
+pub fn report<'a>(
+    evidence: &'a Evidence,
+    query: EvidenceQuery,
+    token: Option<&'a str>,
+) -> BoxFuture<'a, Result<Vec<u8>, Problem>> {
+    Box::pin(async move {
+        let EvidenceQuery { tenant, month, life } = query;
         let tenant: TenantId = tenant.parse().map_err(bad_query)?;
         let life = match life {
             Some(life) => life.parse().map_err(bad_query)?,
-            None => current_life(&state, &tenant).ok_or_else(|| {
+            None => current_life(evidence, &tenant).ok_or_else(|| {
                 unknown(format!(
                     "there is no tenant `{tenant}`; for one that was removed, also name its life"
                 ))
             })?,
         };
-        let token = bearer(&headers);
         assemble(
-            &state,
+            evidence,
             Wanted { tenant: &tenant, life: &life, month: month.as_deref(), asker: Asker::Operator, token },
         )
         .await
-    };
-    assembling.await.map_or_else(problems::problem, json)
+    })
 }
 
 /// Responds to an authorized call of the tenant API, which sees only the tenant that has the id now.
-pub(super) async fn report_for_tenant_api(
-    state: &Arc<AdminState>,
-    tenant: &TenantId,
-    month: Option<&str>,
-    headers: &HeaderMap,
-) -> Result<Response, Problem> {
-    enabled(state)?;
-    let life =
-        current_life(state, tenant).ok_or_else(|| unknown(format!("there is no tenant `{tenant}`")))?;
-    let wanted = Wanted { tenant, life: &life, month, asker: Asker::Tenant, token: bearer(headers) };
-    assemble(state, wanted).await.map(json)
+pub fn report_for_tenant_api<'a>(
+    evidence: &'a Evidence,
+    tenant: &'a TenantId,
+    month: Option<&'a str>,
+    token: Option<&'a str>,
+) -> BoxFuture<'a, Result<Vec<u8>, Problem>> {
+    Box::pin(async move {
+        evidence.recorder()?;
+        let life = current_life(evidence, tenant)
+            .ok_or_else(|| unknown(format!("there is no tenant `{tenant}`")))?;
+        let wanted = Wanted { tenant, life: &life, month, asker: Asker::Tenant, token };
+        assemble(evidence, wanted).await
+    })
 }
 
 /// Returns the report of a month such as `2027-01` in JSON. The caller has checked that an admin of the tenant asks.
-pub(super) async fn report_for_portal(
-    state: &Arc<AdminState>,
-    tenant: &Tenant,
-    month: &str,
-) -> Result<Vec<u8>, Problem> {
-    let month = Some(month);
-    assemble(
-        state,
-        Wanted { tenant: &tenant.id, life: &tenant.life, month, asker: Asker::Tenant, token: None },
-    )
-    .await
+pub fn report_for_portal<'a>(
+    evidence: &'a Evidence,
+    tenant: &'a Tenant,
+    month: &'a str,
+) -> BoxFuture<'a, Result<Vec<u8>, Problem>> {
+    Box::pin(async move {
+        let month = Some(month);
+        assemble(
+            evidence,
+            Wanted { tenant: &tenant.id, life: &tenant.life, month, asker: Asker::Tenant, token: None },
+        )
+        .await
+    })
 }
 
-async fn assemble(state: &Arc<AdminState>, wanted: Wanted<'_>) -> Result<Vec<u8>, Problem> {
+async fn assemble(evidence: &Evidence, wanted: Wanted<'_>) -> Result<Vec<u8>, Problem> {
     let Wanted { tenant, life, month, asker, token } = wanted;
-    let Evidence { recorder, turns, .. } = enabled(state)?;
+    let recorder = evidence.recorder()?;
     let whole =
         month.map_or_else(|| Ok(Period::month_of(recorder.now_s())), Period::month).map_err(bad_query)?;
-    refuse_erased(state, tenant, life)?;
-    let _turn = turns.take(asker, tenant).await?;
+    refuse_erased(evidence, tenant, life)?;
+    let _turn = evidence.turns.take(asker, tenant).await?;
     let period = whole.until(recorder.horizon_s(asker));
     let period = period.ok_or_else(|| bad_query("this month has no records yet; ask for an earlier one"))?;
     let inquiry =
         Inquiry::Part { tenant: tenant.clone(), life: life.clone(), from_s: period.from, to_s: period.to };
-    let collected = collect(state, &inquiry, token).await;
+    let collected = collect(evidence, &inquiry, token).await;
     let subject = Subject::new(tenant, life);
     let is_trimmed = month.is_none();
     let encoding = recorder.in_background(move || {
@@ -150,30 +170,16 @@ async fn assemble(state: &Arc<AdminState>, wanted: Wanted<'_>) -> Result<Vec<u8>
     encoding.await.map_err(|error| unavailable(&error))
 }
 
-fn current_life(state: &AdminState, id: &TenantId) -> Option<Life> {
-    let policy = &state.shared.snapshot().policy;
+fn current_life(evidence: &Evidence, id: &TenantId) -> Option<Life> {
+    let policy = &evidence.shared.snapshot().policy;
     Some(policy.tenant(policy.tenant_by_id(id)?)?.life.clone())
 }
 
-fn refuse_erased(state: &AdminState, id: &TenantId, life: &Life) -> Result<(), Problem> {
-    if state.shared.erased_lives().covers(id.as_str(), life) {
+fn refuse_erased(evidence: &Evidence, id: &TenantId, life: &Life) -> Result<(), Problem> {
+    if evidence.shared.erased_lives().covers(id.as_str(), life) {
         return Err(unknown(format!("`{id}` was erased, and its evidence can no longer be read")));
     }
     Ok(())
-}
-
-fn enabled(state: &AdminState) -> Result<&Evidence, Problem> {
-    state.evidence.as_ref().ok_or_else(|| {
-        let detail = format!(
-            "`{}` does not record evidence; add `[evidence]` to its node.toml and restart it",
-            state.node
-        );
-        problem(409, "no-evidence", "No evidence", detail)
-    })
-}
-
-fn json(body: Vec<u8>) -> Response {
-    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 fn unknown(detail: String) -> Problem {

@@ -6,12 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use graticule_node_control::key_uses;
+use graticule_node_control::peer_calls::CallRouter;
+use graticule_node_control::service::supervise;
 use graticule_node_policy::policy::{Consumer, Life, OpenApi, Tenant, TenantId};
 use graticule_node_portal_core::applications::{Command, Listing};
 use graticule_node_portal_core::names::{Names, team_hash};
+use graticule_node_runtime::task::Task;
 
-use crate::tenants::PortalEdit;
-use crate::{AdminState, key_uses};
+use crate::backend::{EditPublisher, PortalEdit};
 
 mod copies;
 mod error;
@@ -20,13 +23,18 @@ mod placement;
 mod plan;
 mod store;
 
-pub(crate) use copies::{answer_peer, is_offer, keep};
 pub(crate) use error::Error;
 use overview::Overview;
 use plan::Plan;
 pub use store::NameStore;
 use store::Owner;
-pub(crate) use store::erase;
+
+/// Where the two parts of applications are read and changed.
+#[derive(Debug)]
+pub struct Applications {
+    pub names: Arc<NameStore>,
+    pub publisher: Arc<dyn EditPublisher>,
+}
 
 /// The person of a session.
 #[derive(Clone)]
@@ -57,9 +65,14 @@ pub(crate) struct IssuedKey {
     pub(crate) secret: String,
 }
 
-/// Returns whether [`apply`] can work at this node.
-pub(crate) fn can_sign(state: &AdminState) -> bool {
-    state.tenant_publisher.is_some() && state.history.is_some()
+impl Applications {
+    pub(crate) fn add_calls(&self, router: &mut CallRouter) {
+        copies::add_calls(router, &self.names);
+    }
+
+    pub(crate) fn start(&self) -> Task {
+        supervise("portal names", Arc::clone(&self.names), copies::keep)
+    }
 }
 
 /// Returns whether the actor is an admin, or in a team that has an application with the scope `preview`. It asks no other
@@ -69,67 +82,67 @@ pub(crate) fn sees_drafts(tenant: &Tenant, actor: &Actor) -> bool {
 }
 
 /// Returns the applications of the actor's teams, or all for an admin.
-pub(crate) async fn list(state: &Arc<AdminState>, actor: &Actor) -> Result<Listing, Error> {
+pub(crate) async fn list(state: &Applications, actor: &Actor) -> Result<Listing, Error> {
     describe(state, actor, None).await
 }
 
 /// Like [`list`], with only one application.
-pub(crate) async fn get(state: &Arc<AdminState>, actor: &Actor, id: &str) -> Result<Listing, Error> {
+pub(crate) async fn get(state: &Applications, actor: &Actor, id: &str) -> Result<Listing, Error> {
     let listing = describe(state, actor, Some(id.to_owned())).await?;
     if listing.applications.is_empty() { Err(Error::NotFound) } else { Ok(listing) }
 }
 
 /// Returns the names of the applications that [`list`] has, by their ids.
-pub(crate) async fn names(state: &Arc<AdminState>, actor: &Actor) -> Result<BTreeMap<String, String>, Error> {
+pub(crate) async fn names(state: &Applications, actor: &Actor) -> Result<BTreeMap<String, String>, Error> {
     let (overview, _) = overview(state, actor).await?;
-    state.background.run(move || overview.names_by_id()).await.ok_or_else(Error::internal)
+    state.names.background.run(move || overview.names_by_id()).await.ok_or_else(Error::internal)
 }
 
 /// Carries out a command, and waits until the live nodes have confirmed it.
 ///
 /// Names are saved first, so that no application lacks one. A decision is saved once the history has accepted it, so that
 /// of two concurrent ones only the effective one is recorded, and so that a full disk cannot delay a withdrawal.
-pub(crate) async fn apply(
-    state: &Arc<AdminState>,
-    actor: &Actor,
-    command: Command,
-) -> Result<Applied, Error> {
+pub(crate) async fn apply(state: &Applications, actor: &Actor, command: Command) -> Result<Applied, Error> {
     let is_managed = actor.current_tenant(state)?.is_managed;
-    let history = state.history.as_ref().filter(|_| is_managed).ok_or(Error::ReadOnly)?;
-    if !can_sign(state) {
+    let publisher = &state.publisher;
+    if !is_managed || !publisher.has_history() {
+        return Err(Error::ReadOnly);
+    }
+    if !publisher.can_sign() {
         return Err(Error::CannotSign);
     }
     let (overview, _) = overview(state, actor).await?;
-    let planning = state.background.run(move || Plan::of(&overview, command));
+    let planning = state.names.background.run(move || Plan::of(&overview, command));
     let Plan { edit, names, decisions, key, is_granted } = planning.await.ok_or_else(Error::internal)??;
     let edit = Arc::new(PortalEdit { tenant: actor.tenant.clone(), life: actor.life.clone(), edit });
     let owner = actor.owner();
 
     let mut unconfirmed = BTreeSet::new();
     if let Some(names) = names {
-        edit.check(state, history).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
-        unconfirmed.extend(copies::save(state, &owner, names).await.ok_or_else(Error::unsaved)?);
+        publisher.check(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
+        unconfirmed.extend(copies::save(&state.names, &owner, names).await.ok_or_else(Error::unsaved)?);
     }
-    let published =
-        edit.publish(state, history).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
+    let published = publisher.publish(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
     if let Some(decisions) = decisions {
         unconfirmed.extend(
-            copies::save(state, &owner, decisions).await.unwrap_or_else(|| vec![state.node.to_string()]),
+            copies::save(&state.names, &owner, decisions)
+                .await
+                .unwrap_or_else(|| vec![state.names.peers.node.to_string()]),
         );
     }
-    let confirmed = edit.confirm(state, history, published).await;
+    let confirmed = publisher.confirm(&actor.tenant, published).await;
     unconfirmed.extend(confirmed.map_err(|error| Error::of_edit(error, &actor.tenant))?);
     let application = edit.edit.application.clone();
     Ok(Applied { application, key, is_granted, unconfirmed_nodes: unconfirmed.into_iter().collect() })
 }
 
-async fn describe(state: &Arc<AdminState>, actor: &Actor, only: Option<String>) -> Result<Listing, Error> {
+async fn describe(state: &Applications, actor: &Actor, only: Option<String>) -> Result<Listing, Error> {
     let (found, (hours, silent)) =
-        tokio::join!(overview(state, actor), key_uses::collect_all(state, &actor.tenant));
+        tokio::join!(overview(state, actor), key_uses::collect(&state.names.peers, &actor.tenant, None));
     let (overview, mut missing) = found?;
     missing.extend(silent.iter().map(ToString::to_string));
-    let is_read_only = !overview.tenant.is_managed || state.history.is_none();
-    let listing = state.background.run(move || Listing {
+    let is_read_only = !overview.tenant.is_managed || !state.publisher.has_history();
+    let listing = state.names.background.run(move || Listing {
         applications: overview.applications(only.as_deref(), &hours),
         offered: overview.offered_scopes(),
         is_read_only,
@@ -140,21 +153,21 @@ async fn describe(state: &Arc<AdminState>, actor: &Actor, only: Option<String>) 
 }
 
 /// Also returns the nodes whose names are missing.
-async fn overview(state: &Arc<AdminState>, actor: &Actor) -> Result<(Overview, BTreeSet<String>), Error> {
+async fn overview(state: &Applications, actor: &Actor) -> Result<(Overview, BTreeSet<String>), Error> {
     let tenant = actor.current_tenant(state)?;
     // Only the portal writes names, and it cannot change a tenant without a history.
-    let (names, missing) = if state.history.is_some() {
-        copies::collect(state, &actor.owner()).await.ok_or_else(Error::internal)?
+    let (names, missing) = if state.publisher.has_history() {
+        copies::collect(&state.names, &actor.owner()).await.ok_or_else(Error::internal)?
     } else {
         (Names::default(), BTreeSet::new())
     };
-    Ok((Overview { actor: actor.clone(), tenant, names, now_ms: now_ms(state) }, missing))
+    Ok((Overview { actor: actor.clone(), tenant, names, now_ms: now_ms(&state.names) }, missing))
 }
 
 impl Actor {
     /// Returns its tenant, if that still has the same life, and a portal in this node's region.
-    fn current_tenant(&self, state: &AdminState) -> Result<Arc<Tenant>, Error> {
-        let snapshot = state.shared.snapshot();
+    fn current_tenant(&self, state: &Applications) -> Result<Arc<Tenant>, Error> {
+        let snapshot = state.names.shared.snapshot();
         let tenant = self.owner().find(&snapshot.policy);
         tenant
             .filter(|tenant| tenant.portal_regions().contains(snapshot.here.region))
@@ -191,8 +204,8 @@ impl Actor {
     }
 }
 
-fn now_ms(state: &AdminState) -> u64 {
-    state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+fn now_ms(store: &NameStore) -> u64 {
+    store.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
 #[cfg(test)]

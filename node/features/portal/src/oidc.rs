@@ -23,7 +23,7 @@ mod client;
 use client::Client;
 
 /// The providers of all tenants of a node.
-pub struct Providers {
+pub(crate) struct Providers {
     world: World,
     dialer: Dialer,
     /// Anyone can begin to sign in, which must not cause a request to the provider each time.
@@ -32,25 +32,25 @@ pub struct Providers {
 
 /// A provider, and how a tenant's document lets the node reach it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Issuer {
-    pub name: Box<str>,
+pub(crate) struct Issuer {
+    pub(crate) name: Box<str>,
     /// The certificates, in DER, by which its servers are verified; empty for the public authorities.
-    pub authorities: Arc<[Vec<u8>]>,
+    pub(crate) authorities: Arc<[Vec<u8>]>,
     /// The networks that its servers must be in; `None` for all.
-    pub networks: Option<NetworkSet>,
+    pub(crate) networks: Option<NetworkSet>,
 }
 
 /// What a provider says about a user.
 #[derive(Debug)]
-pub struct Identity {
-    pub claims: Claims,
+pub(crate) struct Identity {
+    pub(crate) claims: Claims,
     /// Why the claims lack those of the user info, although the provider has it.
-    pub user_info_error: Option<SignInError>,
+    pub(crate) user_info_error: Option<SignInError>,
 }
 
 /// Why a sign-in has failed. The text is for the user, and has no secret and no address behind a name.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum SignInError {
+pub(crate) enum SignInError {
     #[error("{url} cannot be reached")]
     Unreachable { url: String, cause: String },
     #[error("{url} needs a certificate for its name from a public authority or `issuer_ca`")]
@@ -87,12 +87,12 @@ struct Endpoints {
 }
 
 impl Providers {
-    pub fn new(world: World, dialer: Dialer) -> Self {
+    pub(crate) fn new(world: World, dialer: Dialer) -> Self {
         Self { world, dialer, discoveries: RefCell::default() }
     }
 
     /// Returns where to send the browser for an attempt.
-    pub async fn authorization_url(
+    pub(crate) async fn authorization_url(
         &self,
         issuer: &Issuer,
         attempt: &Attempt,
@@ -102,7 +102,7 @@ impl Providers {
     }
 
     /// Redeems the code of an attempt. Keys are fetched each time, so a new or withdrawn one counts at once.
-    pub async fn identify(
+    pub(crate) async fn identify(
         &self,
         issuer: &Issuer,
         attempt: &Attempt,
@@ -190,7 +190,7 @@ impl Endpoints {
 
 impl SignInError {
     /// Returns further details for the operator's log.
-    pub fn cause(&self) -> Option<&str> {
+    pub(crate) fn cause(&self) -> Option<&str> {
         if let Self::Unreachable { cause, .. } = self { Some(cause) } else { None }
     }
 }

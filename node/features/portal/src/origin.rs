@@ -2,13 +2,13 @@
 
 /// The scheme and port by which a browser reaches the fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Origin {
-    pub(crate) is_secure: bool,
-    pub(crate) port: Option<u16>,
+pub struct Origin {
+    pub is_secure: bool,
+    pub port: Option<u16>,
 }
 
 impl Origin {
-    pub(crate) fn with_host(self, host: &str) -> String {
+    pub fn with_host(self, host: &str) -> String {
         let (scheme, usual_port) = if self.is_secure { ("https", 443) } else { ("http", 80) };
         match self.port.filter(|port| *port != usual_port) {
             Some(port) => format!("{scheme}://{host}:{port}"),

@@ -2,23 +2,28 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use graticule_gossip_core::RegionName;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_policy::policy::{Policy, SecretId, Tenant};
 use graticule_node_portal_core::seal::{FleetSecret, Keys};
 use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::Disk;
 
-use crate::AdminState;
-
+/// The directory of `backends.secrets`, and the thread on which portals read it and do their other work.
 #[derive(Debug)]
-pub(crate) struct Directory {
+pub struct PortalSecrets {
     path: Option<PathBuf>,
+    disk: Arc<dyn Disk>,
     /// Whether the last attempt to read `fleet/portal` has failed, which is logged once.
     is_failing: AtomicBool,
+    threads: Threads,
+    /// It starts with the first request, and keeps visitors from delaying the admin API.
+    background: OnceLock<Option<Background>>,
+    fallback: Arc<Background>,
 }
 
 /// The error of a node without a usable `fleet/portal`. Its log has the reason.
@@ -27,20 +32,42 @@ pub(crate) struct Directory {
     "this node cannot use the file `fleet/portal` in the directory of `backends.secrets`; copy it from \
      another node, or if none has it, write the output of `openssl rand -hex 32` to it"
 )]
-pub(crate) struct NoFleetSecret;
+pub struct NoFleetSecret;
 
-impl Directory {
-    pub(crate) fn new(path: Option<PathBuf>) -> Self {
-        Self { path, is_failing: AtomicBool::new(false) }
+impl PortalSecrets {
+    /// `fallback` does the work of portals if their own thread cannot be started.
+    pub fn new(
+        path: Option<PathBuf>,
+        disk: Arc<dyn Disk>,
+        threads: Threads,
+        fallback: Arc<Background>,
+    ) -> Self {
+        Self {
+            path,
+            disk,
+            is_failing: AtomicBool::new(false),
+            threads,
+            background: OnceLock::new(),
+            fallback,
+        }
+    }
+
+    pub(crate) fn background(&self) -> &Background {
+        let start = || {
+            Background::start("portal", self.threads)
+                .inspect_err(|error| tracing::debug!(%error, "cannot start the thread for portals"))
+                .ok()
+        };
+        self.background.get_or_init(start).as_ref().unwrap_or(&self.fallback)
     }
 }
 
 /// Returns the keys for the sessions and teams of a tenant.
-pub(crate) async fn keys_of(state: &AdminState, tenant: &Tenant) -> Result<Keys, NoFleetSecret> {
+pub async fn keys_of(secrets: &PortalSecrets, tenant: &Tenant) -> Result<Keys, NoFleetSecret> {
     let id = SecretId::new(None, FLEET_SECRET).ok_or(NoFleetSecret)?;
     let secret =
-        read(state, &id).await.and_then(|contents| FleetSecret::parse(&contents).map_err(io::Error::other));
-    let was_failing = state.portal.secrets.is_failing.swap(secret.is_err(), Ordering::Relaxed);
+        read(secrets, &id).await.and_then(|contents| FleetSecret::parse(&contents).map_err(io::Error::other));
+    let was_failing = secrets.is_failing.swap(secret.is_err(), Ordering::Relaxed);
     match secret {
         Ok(secret) => Ok(secret.keys(tenant.id.as_str(), &tenant.life.to_string(), tenant.portal_epoch)),
         Err(error) => {
@@ -53,11 +80,15 @@ pub(crate) async fn keys_of(state: &AdminState, tenant: &Tenant) -> Result<Keys,
 }
 
 /// Returns the secret with which a tenant's portal authenticates to its provider.
-pub(crate) async fn client_secret(state: &AdminState, tenant: &Tenant, id: &SecretId) -> io::Result<String> {
+pub(crate) async fn client_secret(
+    secrets: &PortalSecrets,
+    tenant: &Tenant,
+    id: &SecretId,
+) -> io::Result<String> {
     if id.tenant().is_some() && !tenant.owns_files() {
         return Err(io::Error::other("the files under this id may be those of an earlier tenant"));
     }
-    let contents = read(state, id).await?;
+    let contents = read(secrets, id).await?;
     let secret = str::from_utf8(&contents).map(str::trim).ok().filter(|secret| !secret.is_empty());
     secret.map(str::to_owned).ok_or_else(|| io::Error::other("expected one line of text"))
 }
@@ -85,8 +116,8 @@ pub fn portal_warnings(
 }
 
 /// Returns whether this node can serve portals. It blocks.
-pub(crate) fn has_fleet_secret(state: &AdminState) -> bool {
-    is_usable(&*state.world.disk, state.portal.secrets.path.as_deref())
+pub(crate) fn has_fleet_secret(secrets: &PortalSecrets) -> bool {
+    is_usable(&*secrets.disk, secrets.path.as_deref())
 }
 
 fn is_usable(disk: &dyn Disk, directory: Option<&Path>) -> bool {
@@ -95,11 +126,11 @@ fn is_usable(disk: &dyn Disk, directory: Option<&Path>) -> bool {
     contents.is_some_and(|contents| FleetSecret::parse(&contents).is_ok())
 }
 
-async fn read(state: &AdminState, id: &SecretId) -> io::Result<Vec<u8>> {
-    let directory = state.portal.secrets.path.as_ref();
+async fn read(secrets: &PortalSecrets, id: &SecretId) -> io::Result<Vec<u8>> {
+    let directory = secrets.path.as_ref();
     let file = id.file(directory.ok_or_else(|| io::Error::other("node.toml has no `backends.secrets`"))?);
-    let disk = Arc::clone(&state.world.disk);
-    let reading = state.portal.background(&state.background).run(move || {
+    let disk = Arc::clone(&secrets.disk);
+    let reading = secrets.background().run(move || {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
         disk.read(&file, FleetSecret::BYTES_MAX).map_err(named)
     });

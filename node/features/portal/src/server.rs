@@ -2,23 +2,27 @@
 //!
 //! Whatever shows or changes a tenant's data takes a [`Member`], which only a valid cookie yields.
 
-use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
 
+use graticule_node_api::Finding;
 use graticule_node_control::issuers::Dialer;
-use graticule_node_portal::Providers;
+use graticule_node_control::peer_calls::{CallRouter, Peers};
+use graticule_node_control::regional::find_tenant;
+use graticule_node_control::service::supervise;
 use graticule_node_portal_core::route::{Route, Unrouted};
 use graticule_node_portal_core::seal::Keys;
 use graticule_node_portal_core::session::CookieName;
-use graticule_node_runtime::task::{self, Background, Threads};
-use graticule_node_state::{PortalRequest, PortalResponse};
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::World;
+use graticule_node_state::{NodeState, PortalRequest, PortalResponse};
 use http::{Method, header};
 
-use crate::AdminState;
-use crate::portal_secrets::{self, keys_of};
-use crate::regional::find_tenant;
+use crate::applications::Applications;
+use crate::backend::TenantReports;
+use crate::oidc::Providers;
+use crate::secrets::{PortalSecrets, keys_of};
 
 mod apis;
 mod files;
@@ -33,18 +37,18 @@ mod traffic;
 mod trouble;
 mod visit;
 
-pub(crate) use relay::answer_peer;
 use reply::{Failure, Reply};
-pub(crate) use trouble::finding;
 use visit::{Member, Visit};
 
 /// What a node needs to serve portals.
 #[derive(Debug)]
 pub struct PortalServer {
-    pub(crate) secrets: portal_secrets::Directory,
-    threads: Threads,
-    /// It starts with the first request, and keeps visitors from delaying the admin API.
-    background: OnceLock<Option<Background>>,
+    shared: Arc<NodeState>,
+    world: World,
+    peers: Peers,
+    secrets: Arc<PortalSecrets>,
+    applications: Applications,
+    reports: Arc<dyn TenantReports>,
     relay: relay::Relay,
     unsigned: trouble::Unsigned,
     /// When a failed sign-in was last logged, in seconds since 1970.
@@ -52,49 +56,68 @@ pub struct PortalServer {
 }
 
 impl PortalServer {
-    /// Creates a server. `secrets` is the directory of `backends.secrets`.
-    pub fn new(secrets: Option<PathBuf>, threads: Threads) -> Self {
+    pub fn new(
+        shared: Arc<NodeState>,
+        world: World,
+        peers: Peers,
+        secrets: Arc<PortalSecrets>,
+        applications: Applications,
+        reports: Arc<dyn TenantReports>,
+    ) -> Self {
         Self {
-            secrets: portal_secrets::Directory::new(secrets),
-            threads,
-            background: OnceLock::new(),
+            shared,
+            world,
+            peers,
+            secrets,
+            applications,
+            reports,
             relay: relay::Relay::default(),
             unsigned: trouble::Unsigned::default(),
             warned_s: AtomicU64::new(0),
         }
     }
 
-    /// Returns the thread for the work of portals, or `fallback` if that cannot be started.
-    pub(crate) fn background<'s>(&'s self, fallback: &'s Background) -> &'s Background {
-        self.background
-            .get_or_init(|| Background::start("portal", self.threads).ok())
-            .as_ref()
-            .unwrap_or(fallback)
+    /// Adds the calls about forms and names.
+    pub fn add_calls(self: &Arc<Self>, router: &mut CallRouter) {
+        router.add(self, relay::answer_peer);
+        self.applications.add_calls(router);
+    }
+
+    /// Starts to respond to the requests for portals, and to copy names. `dialer` connects to the providers of OIDC.
+    pub fn start(self: &Arc<Self>, dialer: Dialer) -> [Task; 2] {
+        let providers = Rc::new(Providers::new(self.world.clone(), dialer));
+        [
+            supervise("portals", Arc::clone(self), async move |server| serve(server, &providers).await),
+            self.applications.start(),
+        ]
+    }
+
+    /// Returns what keeps portals from working here. It may read a file: call this on a background thread.
+    pub fn finding(&self) -> Option<Finding> {
+        trouble::finding(self)
     }
 }
 
-/// Responds to the requests for portals, until the future is dropped. `dialer` connects to the providers of OIDC.
-pub async fn serve_portals(state: Arc<AdminState>, dialer: Dialer) {
-    let providers = Rc::new(Providers::new(state.world.clone(), dialer));
+async fn serve(server: &Arc<PortalServer>, providers: &Rc<Providers>) {
     loop {
-        let (request, responder) = state.shared.portal.next().await;
-        let state = Arc::clone(&state);
-        let providers = Rc::clone(&providers);
+        let (request, responder) = server.shared.portal.next().await;
+        let server = Arc::clone(server);
+        let providers = Rc::clone(providers);
         // The queue limits the number of these tasks. They outlast their clients, so that no change stops halfway.
         task::spawn_detached("portal request", async move {
-            responder.respond(Box::pin(respond(state, &providers, request)).await);
+            responder.respond(Box::pin(respond(server, &providers, request)).await);
         });
     }
 }
 
-async fn respond(state: Arc<AdminState>, providers: &Providers, request: PortalRequest) -> PortalResponse {
-    let visit = Visit::of(state, &request);
+async fn respond(server: Arc<PortalServer>, providers: &Providers, request: PortalRequest) -> PortalResponse {
+    let visit = Visit::of(server, &request);
     let route = Route::parse(request.method.as_str(), request.target.path());
     let mut member = None;
     let result = match &route {
         Ok(Route::Asset(name)) => files::asset(&visit, name, &request).await,
         Ok(Route::Logo) => files::logo(&visit, &request),
-        _ => match keys_of(&visit.state, &visit.tenant).await {
+        _ => match keys_of(&visit.server.secrets, &visit.tenant).await {
             Err(missing) => Err(missing.into()),
             Ok(keys) => {
                 member = visit::cookie(&request, CookieName::SESSION)
@@ -104,8 +127,8 @@ async fn respond(state: Arc<AdminState>, providers: &Providers, request: PortalR
         },
     };
     // Some data is looked up by id, which another tenant may have got meanwhile.
-    let is_in_force =
-        find_tenant(&visit.state, &visit.tenant.id).is_some_and(|(_, now)| now.is_same_life(&visit.tenant));
+    let is_in_force = find_tenant(&visit.server.shared, &visit.tenant.id)
+        .is_some_and(|(_, now)| now.is_same_life(&visit.tenant));
     let reply = match if is_in_force { result } else { Err(Failure::not_found()) } {
         Ok(reply) => reply,
         Err(failure) => {
@@ -169,10 +192,6 @@ async fn serve_member(member: &Member, route: Route, request: &PortalRequest) ->
             Err(Failure::not_found())
         }
     }
-}
-
-fn background(state: &AdminState) -> &Background {
-    state.portal.background(&state.background)
 }
 
 /// Returns bytes that nobody can predict, which the generators of `World` do not promise.

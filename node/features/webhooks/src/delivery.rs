@@ -12,18 +12,18 @@ use rand::Rng;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::fact::{Documents, Now, Owner, Standing, Subject};
-use super::handle::TestOrder;
-use super::outbox::{Event, Failure, Outbox};
-use super::peers::Peers;
-use super::secrets::Credentials;
-use super::sender::{Message, Sender};
-use crate::AdminState;
+use crate::Webhooks;
+use crate::fact::{Documents, Now, Owner, Standing, Subject};
+use crate::handle::TestOrder;
+use crate::outbox::{Event, Failure, Outbox};
+use crate::peers::OtherSenders;
+use crate::secrets::Credentials;
+use crate::sender::{Message, Sender};
 
 /// The delivery to one destination.
 #[derive(Clone, Copy)]
 struct Delivery<'d> {
-    state: &'d AdminState,
+    webhooks: &'d Webhooks,
     sender: &'d Sender,
     /// The position of the destination.
     at: usize,
@@ -31,17 +31,17 @@ struct Delivery<'d> {
 }
 
 /// Delivers the events of one destination until the future is dropped.
-pub(super) async fn run(state: &AdminState, sender: &Sender, at: usize, destination: &WebhookDestination) {
-    let delivery = Delivery { state, sender, at, destination };
-    let peers = Peers::default();
+pub(super) async fn run(webhooks: &Webhooks, sender: &Sender, at: usize, destination: &WebhookDestination) {
+    let delivery = Delivery { webhooks, sender, at, destination };
+    let peers = OtherSenders::default();
     join_all((0..CONCURRENT_TURNS_MAX).map(|_| delivery.take_turns(&peers))).await;
 }
 
 /// Sends the test events that operators ask for, until the future is dropped.
-pub(super) async fn answer_tests(state: &AdminState, sender: &Sender, config: &WebhooksConfig) {
-    let mut orders = state.webhooks.test_orders.lock().await;
+pub(super) async fn answer_tests(webhooks: &Webhooks, sender: &Sender, config: &WebhooksConfig) {
+    let mut orders = webhooks.test_orders.lock().await;
     let answer = |TestOrder { destination: at, reply }: TestOrder| async move {
-        let delivery = Delivery { state, sender, at, destination: &config.destinations[at] };
+        let delivery = Delivery { webhooks, sender, at, destination: &config.destinations[at] };
         // The operator may have stopped waiting.
         drop(reply.send(delivery.test().await.map_err(|failure| failure.reason)));
     };
@@ -51,8 +51,8 @@ pub(super) async fn answer_tests(state: &AdminState, sender: &Sender, config: &W
 }
 
 impl Delivery<'_> {
-    async fn take_turns(self, peers: &Peers) {
-        let mut has_pending = self.state.webhooks.has_pending.subscribe();
+    async fn take_turns(self, peers: &OtherSenders) {
+        let mut has_pending = self.webhooks.has_pending.subscribe();
         loop {
             drop(has_pending.wait_for(|has_pending| *has_pending).await);
             let Ok(Some((owner, subjects))) = self.with(Outbox::take).await else {
@@ -69,8 +69,8 @@ impl Delivery<'_> {
     }
 
     /// Sends the events of these subjects until one fails. Returns whether there were any, and all have arrived.
-    async fn turn(self, peers: &Peers, owner: &Owner, subjects: Vec<Subject>) -> io::Result<bool> {
-        let answers = peers.ask(self.state, &self.destination.name, owner, &subjects).await;
+    async fn turn(self, peers: &OtherSenders, owner: &Owner, subjects: Vec<Subject>) -> io::Result<bool> {
+        let answers = peers.ask(self.webhooks, &self.destination.name, owner, &subjects).await;
         let own = owner.clone();
         let events = self.with(move |outbox, now| outbox.settle(&own, &subjects, &answers, now)).await?;
         if events.is_empty() {
@@ -113,8 +113,8 @@ impl Delivery<'_> {
 
     /// Applies the present documents to an event. Returns `None` if its tenant has been erased.
     fn message(self, owner: &Owner, event: Event) -> Option<Message> {
-        let snapshot = self.state.shared.snapshot();
-        let history = self.state.history.as_ref().map(HistoryHandle::state);
+        let snapshot = self.webhooks.shared.snapshot();
+        let history = self.webhooks.history.as_ref().map(HistoryHandle::state);
         let catalogue = history.as_ref().map(|history| &*history.catalogue);
         let standing = Documents { policy: &snapshot.policy, catalogue }.standing(owner);
         if matches!(standing, Standing::Gone) {
@@ -129,7 +129,7 @@ impl Delivery<'_> {
 
     async fn test(self) -> Result<WebhookTest, Failure> {
         let id = Event::id_from(&self.sender.world.random.generator().next_u64().to_string());
-        let data = json!(TestEvent { node: self.state.node.to_string() });
+        let data = json!(TestEvent { node: self.webhooks.peers.node.to_string() });
         let timestamp_s = self.now_s();
         let message = Message {
             id: id.clone(),
@@ -157,11 +157,11 @@ impl Delivery<'_> {
         job: impl FnOnce(&mut Outbox, Now) -> T + Send + 'static,
     ) -> io::Result<T> {
         let at = self.at;
-        self.state.webhooks.with(self.state, move |outboxes, now| job(&mut outboxes.all[at], now)).await
+        self.webhooks.with(move |outboxes, now| job(&mut outboxes.all[at], now)).await
     }
 
     fn now_s(self) -> u64 {
-        self.state.shared.time.now_s(&*self.state.clock)
+        self.webhooks.shared.time.now_s(&*self.webhooks.world.clock)
     }
 }
 

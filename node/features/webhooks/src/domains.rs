@@ -14,10 +14,8 @@ use graticule_node_config::config::EventType;
 use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use tokio::time::sleep;
 
-use super::fact::{Condition, Fact, Owner, Subject, hosts};
-use crate::AdminState;
-use crate::domains::collect;
-use crate::tenants::domain_statuses;
+use crate::fact::{Condition, Fact, Owner, Subject, hosts};
+use crate::{DomainSource, Webhooks};
 
 /// The tenants with domains of their own. Times are those since the start.
 #[derive(Default)]
@@ -36,20 +34,20 @@ struct Watched {
 }
 
 /// Runs until the future is dropped.
-pub(super) async fn watch(state: &Arc<AdminState>) {
+pub(super) async fn watch(webhooks: &Arc<Webhooks>, source: &Arc<dyn DomainSource>) {
     let mut schedule = Schedule::default();
     let mut checked = Vec::new();
     loop {
-        let own = Arc::clone(state);
-        let planning = state.webhooks.with(state, move |_, now| {
+        let shared = Arc::clone(&webhooks.shared);
+        let surveyed = Arc::clone(source);
+        let planning = webhooks.with(move |_, now| {
             for (tenant, is_ready) in checked {
                 schedule.handle_checked(&tenant, is_ready, now.elapsed);
             }
             if schedule.next_survey.is_none_or(|time| time <= now.elapsed) {
-                let policy = Arc::clone(&own.shared.snapshot().policy);
+                let policy = Arc::clone(&shared.snapshot().policy);
                 let is_watched = |tenant: &Tenant| has_own_domain(&policy, tenant);
-                let report = own.acme.as_ref().map(|acme| graticule_node_acme::report(acme, is_watched));
-                schedule.survey(&policy, &report.unwrap_or_default().domains, now.elapsed);
+                schedule.survey(&policy, &surveyed.certificates(&is_watched), now.elapsed);
             }
             let due = schedule.due(now.elapsed);
             (schedule, due)
@@ -58,7 +56,7 @@ pub(super) async fn watch(state: &Arc<AdminState>) {
         (schedule, due) = planning.await.unwrap_or_default();
         checked = Vec::new();
         let mut facts = Vec::new();
-        let found = join_all(due.iter().map(|tenant| check(state, tenant))).await;
+        let found = join_all(due.iter().map(|tenant| check(webhooks, &**source, tenant))).await;
         for (tenant, found) in due.into_iter().zip(found) {
             let (own, is_ready) = found.unwrap_or_default();
             facts.extend(own);
@@ -66,23 +64,20 @@ pub(super) async fn watch(state: &Arc<AdminState>) {
         }
         if !facts.is_empty() {
             // The state of the destinations has the error.
-            drop(state.webhooks.record(state, facts, false).await);
+            drop(webhooks.record(facts, false).await);
         }
         sleep(ROUND_TIME).await;
     }
 }
 
 /// Returns the facts about the domains of a tenant, and whether all of them are ready.
-async fn check(state: &AdminState, id: &TenantId) -> Option<(Vec<Fact>, bool)> {
+async fn check(webhooks: &Webhooks, source: &dyn DomainSource, id: &TenantId) -> Option<(Vec<Fact>, bool)> {
     let tenant = {
-        let snapshot = state.shared.snapshot();
+        let snapshot = webhooks.shared.snapshot();
         Arc::clone(snapshot.policy.tenant(snapshot.policy.tenant_by_id(id)?)?)
     };
-    let domains = match state.history.as_ref().filter(|history| history.state().catalogue.index() > 0) {
-        Some(history) => domain_statuses(state, history, id).await?,
-        None => collect(state, Some(id.to_string())).await.ok()?.domains,
-    };
-    let deriving = state.webhooks.with(state, move |_, _| {
+    let domains = source.statuses(id).await?;
+    let deriving = webhooks.with(move |_, _| {
         // The history can be ahead of what this node serves.
         let served: Vec<_> = hosts(&tenant).map(ToString::to_string).collect();
         let known = domains.iter().filter(|domain| served.contains(&domain.host));

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use graticule_node_runtime::world::Disk;
 use serde::{Deserialize, Serialize};
 
-use super::fact::Owner;
-use super::outbox::Book;
+use crate::fact::Owner;
+use crate::outbox::Book;
 
 /// The directory `webhooks` of a node's data, with files named `DESTINATION.PART`. All calls block.
 #[derive(Debug, Clone)]

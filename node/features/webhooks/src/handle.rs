@@ -1,33 +1,56 @@
 //! Owns the outboxes of a node, which are used only on a thread of their own.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_node_api::{WebhookStatus, WebhookTest};
 use graticule_node_config::config::WebhooksConfig;
+use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::peer_calls::Peers;
 use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use tokio::sync::{OnceCell, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::fact::{Documents, Fact, Now, Standing, forget_consumer};
-use super::files::Files;
-use super::outbox::Outbox;
-use super::reports::WebhookReports;
-use crate::AdminState;
+use crate::fact::{Documents, Fact, Now, Standing, forget_consumer};
+use crate::files::Files;
+use crate::outbox::Outbox;
+use crate::reports::WebhookReports;
 
 /// The webhooks of a node.
 #[derive(Debug)]
 pub struct Webhooks {
+    pub(super) shared: Arc<NodeState>,
+    pub(super) world: World,
+    pub(super) peers: Peers,
+    pub(super) history: Option<HistoryHandle>,
+    background: Arc<Background>,
     config: Option<WebhooksConfig>,
     data: PathBuf,
     threads: Threads,
-    pub(crate) reports: Arc<WebhookReports>,
+    pub reports: Arc<WebhookReports>,
     opened: OnceCell<Opened>,
     /// Whether any event waits.
     pub(super) has_pending: watch::Sender<bool>,
     pub(super) tests: mpsc::Sender<TestOrder>,
     pub(super) test_orders: tokio::sync::Mutex<mpsc::Receiver<TestOrder>>,
+}
+
+/// The arguments of [`Webhooks::new`].
+#[derive(Debug)]
+pub struct WebhooksSetup {
+    pub shared: Arc<NodeState>,
+    pub world: World,
+    pub peers: Peers,
+    pub history: Option<HistoryHandle>,
+    pub background: Arc<Background>,
+    pub config: Option<WebhooksConfig>,
+    /// The data directory.
+    pub data: PathBuf,
+    pub threads: Threads,
+    pub reports: Arc<WebhookReports>,
 }
 
 /// Asks for a test event to the destination at this position. The error says why it has failed.
@@ -55,17 +78,19 @@ pub(super) struct Outboxes {
 }
 
 impl Webhooks {
-    /// Prepares the webhooks of a node with this data directory. Nothing is started or read yet.
-    pub fn new(
-        config: Option<WebhooksConfig>,
-        data: &Path,
-        threads: Threads,
-        reports: Arc<WebhookReports>,
-    ) -> Self {
+    /// Prepares the webhooks of a node. Nothing is started or read yet.
+    pub fn new(setup: WebhooksSetup) -> Self {
+        let WebhooksSetup { shared, world, peers, history, background, config, data, threads, reports } =
+            setup;
         let (tests, test_orders) = mpsc::channel(TESTS_MAX);
         Self {
+            shared,
+            world,
+            peers,
+            history,
+            background,
             config: config.filter(|config| !config.destinations.is_empty()),
-            data: data.to_owned(),
+            data,
             threads,
             reports,
             opened: OnceCell::new(),
@@ -81,26 +106,21 @@ impl Webhooks {
     }
 
     /// Forgets the tenants that are erased or succeeded, and returns when no file has them any more.
-    pub async fn erase(&self, state: &Arc<AdminState>) -> io::Result<()> {
+    pub async fn erase(self: &Arc<Self>) -> io::Result<()> {
         if self.config.is_some() {
-            return self.record(state, Vec::new(), true).await;
+            return self.record(Vec::new(), true).await;
         }
-        let files = Files::new(Arc::clone(&state.world.disk), &self.data);
-        state.background.run(move || files.load(&[]).map(drop)).await.ok_or_else(panicked)?
+        let files = Files::new(Arc::clone(&self.world.disk), &self.data);
+        self.background.run(move || files.load(&[]).map(drop)).await.ok_or_else(panicked)?
     }
 
     /// Raises the events for new facts, and saves them. Forgets what is outdated if it `prunes`.
-    pub(super) async fn record(
-        &self,
-        state: &Arc<AdminState>,
-        mut facts: Vec<Fact>,
-        prunes: bool,
-    ) -> io::Result<()> {
-        let own = Arc::clone(state);
-        let recording = self.with(state, move |outboxes, now| {
+    pub(super) async fn record(self: &Arc<Self>, mut facts: Vec<Fact>, prunes: bool) -> io::Result<()> {
+        let own = Arc::clone(self);
+        let recording = self.with(move |outboxes, now| {
             // The documents are read here, so that nothing is added after an erasure has been confirmed.
             let policy = Arc::clone(&own.shared.snapshot().policy);
-            let history = own.history.as_ref().map(graticule_node_control::history::HistoryHandle::state);
+            let history = own.history.as_ref().map(HistoryHandle::state);
             let documents =
                 Documents { policy: &policy, catalogue: history.as_ref().map(|history| &*history.catalogue) };
             for fact in &mut facts {
@@ -123,11 +143,10 @@ impl Webhooks {
     /// Runs a job with the outboxes, which are loaded first if necessary.
     pub(super) async fn with<T: Send + 'static>(
         &self,
-        state: &AdminState,
         job: impl FnOnce(&mut Outboxes, Now) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let opened = self.opened.get_or_try_init(|| self.open(state)).await?;
-        let now = Now { elapsed: opened.began.elapsed(), wall_s: state.shared.time.now_s(&*state.clock) };
+        let opened = self.opened.get_or_try_init(|| self.open()).await?;
+        let now = Now { elapsed: opened.began.elapsed(), wall_s: self.shared.time.now_s(&*self.world.clock) };
         let outboxes = Arc::clone(&opened.outboxes);
         let reports = Arc::clone(&self.reports);
         let has_pending = self.has_pending.clone();
@@ -143,9 +162,9 @@ impl Webhooks {
         running.await.ok_or_else(panicked)
     }
 
-    async fn open(&self, state: &AdminState) -> io::Result<Opened> {
+    async fn open(&self) -> io::Result<Opened> {
         let thread = Background::start("webhooks", self.threads)?;
-        let files = Files::new(Arc::clone(&state.world.disk), &self.data);
+        let files = Files::new(Arc::clone(&self.world.disk), &self.data);
         let destinations = self.config.as_ref().map(|config| config.destinations.clone()).unwrap_or_default();
         let loading = thread.run(move || {
             let names: Vec<_> = destinations.iter().map(|destination| destination.name.as_str()).collect();
@@ -156,17 +175,17 @@ impl Webhooks {
             io::Result::Ok(Outboxes { all: all.collect(), files, disk_failure: None })
         });
         let outboxes =
-            loading.await.ok_or_else(panicked)?.inspect_err(|error| self.report_unreadable(state, error))?;
+            loading.await.ok_or_else(panicked)?.inspect_err(|error| self.report_unreadable(error))?;
         Ok(Opened { thread, began: Instant::now(), outboxes: Arc::new(Mutex::new(outboxes)) })
     }
 
-    fn report_unreadable(&self, state: &AdminState, error: &io::Error) {
+    fn report_unreadable(&self, error: &io::Error) {
         let since_s = self.reports.statuses().first().and_then(|status| status.failing_since_s);
         let destinations = self.config.iter().flat_map(|config| &config.destinations);
         let statuses = destinations.map(|destination| WebhookStatus {
             destination: destination.name.clone(),
             error: Some(format!("cannot read `webhooks` in the data directory: {error}")),
-            failing_since_s: since_s.or(Some(state.clock.wall_s())),
+            failing_since_s: since_s.or(Some(self.world.clock.wall_s())),
             ..WebhookStatus::default()
         });
         self.reports.publish(statuses.collect());

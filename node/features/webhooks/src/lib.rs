@@ -8,12 +8,12 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use graticule_node_config::config::EventType;
 use graticule_node_policy::destination::DestinationCheck;
+use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
 
-use super::AdminState;
-
-pub(super) mod calls;
+mod commands;
 mod delivery;
+mod domain_source;
 mod domains;
 mod fact;
 mod files;
@@ -26,17 +26,34 @@ mod scan;
 mod secrets;
 mod sender;
 
-pub use handle::Webhooks;
-pub(super) use peers::{answer_peer, is_peer_call};
+pub use commands::{send_test, statuses};
+pub use domain_source::DomainSource;
+pub use handle::{Webhooks, WebhooksSetup};
+pub use peers::add_calls;
 pub use reports::WebhookReports;
 pub use secrets::webhook_faults;
 use sender::Sender;
 
-/// Watches tenants and delivers events until the future is dropped. `world` may connect anywhere, and `destinations`
-/// checks what a forward proxy is asked for.
-pub async fn send_webhooks(state: Arc<AdminState>, world: World, destinations: Arc<dyn DestinationCheck>) {
-    let Some(config) = state.webhooks.config() else {
-        if let Err(error) = state.webhooks.erase(&state).await {
+/// Starts to watch tenants and deliver events. `world` may connect anywhere, and `destinations` checks what a forward
+/// proxy is asked for.
+pub fn start(
+    webhooks: Arc<Webhooks>,
+    domains: Arc<dyn DomainSource>,
+    world: World,
+    destinations: Arc<dyn DestinationCheck>,
+) -> Task {
+    // After a restart, the turns of the interrupted run would never end.
+    task::spawn("webhooks", Box::pin(run(webhooks, domains, world, destinations)))
+}
+
+async fn run(
+    webhooks: Arc<Webhooks>,
+    domains: Arc<dyn DomainSource>,
+    world: World,
+    destinations: Arc<dyn DestinationCheck>,
+) {
+    let Some(config) = webhooks.config() else {
+        if let Err(error) = webhooks.erase().await {
             tracing::warn!(%error, "cannot delete the events of former webhooks");
         }
         return std::future::pending().await;
@@ -44,21 +61,21 @@ pub async fn send_webhooks(state: Arc<AdminState>, world: World, destinations: A
     let sender = Sender::new(world, destinations, config.timeout);
     let sending = async {
         // Until then, the documents may be outdated and the other nodes unknown.
-        drop(state.shared.readiness.joining.subscribe().wait_for(|is_joining| !is_joining).await);
-        if let Some(history) = &state.history {
+        drop(webhooks.shared.readiness.joining.subscribe().wait_for(|is_joining| !is_joining).await);
+        if let Some(history) = &webhooks.history {
             history.started().await;
         }
         let mut types = config.destinations.iter().flat_map(|destination| &destination.events);
         let has_domains = types.any(|kind| matches!(kind, EventType::DomainReady | EventType::DomainFailing));
         let watching = async {
             if has_domains {
-                domains::watch(&state).await;
+                domains::watch(&webhooks, &domains).await;
             }
         };
         let destinations = config.destinations.iter().enumerate();
         let deliveries =
-            destinations.map(|(at, destination)| delivery::run(&state, &sender, at, destination));
-        tokio::join!(Box::pin(scan::run(&state, config)), Box::pin(watching), join_all(deliveries));
+            destinations.map(|(at, destination)| delivery::run(&webhooks, &sender, at, destination));
+        tokio::join!(Box::pin(scan::run(&webhooks, config)), Box::pin(watching), join_all(deliveries));
     };
-    tokio::join!(Box::pin(sending), Box::pin(delivery::answer_tests(&state, &sender, config)));
+    tokio::join!(Box::pin(sending), Box::pin(delivery::answer_tests(&webhooks, &sender, config)));
 }

@@ -7,7 +7,7 @@ use graticule_node_api::WebhookStatus;
 use graticule_node_config::config::EventType;
 use graticule_node_policy::policy::Digest;
 
-use super::fact::{Documents, Fact, Now, Owner, Standing, Subject};
+use crate::fact::{Documents, Fact, Now, Owner, Standing, Subject};
 
 mod book;
 

@@ -6,94 +6,110 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
-use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
-use tokio::time::{Instant, timeout};
+use graticule_node_control::peer_calls::{
+    Access, Audience, CallRefusal, CallRouter, Deadline, Pace, PeerCall,
+};
+use tokio::time::Instant;
 
-use super::fact::{Owner, Subject};
-use super::outbox::PeerAnswer;
-use crate::{AdminState, remote};
+use crate::Webhooks;
+use crate::fact::{Owner, Subject};
+use crate::outbox::PeerAnswer;
 
 /// The other nodes, as far as one destination is concerned.
 #[derive(Default)]
-pub(super) struct Peers {
+pub(super) struct OtherSenders {
     /// Until when a node is not asked, because it has not answered or lacks the destination.
     skipped: RefCell<BTreeMap<NodeName, Instant>>,
 }
 
-impl Peers {
+impl OtherSenders {
     /// Returns the answers of the live nodes that have this destination.
     pub(super) async fn ask(
         &self,
-        state: &AdminState,
+        webhooks: &Webhooks,
         destination: &str,
         owner: &Owner,
         subjects: &[Subject],
     ) -> Vec<PeerAnswer> {
-        let subjects: Vec<_> = subjects.iter().map(|subject| subject.0.to_string()).collect();
-        let life = owner.life.as_deref().unwrap_or_default();
-        let path = &format!("{PATH}{destination}/{}/{life}/{}", owner.tenant, subjects.join(","));
-        let view = Arc::clone(&state.view.borrow());
+        let call = &ReadMarks {
+            destination: destination.to_owned(),
+            owner: owner.clone(),
+            subjects: subjects.to_vec(),
+        };
+        let view = Arc::clone(&webhooks.peers.view.borrow());
         self.skipped.borrow_mut().retain(|_, until| *until > Instant::now());
-        let alive = view
-            .members
-            .values()
-            .filter(|member| member.alive)
-            .map(|member| member.announcement.node.clone());
-        let nodes: Vec<_> =
-            alive.filter(|node| *node != state.node && !self.skipped.borrow().contains_key(node)).collect();
-        let ask = |node: NodeName| async move {
-            let call = AdminCall { path: path.clone(), token: None };
-            let answer =
-                timeout(ANSWER_TIME_MAX, remote::ask(state, &node, call)).await.ok().and_then(Result::ok);
-            let read = answer.as_ref().filter(|answer| answer.status == 200);
-            if let Some(mut read) =
-                read.and_then(|answer| serde_json::from_slice::<PeerAnswer>(&answer.body).ok())
-            {
-                read.goes_first = node < state.node;
-                return Some(read);
-            }
-            let is_without = answer.is_some_and(|answer| (400..500).contains(&answer.status));
+        let alive = view.live().map(|live| live.node.clone());
+        let nodes: Vec<_> = alive
+            .filter(|node| *node != webhooks.peers.node && !self.skipped.borrow().contains_key(node))
+            .collect();
+        let ask = |node: NodeName| async move { webhooks.peers.ask(&node, call, None).await };
+        let answers = webhooks
+            .peers
+            .ask_all(Audience::Nodes(nodes), Pace::Limited, Deadline::PerNode(ANSWER_TIME_MAX), ask)
+            .await;
+        for (node, error) in answers.missing {
+            let is_without = matches!(error.status(), Some(400..500));
             let time = if is_without { WITHOUT_DESTINATION_SKIPPED } else { SILENT_SKIPPED };
             self.skipped.borrow_mut().insert(node, Instant::now() + time);
-            None
+        }
+        let rank = |(node, mut answer): (NodeName, PeerAnswer)| {
+            answer.goes_first = node < webhooks.peers.node;
+            answer
         };
-        let answers: Vec<_> =
-            stream::iter(nodes).map(ask).buffer_unordered(CONCURRENT_NODES_MAX).collect().await;
-        answers.into_iter().flatten().collect()
+        answers.replies.into_iter().map(rank).collect()
     }
 }
 
-/// Returns whether a call of another node is one for [`answer_peer`].
-pub(crate) fn is_peer_call(path: &str) -> bool {
-    path.starts_with(PATH)
+/// Asks what a node has told a destination about some subjects.
+struct ReadMarks {
+    destination: String,
+    owner: Owner,
+    subjects: Vec<Subject>,
 }
 
-/// Responds if the call of another node is about events.
-pub(crate) async fn answer_peer(state: &AdminState, path: &str) -> Option<AdminAnswer> {
-    let inquiry = path.strip_prefix(PATH)?;
-    let empty = |status| AdminAnswer { status, body: Bytes::new() };
-    let Some((at, owner, subjects)) = parse(state, inquiry) else { return Some(empty(404)) };
-    let answering = state.webhooks.with(state, move |outboxes, _| {
-        serde_json::to_vec(&outboxes.all[at].answer(&owner, &subjects)).unwrap_or_default()
+impl PeerCall for ReadMarks {
+    type Reply = PeerAnswer;
+    const PREFIX: &'static str = "/v1/webhook-marks/";
+
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        let subjects: Vec<_> = self.subjects.iter().map(|subject| subject.0.to_string()).collect();
+        let life = self.owner.life.as_deref().unwrap_or_default();
+        format!("{}/{}/{life}/{}", self.destination, self.owner.tenant, subjects.join(","))
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let [destination, tenant, life, subjects] = arguments.split('/').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        Some(Self {
+            destination: destination.to_owned(),
+            owner: Owner { tenant: tenant.to_owned(), life: (!life.is_empty()).then(|| life.to_owned()) },
+            subjects: subjects.split(',').filter_map(|subject| subject.parse().ok().map(Subject)).collect(),
+        })
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Err(CallRefusal::Status(404)))
+    }
+}
+
+pub fn add_calls(router: &mut CallRouter, webhooks: &Arc<Webhooks>) {
+    router.add(webhooks, async |webhooks, call: ReadMarks| {
+        let mut destinations = webhooks.config().into_iter().flat_map(|config| &config.destinations);
+        let at =
+            destinations.position(|known| known.name == call.destination).ok_or(CallRefusal::Status(404))?;
+        let answering =
+            webhooks.with(move |outboxes, _| outboxes.all[at].answer(&call.owner, &call.subjects));
+        // The status of the destination has the error.
+        answering.await.map_err(|_| CallRefusal::Status(503))
     });
-    Some(answering.await.map_or_else(|_| empty(503), |body| AdminAnswer { status: 200, body: body.into() }))
 }
 
-fn parse(state: &AdminState, inquiry: &str) -> Option<(usize, Owner, Vec<Subject>)> {
-    let [destination, tenant, life, subjects] = inquiry.split('/').collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    let at = state.webhooks.config()?.destinations.iter().position(|known| known.name == destination)?;
-    let owner = Owner { tenant: tenant.to_owned(), life: (!life.is_empty()).then(|| life.to_owned()) };
-    Some((at, owner, subjects.split(',').filter_map(|subject| subject.parse().ok().map(Subject)).collect()))
-}
-
-/// The path between nodes, which the destination, the tenant, its life and the subjects follow.
-const PATH: &str = "/v1/webhook-marks/";
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
-const CONCURRENT_NODES_MAX: usize = 4;
 const WITHOUT_DESTINATION_SKIPPED: Duration = Duration::from_secs(30);
 const SILENT_SKIPPED: Duration = Duration::from_secs(5);

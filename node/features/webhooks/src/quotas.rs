@@ -16,8 +16,8 @@ use graticule_node_routing::quota::Tally;
 use graticule_node_telemetry::access_log::rfc_3339;
 use tokio::time::{Instant, timeout_at};
 
-use super::fact::{Condition, Fact, Owner, Subject};
-use crate::AdminState;
+use crate::Webhooks;
+use crate::fact::{Condition, Fact, Owner, Subject};
 
 /// The result of one look at all counts.
 #[derive(Default)]
@@ -137,7 +137,7 @@ impl QuotaScan {
 }
 
 /// Reads the counts as far as there is time, and returns their facts.
-pub(super) async fn resolve(state: &AdminState, doubts: Vec<Gauge>) -> Vec<Fact> {
+pub(super) async fn resolve(webhooks: &Webhooks, doubts: Vec<Gauge>) -> Vec<Fact> {
     let deadline = Instant::now() + INQUIRY_TIME_MAX;
     let mut facts = Vec::new();
     let mut doubts = doubts.into_iter();
@@ -147,10 +147,10 @@ pub(super) async fn resolve(state: &AdminState, doubts: Vec<Gauge>) -> Vec<Fact>
             return facts;
         }
         let call = Call::Read(gauges.iter().map(|gauge| gauge.key.clone()).collect());
-        let Ok(Ok(used)) = timeout_at(deadline, state.shared.quotas.inquire(call)).await else {
+        let Ok(Ok(used)) = timeout_at(deadline, webhooks.shared.quotas.inquire(call)).await else {
             return facts;
         };
-        let deriving = state.webhooks.with(state, move |_, _| {
+        let deriving = webhooks.with(move |_, _| {
             let counts = gauges.iter().zip(used.amounts);
             counts.flat_map(|(gauge, amount)| gauge.facts(amount, used.is_complete)).collect::<Vec<_>>()
         });

@@ -29,12 +29,12 @@ impl WebhookReports {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn findings(&self, now_s: u64) -> Vec<Finding> {
+    pub fn findings(&self, now_s: u64) -> Vec<Finding> {
         self.statuses().iter().filter_map(|status| local::webhook(status, now_s)).collect()
     }
 
     /// Adds the metric families if the node has destinations.
-    pub(crate) fn write(&self, page: &mut Exposition) {
+    pub fn write(&self, page: &mut Exposition) {
         let statuses = self.statuses();
         if statuses.is_empty() {
             return;

@@ -13,18 +13,18 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_telemetry::access_log::rfc_3339;
 use tokio::time::sleep;
 
-use super::fact::{Fact, Owner, Subject};
-use super::quotas::{self, QuotaScan};
-use crate::AdminState;
+use crate::Webhooks;
+use crate::fact::{Fact, Owner, Subject};
+use crate::quotas::{self, QuotaScan};
 
 /// Runs until the future is dropped.
-pub(super) async fn run(state: &Arc<AdminState>, config: &WebhooksConfig) {
+pub(super) async fn run(webhooks: &Arc<Webhooks>, config: &WebhooksConfig) {
     let notice_s = config.key_notice.as_secs();
     let mut previous: Option<(Arc<Snapshot>, u64)> = None;
     loop {
-        let own = Arc::clone(state);
+        let own = Arc::clone(webhooks);
         let before = previous.take();
-        let scanning = state.webhooks.with(state, move |_, now| {
+        let scanning = webhooks.with(move |_, now| {
             let snapshot = own.shared.snapshot();
             let catalogue = own.history.as_ref().map(|history| Arc::clone(&history.state().catalogue));
             let catalogue = catalogue.as_deref().filter(|catalogue| catalogue.index() > 0);
@@ -38,11 +38,11 @@ pub(super) async fn run(state: &Arc<AdminState>, config: &WebhooksConfig) {
         });
         if let Ok((QuotaScan { mut facts, doubts }, snapshot, now_s)) = scanning.await {
             previous = Some((snapshot, now_s));
-            facts.extend(quotas::resolve(state, doubts).await);
+            facts.extend(quotas::resolve(webhooks, doubts).await);
             // The state of the destinations has the error.
-            drop(state.webhooks.record(state, facts, true).await);
+            drop(webhooks.record(facts, true).await);
         }
-        let tenants = state.shared.snapshot().policy.tenants.len() as u32;
+        let tenants = webhooks.shared.snapshot().policy.tenants.len() as u32;
         sleep(INTERVAL_MIN.max(INTERVAL_PER_TENANT * tenants)).await;
     }
 }

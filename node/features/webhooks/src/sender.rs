@@ -13,8 +13,8 @@ use graticule_node_tls::http_client::{self, HttpResponse, connect_to_any};
 use http::{HeaderMap, Request, StatusCode, header};
 use tokio::time::timeout;
 
-use super::outbox::Failure;
-use super::secrets::Credentials;
+use crate::outbox::Failure;
+use crate::secrets::Credentials;
 
 pub(super) struct Sender {
     pub(super) world: World,

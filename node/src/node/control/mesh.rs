@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use graticule_gossip::{Carrier, Codec, Gossip, GossipConfig, Inbound, Outbound, Timing};
 use graticule_gossip_core::{Announcement, MeshAddress};
-use graticule_node_admin::{self as admin, AdminState, RemoteCall};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::leases;
-use graticule_node_control::peers::{self, AdminHandler, Mesh, MeshParts, MeshSettings, Seed, Tracking};
+use graticule_node_control::peer_calls::{CallRouter, RemoteCall};
+use graticule_node_control::peers::{self, Mesh, MeshParts, MeshSettings, Seed, Tracking};
 use graticule_node_control::quotas::{self, QuotaSetup};
 use graticule_node_runtime::task::{self, Task};
 use tokio::sync::mpsc;
@@ -77,13 +77,13 @@ pub(super) async fn start_gossip(
     Ok(GossipHandles { gossip, announcement, outbound, inbound })
 }
 
-/// Returns the parts of the mesh. Other nodes can call the admin API through it.
+/// Returns the parts of the mesh. `admin` answers the calls of other nodes.
 pub(super) fn parts(
     resources: &Resources,
     fleet: &FleetState,
     gossip_in: mpsc::Sender<Inbound>,
     gossip_contacts: mpsc::Sender<SocketAddr>,
-    admin: Arc<AdminState>,
+    admin: CallRouter,
 ) -> MeshParts {
     MeshParts {
         world: resources.world.clone(),
@@ -95,7 +95,7 @@ pub(super) fn parts(
         gossip_in,
         gossip_contacts,
         members: Arc::clone(&resources.members),
-        admin: AdminHandler::new(move |peer, call| admin::answer_peer(Arc::clone(&admin), peer, call)),
+        admin,
         cordons: Arc::clone(&resources.cordons),
         history: fleet.history.clone(),
     }
@@ -137,20 +137,9 @@ pub(super) fn start(
         task::spawn("gossip carrier", peers::send_gossip(Rc::clone(&mesh), gossip)),
         task::spawn("leases", leases::run(Rc::clone(&mesh), Arc::clone(&world.clock), resources.generation)),
         task::spawn("quotas", quotas::run(Rc::clone(&mesh), quota_setup)),
-        task::spawn("remote admin calls", pass_on_calls(mesh, calls)),
+        task::spawn("remote admin calls", peers::send_calls(mesh, calls)),
         task::spawn("load", load),
     ]
-}
-
-/// Sends admin calls to the nodes that they are for.
-async fn pass_on_calls(mesh: Rc<Mesh>, mut calls: mpsc::Receiver<RemoteCall>) {
-    while let Some(RemoteCall { node, call, may_pass_on, answer }) = calls.recv().await {
-        let mesh = Rc::clone(&mesh);
-        task::spawn_detached("remote admin call", async move {
-            // Fails if the caller has stopped waiting.
-            let _ = answer.send(mesh.call_admin(&node, call, may_pass_on).await);
-        });
-    }
 }
 
 /// Maximum number of queued gossip messages in each direction.

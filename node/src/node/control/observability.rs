@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use graticule_node_admin::telemetry::{Export, ExportSources, Exporter, Metrics, MetricsSources};
-use graticule_node_admin::{
-    self as admin, Access, AdminState, MetricsPage, OwnCertificates, SymptomFile, TenantPublisher,
-};
+use graticule_node_admin::{self as admin, AdminState, ApiAccess, MetricsPage};
+use graticule_node_export::{Export, ExportSources, Exporter, Metrics, MetricsSources};
 use graticule_node_runtime::task::{Background, Polls, Threads};
 use graticule_node_runtime::world::World;
 
+use super::services::Services;
 use super::{ControlSetup, FleetState};
 use crate::node::StartError;
 use crate::node::resources::Resources;
@@ -64,39 +63,26 @@ pub(super) fn admin_state(
     setup: &ControlSetup,
     fleet: &FleetState,
     metrics: Arc<Metrics>,
-    background: Arc<Background>,
-    tenant_publisher: Option<TenantPublisher>,
+    services: &Services,
 ) -> Arc<AdminState> {
-    let Resources { world, config, shared, identity, .. } = &setup.resources;
-    let own = identity.own();
+    let Resources { world, config, shared, .. } = &setup.resources;
     let directory =
         graticule_node_control::documents::Documents::new(config.documents.clone(), Arc::clone(&world.disk));
     let node_state = Arc::clone(shared);
-    let reports = Arc::clone(&metrics.webhooks);
     Arc::new(AdminState {
         shared: Arc::clone(shared),
         drain_control: Arc::clone(&setup.drain_control),
         cordons: Arc::clone(&setup.resources.cordons),
         members: Arc::clone(&setup.resources.members),
         world: setup.resources.world.clone(),
-        view: fleet.view.clone(),
-        tunnels: fleet.tracking.tunnels(),
-        remote: fleet.remote.clone(),
-        node: own.node,
-        region: own.region,
+        peers: fleet.peers.clone(),
         clock: Arc::clone(&world.clock),
         http: setup.addresses.http,
         https: setup.addresses.https,
         http3: if config.ingress.http3 { setup.addresses.https } else { None },
         documents: admin::DocumentDirectory { path: config.documents.clone(), disk: Arc::clone(&world.disk) },
-        certificates: OwnCertificates {
-            mesh: Some(identity.clone()),
-            ingress: setup.resources.certificates.clone(),
-            admin: setup.resources.admin_certificates.clone(),
-        },
         problem_metrics: Arc::clone(&metrics.problems),
         starts: Arc::clone(&setup.starts),
-        symptom_file: SymptomFile { data: config.data.clone(), threads: setup.resources.threads },
         delegation: config
             .ingress
             .dns
@@ -107,35 +93,20 @@ pub(super) fn admin_state(
         source_reader: admin::SourceReader(Box::new(move || {
             directory.export(node_state.snapshot().policy.digest)
         })),
-        access: Arc::new(Access::new(config.admin.tokens.clone(), config.admin.listen.ip())),
+        access: Arc::new(ApiAccess::new(config.admin.tokens.clone(), config.admin.listen.ip())),
         subscribers: Arc::default(),
-        portal_names: admin::NameStore::default(),
-        purge_retries: Arc::default(),
-        missed_purges: admin::MissedPurgeStore::open(
-            world,
-            &config.data,
-            setup.resources.threads,
-            setup.resources.members.has_peers(),
-        ),
         own_lists: Arc::default(),
         fleet_lists: Arc::default(),
         watchers: admin::watchers(),
-        background,
+        background: Arc::clone(&services.background),
         usage: setup.usage.clone(),
-        calls: setup.calls.clone(),
-        evidence: setup.evidence.clone().map(admin::Evidence::new),
-        webhooks: admin::Webhooks::new(
-            Some(config.webhooks.clone()),
-            &config.data,
-            setup.resources.threads,
-            reports,
-        ),
-        portal: admin::PortalServer::new(config.backends.secrets.clone(), setup.resources.threads),
         history: fleet.history.clone(),
-        tenant_publisher,
-        acme: setup.resources.acme.clone(),
-        uploads: Arc::clone(&setup.resources.uploads),
-        name_server: Arc::clone(&setup.resources.name_server),
+        domains: Arc::clone(&services.tenants.domains),
+        evidence: Arc::clone(&services.tenants.evidence),
+        tenants: Arc::clone(&services.tenants),
+        purger: Arc::clone(&services.purger),
+        webhooks: Arc::clone(&services.webhooks),
+        portal: Arc::clone(&services.portal),
     })
 }
 

@@ -1,8 +1,8 @@
 //! Reads the key with which a node signs for callers of the tenant API.
 
-use graticule_node_admin::TenantPublisher;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_tenant_api::TenantPublisher;
 
 use crate::node::StartError;
 

@@ -1,7 +1,7 @@
 //! Logs the certificates that are valid for hosts which this node's region may not receive.
 
 use graticule_gossip_core::RegionName;
-use graticule_node_admin::OwnCertificates;
+use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_policy::policy::{MisplacedKey, Policy};
 use graticule_node_state::Reloadable;
 

@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use graticule_node_admin::OwnCertificates;
 use graticule_node_config::config::GeoConfig;
 use graticule_node_control::documents::Documents;
 use graticule_node_control::history::documents_disk::DocumentsDisk;
+use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_policy::document::{DocumentCache, LoadedDocuments};
 use graticule_node_proxy::upstream::Trust;
 use graticule_node_routing::decide::Snapshot;

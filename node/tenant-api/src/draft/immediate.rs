@@ -9,10 +9,10 @@ use graticule_node_editing::{Action, Edit, Object, Target, restrictions_of};
 use graticule_node_policy::policy::{ApiKeyDigest, TenantId};
 
 use super::{Draft, NextVersion, Proposal};
-use crate::tenants::amendment::Amendment;
-use crate::tenants::refusal::Refusal;
-use crate::tenants::resources::Latest;
-use crate::tenants::revocations;
+use crate::amendment::Amendment;
+use crate::refusal::Refusal;
+use crate::resources::Latest;
+use crate::revocations;
 
 impl Proposal<'_> {
     /// Returns whether a revision of the latest document changes only what needs no stages, such as limits.

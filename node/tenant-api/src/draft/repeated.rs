@@ -5,8 +5,8 @@ use graticule_node_editing::{Action, Target};
 use graticule_node_policy::policy::TenantId;
 
 use super::{Draft, DraftKind, Proposal};
-use crate::tenants::refusal::Refusal;
-use crate::tenants::resources::Latest;
+use crate::refusal::Refusal;
+use crate::resources::Latest;
 
 impl Proposal<'_> {
     /// Returns the result of the `first` call with the same `Idempotency-Key`, from its text if that is still kept.

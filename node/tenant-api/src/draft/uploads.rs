@@ -13,11 +13,11 @@ use graticule_node_policy::policy::TenantId;
 use serde_json::Value;
 
 use super::{NOTE_PREFIX, Proposal, Signer};
-use crate::tenants::refusal::Refusal;
+use crate::refusal::Refusal;
 
 impl Signer {
     /// Returns the change that removes the unused uploads of one tenant or of all, as far as this key may.
-    pub(in crate::tenants) fn remove_unused_uploads(
+    pub(crate) fn remove_unused_uploads(
         &self,
         history: &HistoryState,
         mesh: &MeshName,

@@ -25,7 +25,7 @@ fn lists(state: &AdminState, count: usize) -> Lists {
 
 fn set_view(state: &mut AdminState, members: impl Iterator<Item = graticule_gossip_core::Member>) {
     let members = members.map(|member| (member.announcement.node.clone(), member)).collect();
-    state.view = watch::channel(Arc::new(View { members })).1;
+    state.peers.view = watch::channel(Arc::new(View { members })).1;
 }
 
 #[test]

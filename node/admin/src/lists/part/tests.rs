@@ -1,5 +1,7 @@
 //! Tests of how the reports of nodes change a list of the fleet.
 
+use graticule_node_control::peer_calls::{CallError, LargeJson, Reply, TransportError};
+use graticule_node_mesh::framing::AdminAnswer;
 use serde_json::{Value, json};
 
 use super::*;
@@ -8,12 +10,12 @@ fn part(list: List, node: &str) -> Part {
     Part { list, reporter: Reporter { node: node.parse().unwrap(), region: "us".parse().unwrap() } }
 }
 
-fn answer(status: u16, body: &Value) -> AdminAnswer {
-    AdminAnswer { status, body: body.to_string().into() }
+fn answer(status: u16, body: &Value) -> Result<LargeJson<Report>, CallError> {
+    Reply::from_answer(AdminAnswer { status, body: body.to_string().into() })
 }
 
 /// Returns a report with a valid item of `List::Traffic` and `List::Events` for each of `names`.
-fn report(complete: bool, names: &[&str], removed: &[&str]) -> AdminAnswer {
+fn report(complete: bool, names: &[&str], removed: &[&str]) -> Result<LargeJson<Report>, CallError> {
     let item = json!({
         "tenant": "acme", "received_per_s": 1.0, "errors_per_s": 0.0, "served_per_s": 0.0,
         "time_ms": 1, "topic": "peer", "subject": "a", "was": null, "is": "usable",
@@ -28,7 +30,7 @@ fn keys(log: &ChangeLog) -> Vec<&str> {
 }
 
 /// Returns the status of a node that responds with `answer`.
-fn status_after(answer: Result<AdminAnswer, String>) -> Value {
+fn status_after(answer: Result<LargeJson<Report>, CallError>) -> Value {
     let mut log = ChangeLog::new(1);
     assert_eq!(part(List::Status, "us-1").merge_answer(&mut log, answer), None);
     let mut reported: Value = serde_json::from_str(log.entries().next().unwrap().1).unwrap();
@@ -40,9 +42,9 @@ fn status_after(answer: Result<AdminAnswer, String>) -> Value {
 fn complete_report_replaces_only_the_items_of_its_node() {
     let mut log = ChangeLog::new(1);
     for node in ["us-1", "us-10"] {
-        part(List::Traffic, node).merge_answer(&mut log, Ok(report(true, &["a", "b"], &[])));
+        part(List::Traffic, node).merge_answer(&mut log, report(true, &["a", "b"], &[]));
     }
-    part(List::Traffic, "us-1").merge_answer(&mut log, Ok(report(true, &["c"], &[])));
+    part(List::Traffic, "us-1").merge_answer(&mut log, report(true, &["c"], &[]));
     assert_eq!(keys(&log), ["us-1/c", "us-10/a", "us-10/b"]);
 }
 
@@ -50,8 +52,8 @@ fn complete_report_replaces_only_the_items_of_its_node() {
 fn partial_report_adds_and_removes_items() {
     let mut log = ChangeLog::new(1);
     let part = part(List::Traffic, "us-1");
-    part.merge_answer(&mut log, Ok(report(true, &["a", "b"], &[])));
-    let progress = part.merge_answer(&mut log, Ok(report(false, &["c"], &["a", "unknown"])));
+    part.merge_answer(&mut log, report(true, &["a", "b"], &[]));
+    let progress = part.merge_answer(&mut log, report(false, &["c"], &["a", "unknown"]));
     assert_eq!(keys(&log), ["us-1/b", "us-1/c"]);
     assert_eq!(progress, Some(Progress { position: "1-7".to_owned(), has_more: false }));
 }
@@ -60,9 +62,9 @@ fn partial_report_adds_and_removes_items() {
 fn earlier_events_stay_valid() {
     let mut log = ChangeLog::new(1);
     let part = part(List::Events, "us-1");
-    part.merge_answer(&mut log, Ok(report(true, &["1"], &[])));
-    part.merge_answer(&mut log, Ok(report(true, &["2"], &[])));
-    part.merge_answer(&mut log, Ok(report(false, &["3"], &["1"])));
+    part.merge_answer(&mut log, report(true, &["1"], &[]));
+    part.merge_answer(&mut log, report(true, &["2"], &[]));
+    part.merge_answer(&mut log, report(false, &["3"], &["1"]));
     assert_eq!(keys(&log), ["us-1/1", "us-1/2", "us-1/3"]);
 }
 
@@ -71,7 +73,7 @@ fn only_the_last_500_events_are_kept() {
     let mut log = ChangeLog::new(1);
     let part = part(List::Events, "us-1");
     for number in 1_000..=1_500 {
-        part.merge_answer(&mut log, Ok(report(false, &[&number.to_string()], &[])));
+        part.merge_answer(&mut log, report(false, &[&number.to_string()], &[]));
     }
     assert_eq!((log.len(), keys(&log)[0]), (500, "us-1/1001"));
 }
@@ -81,14 +83,14 @@ fn item_with_too_long_a_key_is_ignored() {
     let mut log = ChangeLog::new(1);
     let longest = "a".repeat(KEY_BYTES_MAX);
     let too_long = "b".repeat(KEY_BYTES_MAX + 1);
-    part(List::Traffic, "us-1").merge_answer(&mut log, Ok(report(true, &[&longest, &too_long], &[])));
+    part(List::Traffic, "us-1").merge_answer(&mut log, report(true, &[&longest, &too_long], &[]));
     assert_eq!(keys(&log), [format!("us-1/{longest}")]);
 }
 
 #[test]
 fn item_of_another_list_is_ignored_without_failing_the_report() {
     let mut log = ChangeLog::new(1);
-    assert!(part(List::Tunnels, "us-1").merge_answer(&mut log, Ok(report(true, &["a"], &[]))).is_some());
+    assert!(part(List::Tunnels, "us-1").merge_answer(&mut log, report(true, &["a"], &[])).is_some());
     assert!(log.is_empty());
 }
 
@@ -109,15 +111,15 @@ fn own_list_has_plain_keys_and_items() {
 #[test]
 fn status_says_why_a_node_has_no_report() {
     let problem = json!({"type": "urn:x", "title": "Unknown token", "status": 401, "detail": "wrong token"});
-    assert_eq!(status_after(Ok(answer(401, &problem)))["error"], "wrong token");
-    assert_eq!(status_after(Ok(answer(500, &json!("text"))))["error"], "it answered with status 500");
-    let unreadable = status_after(Ok(answer(200, &json!([]))));
+    assert_eq!(status_after(answer(401, &problem))["error"], "wrong token");
+    assert_eq!(status_after(answer(500, &json!("text")))["error"], "it answered with status 500");
+    let unreadable = status_after(answer(200, &json!([])));
     assert!(unreadable["error"].as_str().unwrap().starts_with("its report cannot be read"), "{unreadable}");
 }
 
 #[test]
 fn node_of_a_release_without_lists_is_not_an_error() {
-    let status = status_after(Ok(answer(400, &Value::Null)));
+    let status = status_after(answer(400, &Value::Null));
     assert_eq!((&status["stage"], &status["error"]), (&json!("unknown"), &Value::Null));
 }
 
@@ -126,7 +128,11 @@ fn failed_call_removes_measurements_and_keeps_other_items() {
     for (list, remaining) in [(List::Traffic, 0), (List::Reloads, 1)] {
         let mut log = ChangeLog::new(1);
         log.set("us-1/a", "{}");
-        assert_eq!(part(list, "us-1").merge_answer(&mut log, Err("no tunnel".to_owned())), None);
+        assert_eq!(
+            part(list, "us-1")
+                .merge_answer(&mut log, Err(TransportError::NoTunnel("us-1".parse().unwrap()).into())),
+            None
+        );
         assert_eq!(keys(&log).len(), remaining);
     }
 }

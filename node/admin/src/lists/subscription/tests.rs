@@ -1,14 +1,15 @@
 //! Tests of lists, as clients receive them.
 
 use graticule_node_api::{ListUpdate, Reported, Status, Update};
+use graticule_node_control::peer_calls::{RemoteCall, TransportError};
 use graticule_node_link::testing::run;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::super::super::tests::{Server, start, state};
-use super::super::super::{RemoteCall, answer_remote};
 use super::*;
+use crate::tests::answer_remote;
 
 /// A client that watches lists.
 struct Watcher {
@@ -151,7 +152,8 @@ fn unreachable_node_is_reported_with_reason() {
         let mut server = start();
         let mut watcher = Watcher::start(&server, "lists=status").await;
         let refusing = async {
-            for answer in [Err("there is no tunnel".to_owned()), Ok((400, "{}")), Ok((200, "[]"))] {
+            let no_tunnel = TransportError::NoTunnel("edge-1".parse().unwrap());
+            for answer in [Err(no_tunnel), Ok((400, "{}")), Ok((200, "[]"))] {
                 let answer = answer.map(|(status, body)| graticule_node_mesh::framing::AdminAnswer {
                     status,
                     body: body.into(),

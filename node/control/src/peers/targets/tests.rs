@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use graticule_gossip_core::{Generation, Member, MeshAddress};
 use graticule_node_link::testing::{LOOPBACK, Pair, pair, policy, run};
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
-use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_mesh::mesh::{Exceptions, ExceptionsDigest, Report};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::PeerId;
@@ -15,7 +14,9 @@ use graticule_node_tls::identity::testing::{authority, identity};
 use tokio::sync::watch;
 
 use super::*;
-use crate::peers::{AdminHandler, MeshParts, MeshSettings, Role, Tracking};
+use crate::peer_calls::{CallRouter, Peers};
+use crate::peers::{MeshParts, MeshSettings, Role, Tracking};
+use crate::tokens::AdminTokens;
 
 const MAX: usize = 2;
 
@@ -45,24 +46,33 @@ fn mesh() -> Rc<Mesh> {
     let port = MeshPort { address: LOOPBACK, number: 0, detours: &shared.detours };
     let server = identity.server_config().unwrap();
     let (endpoint, _) = port.bind(&world, server, &identity.tunnel_secret(), TunnelPurpose::Control).unwrap();
+    let members = crate::members::MemberStore::open(
+        &world,
+        &shared,
+        identity.own().mesh,
+        "/nonexistent".as_ref(),
+        threads,
+    );
+    let view = watch::channel(Arc::default()).1;
+    let (peers, _) = Peers::new(
+        Arc::clone(&shared),
+        identity.own().region,
+        Arc::clone(&members),
+        view.clone(),
+        tracking.tunnels(),
+    );
     let parts = MeshParts {
         cordons: crate::cordons::CordonStore::open(&world, &shared, "/nonexistent".as_ref(), threads),
-        members: crate::members::MemberStore::open(
-            &world,
-            &shared,
-            identity.own().mesh,
-            "/nonexistent".as_ref(),
-            threads,
-        ),
+        members,
         world,
         shared,
         endpoint,
         identity,
         tracking: Rc::new(tracking),
-        view: watch::channel(Arc::default()).1,
+        view,
         gossip_in: tokio::sync::mpsc::channel(1).0,
         gossip_contacts: tokio::sync::mpsc::channel(1).0,
-        admin: AdminHandler::new(|_, _| async { AdminAnswer { status: 200, body: "".into() } }),
+        admin: CallRouter::new(peers, AdminTokens::new(Vec::new())),
         history: None,
     };
     let dial = [("nat-1".parse().unwrap(), LOOPBACK)].into();

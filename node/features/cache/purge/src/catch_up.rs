@@ -6,32 +6,28 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use graticule_gossip_core::NodeName;
 use graticule_node_cache_core::{Absences, MissedPurge, Purge, Question};
+use graticule_node_control::peer_calls::CallError;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use super::missed;
-use super::order::call;
-use crate::AdminState;
-
-/// A peer's answer, whose purges are applied.
-pub(super) struct Answer {
-    /// How far back the peer knows what was missed, if not from the beginning.
-    memory: Option<Duration>,
-}
+use crate::Purger;
+use crate::calls::{Missed, MissedBy};
 
 /// Never ends. A node whose cache is not used does nothing.
-pub(super) async fn run(state: &AdminState) {
-    let cache = &state.shared.cache;
+pub(super) async fn run(purger: &Purger) {
+    let cache = &purger.shared.cache;
     cache.until_used().await;
     let mut news = cache.absence_news();
     let mut asking = FuturesUnordered::new();
     loop {
         let generation_of = |node: &NodeName| {
-            let view = state.view.borrow();
+            let view = purger.peers.view.borrow();
             view.member(node).filter(|member| member.alive).map(|member| member.announcement.generation)
         };
-        for question in cache.update_absences(|absences| absences.poll(state.clock.now(), generation_of)) {
-            asking.push(settle(state, question));
+        for question in
+            cache.update_absences(|absences| absences.poll(purger.world.clock.now(), generation_of))
+        {
+            asking.push(settle(purger, question));
         }
         news.mark_unchanged();
         tokio::select! {
@@ -43,39 +39,38 @@ pub(super) async fn run(state: &AdminState) {
     }
 }
 
-async fn settle(state: &AdminState, question: Question) {
-    let answer = ask(state, &question.node).await;
-    state.shared.cache.update_absences(|absences| match answer {
-        Some(Answer { memory }) => absences.handle_answer(&question, memory),
-        None => absences.handle_failure(&question, state.clock.now()),
+async fn settle(purger: &Purger, question: Question) {
+    let answer = ask(purger, &question.node).await;
+    purger.shared.cache.update_absences(|absences| match answer {
+        Ok(memory) => absences.handle_answer(&question, memory),
+        Err(_) => absences.handle_failure(&question, purger.world.clock.now()),
     });
 }
 
-/// Applies the purges that `peer` has for this node. Returns `None` if it has not answered.
-pub(super) async fn ask(state: &AdminState, peer: &NodeName) -> Option<Answer> {
-    let answer =
-        call(state, peer, missed::question(state)).await.ok().filter(|answer| answer.status == 200)?;
-    let (memory, records) = str::from_utf8(&answer.body).ok()?.split_once('\n')?;
-    let memory = if memory == "all" { None } else { Some(Duration::from_millis(memory.parse().ok()?)) };
+/// Applies the purges that `peer` has for this node. Returns its [memory](Missed::memory).
+pub(super) async fn ask(purger: &Purger, peer: &NodeName) -> Result<Option<Duration>, CallError> {
+    let Missed { memory, records } =
+        purger.peers.ask(peer, &MissedBy(purger.peers.node.clone()), None).await?;
+    let records = MissedPurge::read(&records, purger.world.clock.now());
     let mut applied = 0_usize;
-    for record in MissedPurge::read(records, state.clock.now())? {
-        applied += usize::from(apply(state, &record));
+    for record in records.ok_or_else(|| CallError::malformed("expected records of purges"))? {
+        applied += usize::from(apply(purger, &record));
         yield_now().await;
     }
     if applied > 0 {
         tracing::info!(node = %peer, purges = applied, "caught up on missed purges");
     }
-    Some(Answer { memory })
+    Ok(memory)
 }
 
 /// Returns `false` if another peer has named the purge before.
-fn apply(state: &AdminState, record: &MissedPurge) -> bool {
-    if !state.missed_purges.table().begin_to_apply(record.id) {
+fn apply(purger: &Purger, record: &MissedPurge) -> bool {
+    if !purger.missed_purges.table().begin_to_apply(record.id) {
         return false;
     }
     // A later release may know other kinds.
     let purge = record.purge.parse().unwrap_or(Purge::All);
-    let mut store = state.shared.cache.write();
+    let mut store = purger.shared.cache.write();
     match &record.tenant {
         Some(tenant) => store.purge(tenant, &purge),
         None => store.purge_all_tenants(),

@@ -1,36 +1,45 @@
 //! Purges a tenant's stored responses at all nodes of its regions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
-use axum::Json;
-use axum::body::Bytes;
-use axum::extract::State;
-use axum::extract::rejection::BytesRejection;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
 use graticule_gossip_core::{Member, MemberState, NodeName, RegionName, View};
 use graticule_node_api::{NewPurge, Problem, Purged, UnconfirmedPurge};
 use graticule_node_cache_core::{InvalidItem, MissedPurge, Purge, Selection};
+use graticule_node_control::peer_calls::{Audience, CallRouter, Deadline, Pace, Peers};
+use graticule_node_control::problems::{panicked, problem, tenant_index};
+use graticule_node_control::service::supervise;
+use graticule_node_control::tokens::AdminTokens;
 use graticule_node_policy::policy::{Cache, Gate, HostPattern, Tenant, TenantId};
+use graticule_node_runtime::task::{self, Task, Threads};
+use graticule_node_runtime::world::World;
 use graticule_node_shared::Moment;
+use graticule_node_state::NodeState;
 use rand::RngExt;
 
-use super::{AdminState, access, confirmation, problem, problems, responses};
-
 mod answers;
+mod calls;
 mod catch_up;
 mod delivery;
 mod missed;
 mod order;
 mod retries;
 
-pub(super) use answers::{answer_peer, is_peer_call};
-pub use missed::MissedPurgeStore;
-pub(super) use order::Order;
-use order::Unconfirmed;
-pub use retries::PurgeRetries;
+use missed::MissedPurgeStore;
+use order::Order;
+use retries::PurgeRetries;
+
+/// Sends purges to other nodes, and keeps those that are not confirmed.
+#[derive(Debug)]
+pub struct Purger {
+    shared: Arc<NodeState>,
+    world: World,
+    peers: Peers,
+    retries: PurgeRetries,
+    missed_purges: MissedPurgeStore,
+}
 
 /// A purge, and one that removes at least as much at the nodes of release 0.3.0.
 struct Orders {
@@ -38,105 +47,134 @@ struct Orders {
     earlier: Order,
 }
 
-/// Completes the purges that other nodes, or this one, have not confirmed. Never ends.
-pub(super) async fn complete(state: &AdminState) {
-    tokio::join!(retries::retry(state), delivery::run(state), catch_up::run(state));
+impl Purger {
+    /// Reads the missed purges in the directory `data`. `has_kept_data` says whether the node has run with it before.
+    pub fn open(
+        shared: Arc<NodeState>,
+        world: World,
+        peers: Peers,
+        data: &Path,
+        threads: Threads,
+        has_kept_data: bool,
+    ) -> Self {
+        let missed_purges = MissedPurgeStore::open(&world, data, threads, has_kept_data);
+        Self { shared, world, peers, retries: PurgeRetries::default(), missed_purges }
+    }
+
+    pub fn add_calls(self: &Arc<Self>, router: &mut CallRouter) {
+        answers::add_calls(router, self);
+    }
+
+    /// Starts the services that complete the purges which other nodes, or this one, have not confirmed.
+    pub fn start(self: &Arc<Self>) -> [Task; 3] {
+        let purger = Arc::clone(self);
+        [
+            supervise("purge retries", Arc::clone(self), async |purger| retries::retry(purger).await),
+            supervise("purge delivery", Arc::clone(self), async |purger| delivery::run(purger).await),
+            // After a restart, the questions of the interrupted run would never be settled.
+            task::spawn("purge catch-up", async move { catch_up::run(&purger).await }),
+        ]
+    }
+
+    /// Drops the purges of erased tenants from memory. Call this on a background thread, and then [`save`](Self::save).
+    pub fn forget_erased(&self) {
+        let erased = self.shared.erased_lives();
+        let is_erased = |tenant: &TenantId| erased.covers_id(tenant.as_str());
+        self.retries.forget(is_erased);
+        self.missed_purges.table().remove(|record| record.tenant.as_ref().is_some_and(is_erased));
+    }
+
+    /// Returns when the missed purges are durable.
+    pub async fn save(&self) -> Result<(), String> {
+        self.missed_purges.save().await
+    }
 }
 
-pub(super) async fn post(
-    State(state): State<Arc<AdminState>>,
-    headers: HeaderMap,
-    body: Result<Bytes, BytesRejection>,
-) -> Response {
-    let purging = async {
-        if headers.contains_key(header::ORIGIN) {
-            return Err(problems::by_a_page());
+/// Purges at all nodes, if `token` is one of `tokens` that may.
+pub fn purge_fleet<'a>(
+    purger: &'a Purger,
+    tokens: &'a AdminTokens,
+    request: &'a NewPurge,
+    token: Option<&'a str>,
+) -> BoxFuture<'a, Result<Purged, Problem>> {
+    Box::pin(async move {
+        let id = request.tenant.parse::<TenantId>().map_err(|error| invalid(&error.to_string()))?;
+        tokens.check_purge(token, &id)?;
+        if *purger.shared.readiness.joining.borrow() {
+            let detail = "this node does not know all others yet; try again, or call another node";
+            return Err(problem(503, "joining", "The node is joining", detail.to_owned()));
         }
-        let body = body.map_err(|error| invalid(&error.body_text()))?;
-        let request = serde_json::from_slice(&body).map_err(|error| invalid(&error.to_string()))?;
-        purge_fleet(&state, &request, access::bearer(&headers)).await
-    };
-    match purging.await {
-        Ok(purged) if purged.is_complete() => Json(purged).into_response(),
-        Ok(purged) => (StatusCode::ACCEPTED, Json(purged)).into_response(),
-        Err(problem) => problems::problem(problem),
-    }
-}
+        let snapshot = purger.shared.snapshot();
+        let tenant =
+            snapshot.policy.tenant(tenant_index(&snapshot, &request.tenant)?).ok_or_else(panicked)?;
+        let gate = tenant.gate.as_deref();
+        let orders = Orders::of(request, tenant, token)?;
+        let caches = gate.into_iter().flat_map(Gate::all_routes).filter_map(|route| route.cache.as_ref());
+        // A node that cannot be reached may have an earlier document, with a longer `ttl_max`.
+        let expires = purger.world.clock.now()
+            + caches.map(|cache| cache.table.ttl_max).fold(Cache::DEFAULT_TTL_MAX, Ord::max);
 
-async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>) -> Result<Purged, Problem> {
-    let id = request.tenant.parse::<TenantId>().map_err(|error| invalid(&error.to_string()))?;
-    state.access.check_purge(token, &id)?;
-    if *state.shared.readiness.joining.borrow() {
-        let detail = "this node does not know all others yet; try again, or call another node";
-        return Err(problem(503, "joining", "The node is joining", detail.to_owned()));
-    }
-    let snapshot = state.shared.snapshot();
-    let tenant = snapshot
-        .policy
-        .tenant(responses::find_tenant(&snapshot, &request.tenant)?)
-        .ok_or_else(problems::panicked)?;
-    let gate = tenant.gate.as_deref();
-    let orders = Orders::of(request, tenant, token)?;
-    let caches = gate.into_iter().flat_map(Gate::all_routes).filter_map(|route| route.cache.as_ref());
-    // A node that cannot be reached may have an earlier document, with a longer `ttl_max`.
-    let expires =
-        state.clock.now() + caches.map(|cache| cache.table.ttl_max).fold(Cache::DEFAULT_TTL_MAX, Ord::max);
-
-    let regions = tenant.permitted_regions();
-    let mut purged = Purged::default();
-    if regions.contains(snapshot.here.region) {
-        orders.current.apply(state);
-        purged.confirmed.push(state.node.clone());
-    }
-    let fleet = &snapshot.policy.fleet;
-    let digest = snapshot.policy.digest.to_string();
-    let may_store = |member: &&Member| {
-        let announcement = &member.announcement;
-        let is_permitted =
-            fleet.region_by_name(&announcement.region).is_some_and(|region| regions.contains(region));
-        let has_other_documents = member.alive && announcement.policy_digest != digest;
-        announcement.node != state.node
-            && member.state() != MemberState::Left
-            && (member.alive || !fleet.revoked.contains(&announcement.node))
-            && announcement.document_format >= Cache::DOCUMENT_FORMAT
-            && (is_permitted || has_other_documents)
-    };
-    let view = Arc::clone(&state.view.borrow());
-    let serving = tenant.served_in().iter().filter_map(|region| Some(fleet.region(region)?.name.clone()));
-    let is_known = |region: &RegionName| {
-        *region == state.region || view.members.values().any(|member| member.announcement.region == *region)
-    };
-    purged.unknown_regions = serving.filter(|region| !is_known(region)).collect();
-    let departed = confirmation::departed(state).into_iter();
-    let peers = view.members.values().filter(may_store).collect::<Vec<_>>();
-    let results =
-        join_all(peers.iter().map(|peer| orders.to(peer).send(state, &peer.announcement.node))).await;
-    let mut absent = Vec::new();
-    for (member, result) in peers.into_iter().zip(results) {
-        let peer = &member.announcement.node;
-        let Err(Unconfirmed { mut error, is_refused }) = result else {
-            purged.confirmed.push(peer.clone());
-            continue;
+        let regions = tenant.permitted_regions();
+        let mut purged = Purged::default();
+        if regions.contains(snapshot.here.region) {
+            orders.current.apply(purger);
+            purged.confirmed.push(purger.peers.node.clone());
+        }
+        let fleet = &snapshot.policy.fleet;
+        let digest = snapshot.policy.digest.to_string();
+        let may_store = |member: &Member| {
+            let announcement = &member.announcement;
+            let is_permitted =
+                fleet.region_by_name(&announcement.region).is_some_and(|region| regions.contains(region));
+            let has_other_documents = member.alive && announcement.policy_digest != digest;
+            announcement.node != purger.peers.node
+                && member.state() != MemberState::Left
+                && (member.alive || !fleet.revoked.contains(&announcement.node))
+                && announcement.document_format >= Cache::DOCUMENT_FORMAT
+                && (is_permitted || has_other_documents)
         };
-        if !member.alive {
-            error = format!("{error}; if it is gone for good, run `graticule forget {peer}`");
+        let view = Arc::clone(&purger.peers.view.borrow());
+        let serving = tenant.served_in().iter().filter_map(|region| Some(fleet.region(region)?.name.clone()));
+        let is_known = |region: &RegionName| {
+            *region == purger.peers.region
+                || view.members.values().any(|member| member.announcement.region == *region)
+        };
+        purged.unknown_regions = serving.filter(|region| !is_known(region)).collect();
+        let departed = purger.peers.departed().into_iter();
+        let peers: BTreeMap<_, _> = view.members.iter().filter(|(_, member)| may_store(member)).collect();
+        let audience = Audience::Nodes(peers.keys().copied().cloned().collect());
+        let send = |node: NodeName| {
+            let order = orders.to(peers[&node]);
+            async move { order.send(purger, &node).await }
+        };
+        let answers = purger.peers.ask_all(audience, Pace::AllAtOnce, Deadline::PerCall, send).await;
+        purged.confirmed.extend(answers.replies.into_iter().map(|(node, ())| node));
+        let mut absent = Vec::new();
+        for (peer, failure) in &answers.missing {
+            let member = peers[peer];
+            let mut error = failure.to_string();
+            if !member.alive {
+                error = format!("{error}; if it is gone for good, run `graticule forget {peer}`");
+            }
+            if order::is_token_rejected(failure) {
+                purger.retries.add(peer, orders.to(member).clone(), expires);
+            } else {
+                absent.push(member);
+            }
+            purged.unconfirmed.push(UnconfirmedPurge { node: peer.clone(), error });
         }
-        if is_refused {
-            state.purge_retries.add(peer, orders.to(member).clone(), expires);
-        } else {
-            absent.push(member);
+        if !absent.is_empty() {
+            let witnesses = witnesses(purger, &view, &purged);
+            missed::keep(purger, orders.missed_by(purger, &absent, expires), &witnesses).await;
         }
-        purged.unconfirmed.push(UnconfirmedPurge { node: peer.clone(), error });
-    }
-    if !absent.is_empty() {
-        let witnesses = witnesses(state, &view, &purged);
-        missed::keep(state, orders.missed_by(state, &absent, expires), &witnesses).await;
-    }
-    purged.confirmed.sort();
-    let is_permitted = |region| fleet.region_by_name(&region).is_some_and(|region| regions.contains(region));
-    purged.left_nodes = departed.filter_map(|left| is_permitted(left.region).then_some(left.node)).collect();
-    tracing::info!(tenant = %id, confirmed = purged.confirmed.len(), unconfirmed = purged.unconfirmed.len(), "purged the cache");
-    Ok(purged)
+        purged.confirmed.sort();
+        let is_permitted =
+            |region| fleet.region_by_name(&region).is_some_and(|region| regions.contains(region));
+        purged.left_nodes =
+            departed.filter_map(|left| is_permitted(left.region).then_some(left.node)).collect();
+        tracing::info!(tenant = %id, confirmed = purged.confirmed.len(), unconfirmed = purged.unconfirmed.len(), "purged the cache");
+        Ok(purged)
+    })
 }
 
 impl Orders {
@@ -162,12 +200,12 @@ impl Orders {
     }
 
     /// Returns a record for each release of the absent nodes.
-    fn missed_by(&self, state: &AdminState, absent: &[&Member], expires: Moment) -> Vec<MissedPurge> {
+    fn missed_by(&self, purger: &Purger, absent: &[&Member], expires: Moment) -> Vec<MissedPurge> {
         let record = |order: &Order, is_earlier: bool| {
             let members = absent.iter().filter(|member| is_of_earlier_release(member) == is_earlier);
             let nodes: BTreeSet<_> = members.map(|member| member.announcement.node.clone()).collect();
             (!nodes.is_empty()).then(|| MissedPurge {
-                id: state.world.random.generator().random(),
+                id: purger.world.random.generator().random(),
                 tenant: Some(order.tenant.clone()),
                 purge: order.purge.to_string().into(),
                 nodes,
@@ -184,11 +222,11 @@ fn is_of_earlier_release(member: &Member) -> bool {
 }
 
 /// Returns the peers that keep a purge for the absent nodes too: those that have confirmed it, or have a tunnel.
-fn witnesses(state: &AdminState, view: &View, purged: &Purged) -> Vec<NodeName> {
-    let tunnels = Arc::clone(&state.tunnels.borrow());
+fn witnesses(purger: &Purger, view: &View, purged: &Purged) -> Vec<NodeName> {
+    let tunnels = Arc::clone(&purger.peers.tunnels.borrow());
     let connected = tunnels.iter().filter(|tunnel| tunnel.reason.is_none()).map(|tunnel| &tunnel.node);
     let mut nodes: BTreeSet<_> = connected.chain(&purged.confirmed).collect();
-    nodes.remove(&state.node);
+    nodes.remove(&purger.peers.node);
     for unconfirmed in &purged.unconfirmed {
         nodes.remove(&unconfirmed.node);
     }
@@ -229,7 +267,8 @@ fn check_host(tenant: &Tenant, host: &str) -> Result<(), Problem> {
     }
 }
 
-fn invalid(detail: &str) -> Problem {
+/// Returns the error for a purge that cannot be read.
+pub fn invalid(detail: &str) -> Problem {
     problem(400, "bad-purge", "Invalid purge", detail.to_owned())
 }
 

@@ -8,19 +8,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
 use graticule_node_cache_core::{MissedPurge, MissedPurges};
+use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
 use graticule_node_control::state_file::StateFile;
-use graticule_node_mesh::framing::AdminCall;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_shared::Moment;
 use rand::RngExt;
 use tokio::sync::Notify;
 
-use super::order::call;
-use crate::AdminState;
+use crate::Purger;
+use crate::calls::CopyRecord;
 
 #[derive(Debug)]
-pub struct MissedPurgeStore {
+pub(super) struct MissedPurgeStore {
     table: Mutex<MissedPurges>,
     pub(super) added: Notify,
     file: StateFile,
@@ -33,7 +33,7 @@ pub struct MissedPurgeStore {
 
 impl MissedPurgeStore {
     /// Reads the file in the directory `data`. `has_kept_data` says whether the node has run with that directory before.
-    pub fn open(world: &World, data: &Path, threads: Threads, has_kept_data: bool) -> Self {
+    pub(super) fn open(world: &World, data: &Path, threads: Threads, has_kept_data: bool) -> Self {
         let now = world.clock.now();
         let path = data.join(FILE);
         let text = match world.disk.read(&path, MissedPurges::BYTES_MAX) {
@@ -87,44 +87,33 @@ impl MissedPurgeStore {
 
 /// Keeps purges that nodes have missed, and returns when they are durable and `witnesses` have copied them. A node that
 /// returns then gets them from the first peer that it meets.
-pub(super) async fn keep(state: &AdminState, purges: Vec<MissedPurge>, witnesses: &[NodeName]) {
-    let mut calls = Vec::new();
+pub(super) async fn keep(purger: &Purger, purges: Vec<MissedPurge>, witnesses: &[NodeName]) {
+    let mut copying = Vec::new();
     for purge in purges {
-        let token = purge.token.as_deref().map(str::to_owned);
-        let path = |id| format!("{PREFIX}copy/{}/{id:x}", state.node);
-        calls.extend(
-            add(state, purge).into_iter().map(|id| AdminCall { path: path(id), token: token.clone() }),
+        let token = purge.token.clone();
+        copying.extend(
+            add(purger, purge).into_iter().map(|id| have_copied(purger, id, token.clone(), witnesses)),
         );
     }
-    let mut copying = Vec::new();
-    for witness in witnesses {
-        for one in &calls {
-            copying.push(call(state, witness, one.clone()));
-        }
-    }
     // Either of the two is enough, and neither can be made up for here.
-    let _ = tokio::join!(state.missed_purges.save(), join_all(copying));
+    let _ = tokio::join!(purger.missed_purges.save(), join_all(copying));
 }
 
-/// Returns the call that asks a peer for what this node has missed.
-pub(super) fn question(state: &AdminState) -> AdminCall {
-    AdminCall { path: format!("{PREFIX}of/{}", state.node), token: None }
+async fn have_copied(purger: &Purger, id: u64, token: Option<Arc<str>>, witnesses: &[NodeName]) {
+    let call = &CopyRecord { holder: purger.peers.node.clone(), id };
+    let token = token.as_deref();
+    let ask = |node: NodeName| async move { purger.peers.ask(&node, call, token).await };
+    purger.peers.ask_all(Audience::Nodes(witnesses.to_vec()), Pace::AllAtOnce, Deadline::PerCall, ask).await;
 }
 
-/// Returns the call that makes a peer ask this node.
-pub(super) fn reminder(state: &AdminState) -> AdminCall {
-    AdminCall { path: format!("{PREFIX}ask/{}", state.node), token: None }
-}
-
-pub(super) fn add(state: &AdminState, purge: MissedPurge) -> Vec<u64> {
-    let store = &state.missed_purges;
+pub(super) fn add(purger: &Purger, purge: MissedPurge) -> Vec<u64> {
+    let store = &purger.missed_purges;
     let mut table = store.table();
-    let ids = table.add(purge, || state.world.random.generator().random());
-    state.shared.cache.missed_purges.store(table.pending(), Ordering::Relaxed);
+    let ids = table.add(purge, || purger.world.random.generator().random());
+    purger.shared.cache.missed_purges.store(table.pending(), Ordering::Relaxed);
     store.added.notify_one();
     ids
 }
 
 /// The name of the file in the data directory.
 const FILE: &str = "purges";
-pub(super) const PREFIX: &str = "/v1/missed-purges/";

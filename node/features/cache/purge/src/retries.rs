@@ -9,16 +9,17 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
 use graticule_node_cache_core::Purge;
+use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
-use super::order::Order;
-use crate::AdminState;
+use crate::Purger;
+use crate::order::Order;
 
 /// The purges that nodes have refused.
 #[derive(Default)]
-pub struct PurgeRetries {
+pub(super) struct PurgeRetries {
     queues: Mutex<BTreeMap<NodeName, Queue>>,
     added: Notify,
 }
@@ -69,13 +70,13 @@ impl Queue {
 }
 
 /// Never ends.
-pub(super) async fn retry(state: &AdminState) {
-    let retries = &state.purge_retries;
+pub(super) async fn retry(purger: &Purger) {
+    let retries = &purger.retries;
     loop {
         let nodes: Vec<_> = {
             let mut queues = retries.queues();
             queues.retain(|_, queue| !queue.0.is_empty());
-            state
+            purger
                 .shared
                 .cache
                 .pending_purges
@@ -86,16 +87,20 @@ pub(super) async fn retry(state: &AdminState) {
             retries.added.notified().await;
         } else {
             tokio::time::sleep(RETRY_INTERVAL).await;
-            join_all(nodes.iter().map(|node| retry_at(state, node))).await;
+            let retry = |node| async move {
+                retry_at(purger, &node).await;
+                Ok(())
+            };
+            purger.peers.ask_all(Audience::Nodes(nodes), Pace::AllAtOnce, Deadline::PerCall, retry).await;
         }
     }
 }
 
 /// Sends batches until one has a failure. Failed purges go to the end, so that one with a rejected token blocks no other.
-async fn retry_at(state: &AdminState, node: &NodeName) {
+async fn retry_at(purger: &Purger, node: &NodeName) {
     loop {
         let batch: Vec<_> = {
-            let mut queues = state.purge_retries.queues();
+            let mut queues = purger.retries.queues();
             let queue = &mut queues.entry(node.clone()).or_default().0;
             queue.drain(..queue.len().min(BATCH_PURGES_MAX)).collect()
         };
@@ -103,12 +108,12 @@ async fn retry_at(state: &AdminState, node: &NodeName) {
         let sending = batch.into_iter().map(|pending| async move {
             // A restart may have preceded the purge without this node knowing, so the new run gets it too.
             let is_settled =
-                state.clock.now() >= pending.expires || pending.order.send(state, node).await.is_ok();
+                purger.world.clock.now() >= pending.expires || pending.order.send(purger, node).await.is_ok();
             (!is_settled).then_some(pending)
         });
         let failed: Vec<_> = join_all(sending).await.into_iter().flatten().collect();
         if is_last || !failed.is_empty() {
-            return state.purge_retries.queues().entry(node.clone()).or_default().0.extend(failed);
+            return purger.retries.queues().entry(node.clone()).or_default().0.extend(failed);
         }
     }
 }

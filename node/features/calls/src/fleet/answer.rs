@@ -1,28 +1,30 @@
 //! Answers a question about a tenant's calls from this node's files, if its own documents permit the region that asks.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_api::Problem;
-use graticule_node_calls::CallLog;
 use graticule_node_calls_core::{Found, Owner, Report, Search, UsageQuery};
-use graticule_node_mesh::framing::{ADMIN_BODY_BYTES_MAX, AdminAnswer};
+use graticule_node_control::peer_calls::{Access, CallRefusal, CallRouter, LargeJson, PeerCall};
+use graticule_node_control::problems::{bad_query, panicked, problem};
+use graticule_node_control::regional::is_permitted;
+use graticule_node_mesh::framing::ADMIN_BODY_BYTES_MAX;
 use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::problems::{bad_query, for_peer, panicked};
-use crate::regional::{regional_path, split_regional};
-use crate::{AdminState, problem};
+use super::FleetCalls;
+use crate::CallLog;
 
 /// What a node can be asked for.
 pub(super) trait Question: Serialize + DeserializeOwned + Send + 'static {
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 
-    /// What follows the tenant's id in the path between nodes, before the [`Inquiry`] in JSON.
-    const PATH: &'static str;
+    /// The path between nodes, before the [`Inquiry`] in JSON.
+    const PREFIX: &'static str;
 
     fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Self::Answer>> + Send;
 }
@@ -44,7 +46,7 @@ pub(super) struct Inquiry<Q> {
 impl Question for Search {
     type Answer = Found;
 
-    const PATH: &'static str = "calls/search/";
+    const PREFIX: &'static str = "/v1/regional/*/calls/search/";
 
     fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Found>> + Send {
         log.search(owner, self)
@@ -54,61 +56,73 @@ impl Question for Search {
 impl Question for UsageQuery {
     type Answer = Report;
 
-    const PATH: &'static str = "calls/totals/";
+    const PREFIX: &'static str = "/v1/regional/*/calls/totals/";
 
     fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Report>> + Send {
         log.report(owner, self)
     }
 }
 
-/// Responds if the call of another node is an [`Inquiry`].
-pub(crate) async fn answer_peer(state: &AdminState, path: &str) -> Option<AdminAnswer> {
-    let (id, rest) = split_regional(path)?;
-    let body = if let Some(json) = rest.strip_prefix(Search::PATH) {
-        Box::pin(answer_in_json::<Search>(state, &id, json)).await
-    } else {
-        Box::pin(answer_in_json::<UsageQuery>(state, &id, rest.strip_prefix(UsageQuery::PATH)?)).await
-    };
-    Some(
-        body.map_or_else(|problem| for_peer(&problem), |body| AdminAnswer { status: 200, body: body.into() }),
-    )
+/// An inquiry about a tenant, as a call to another node.
+pub(super) struct InquiryCall<Q> {
+    pub(super) tenant: TenantId,
+    pub(super) inquiry: Inquiry<Q>,
 }
 
-async fn answer_in_json<Q: Question>(
-    state: &AdminState,
-    id: &TenantId,
-    json: &str,
-) -> Result<Vec<u8>, Problem> {
-    let inquiry: Inquiry<Q> =
-        serde_json::from_str(json).map_err(|_| bad_query("it cannot read the question"))?;
-    let answer = inquiry.answer(state, id).await?;
-    let encoding = state.background.run(move || serde_json::to_vec(&answer).unwrap_or_default());
-    let body = encoding.await.ok_or_else(panicked)?;
-    if body.len() > ADMIN_BODY_BYTES_MAX {
-        return Err(unavailable("it has more totals than it can report; select fewer days"));
+impl<Q: Question> PeerCall for InquiryCall<Q> {
+    type Reply = LargeJson<Q::Answer>;
+    const PREFIX: &'static str = Q::PREFIX;
+
+    fn access(&self) -> Access {
+        Access::RegionsOf(self.tenant.clone())
     }
-    Ok(body)
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.tenant, serde_json::to_string(&self.inquiry).unwrap_or_default())
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenant, json) = arguments.split_once('/')?;
+        Some(Self { tenant: tenant.parse().ok()?, inquiry: serde_json::from_str(json).ok()? })
+    }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Err(bad_query("it cannot read the question").into()))
+    }
+}
+
+pub fn add_calls(router: &mut CallRouter, fleet_calls: &Arc<FleetCalls>) {
+    router.add(fleet_calls, answer_peer::<Search>);
+    router.add(fleet_calls, answer_peer::<UsageQuery>);
+}
+
+async fn answer_peer<Q: Question>(
+    fleet_calls: &Arc<FleetCalls>,
+    call: InquiryCall<Q>,
+) -> Result<LargeJson<Q::Answer>, CallRefusal> {
+    let answer = call.inquiry.answer(fleet_calls, &call.tenant).await?;
+    let json = fleet_calls.background.run(move || LargeJson::encode(&answer)).await.ok_or_else(panicked)?;
+    if json.as_bytes().len() > ADMIN_BODY_BYTES_MAX {
+        return Err(unavailable("it has more totals than it can report; select fewer days").into());
+    }
+    Ok(json)
 }
 
 impl<Q: Question> Inquiry<Q> {
-    pub(super) fn new(state: &AdminState, tenant: &Tenant, question: Q) -> Self {
+    pub(super) fn new(fleet_calls: &FleetCalls, tenant: &Tenant, question: Q) -> Self {
         Self {
             life: tenant.is_life_written.then(|| tenant.life.to_string()),
             since_version: tenant.succession.map_or(0, |succession| succession.since_version.0),
             version: tenant.version.0,
-            region: state.region.clone(),
+            region: fleet_calls.peers.region.clone(),
             question,
         }
     }
 
-    pub(super) fn path(&self, id: &TenantId) -> String {
-        regional_path(id, &format!("{}{}", Q::PATH, serde_json::to_string(self).unwrap_or_default()))
-    }
-
     /// The detail of an error continues a sentence about this node.
-    pub(super) async fn answer(self, state: &AdminState, id: &TenantId) -> Result<Q::Answer, Problem> {
-        let owner = self.owner(&state.shared.snapshot().policy, id)?;
-        let log = state.calls.as_ref().filter(|log| log.is_recording());
+    pub(super) async fn answer(self, fleet_calls: &FleetCalls, id: &TenantId) -> Result<Q::Answer, Problem> {
+        let owner = self.owner(&fleet_calls.shared.snapshot().policy, id)?;
+        let log = fleet_calls.log.as_ref().filter(|log| log.is_recording());
         let log =
             log.ok_or_else(|| unavailable("it does not record calls; add `[calls]` to its node.toml"))?;
         match timeout(ANSWER_TIME_MAX, self.question.put(log, owner)).await {
@@ -126,16 +140,11 @@ impl<Q: Question> Inquiry<Q> {
             }
         });
         let tenant = tenant.ok_or_else(|| unavailable("it does not have this tenant"))?;
-        if !may_have_calls(policy, tenant, &self.region) {
+        if !is_permitted(policy, tenant, &self.region) {
             return Err(unavailable(&format!("its documents do not permit the portal in {}", self.region)));
         }
         Ok(Owner::of(tenant))
     }
-}
-
-/// Returns whether a region may have all calls of a tenant. No region may have those of one without a portal.
-pub(super) fn may_have_calls(policy: &Policy, tenant: &Tenant, region: &RegionName) -> bool {
-    policy.fleet.region_by_name(region).is_some_and(|region| tenant.portal_regions().contains(region))
 }
 
 fn unavailable(detail: &str) -> Problem {
@@ -147,13 +156,11 @@ const ANSWER_TIME_MAX: Duration = Duration::from_millis(2_800);
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
+    use graticule_node_calls_core::{Days, Filter};
     use graticule_node_policy::document::testing::{loaded, tenant};
     use graticule_node_policy::policy::{DocumentVersion, Succession};
 
     use super::*;
-    use crate::calls::{Days, Filter};
 
     fn policy(rules: &str) -> Policy {
         loaded(&[tenant("a", &format!("allow = ['any']\n{rules}"))]).policy

@@ -6,20 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_api::Problem;
-use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{ANSWER_DELAY_MAX, CallRefusal, CallRouter};
 use graticule_node_evidence_core::{Period, Subject};
-use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_runtime::task;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::inquiry::{Inquiry, MORE, PENDING, PageCall};
-use super::{busy, enabled, not_provided, refuse_erased, unavailable};
-use crate::AdminState;
-use crate::confirmation::ANSWER_DELAY_MAX;
-use crate::problems::{bad_query, for_peer};
+use super::inquiry::{Inquiry, Page, PageCall};
+use super::{Evidence, busy, not_provided, refuse_erased, unavailable};
 
 /// The answers that other nodes have not fetched completely.
 #[derive(Debug, Default)]
@@ -28,18 +24,18 @@ pub(super) struct Transfers(Mutex<BTreeMap<TransferId, PendingAnswer>>);
 type TransferId = (u64, Inquiry);
 type PendingAnswer = watch::Receiver<Option<Result<Bytes, Problem>>>;
 
-/// Responds to a call for which [`is_peer_call`](super::is_peer_call) holds.
-pub(crate) async fn answer_peer(state: &Arc<AdminState>, call: &AdminCall) -> AdminAnswer {
-    page(state, call).await.unwrap_or_else(|problem| for_peer(&problem))
+/// Lets other nodes fetch the answers of this one.
+pub fn add_calls(router: &mut CallRouter, evidence: &Arc<Evidence>) {
+    router.add(evidence, page);
 }
 
 /// Returns this node's answer in JSON. It is empty if the node has begun to record only after the period.
-pub(super) async fn here(state: &AdminState, inquiry: &Inquiry) -> Result<Bytes, Problem> {
-    let recorder = &enabled(state)?.recorder;
+pub(super) async fn here(evidence: &Evidence, inquiry: &Inquiry) -> Result<Bytes, Problem> {
+    let recorder = evidence.recorder()?;
     let (Inquiry::Head { to_s } | Inquiry::Part { to_s, .. }) = *inquiry;
     if let Inquiry::Part { tenant, life, .. } = inquiry {
-        refuse_erased(state, tenant, life)?;
-        refuse_other_name(state, tenant, life)?;
+        refuse_erased(evidence, tenant, life)?;
+        refuse_other_name(evidence, tenant, life)?;
     }
     // After a failure, which is logged, the earlier records still count. The rest is a gap.
     drop(recorder.sign_until(to_s).await);
@@ -56,45 +52,32 @@ pub(super) async fn here(state: &AdminState, inquiry: &Inquiry) -> Result<Bytes,
     }
 }
 
-async fn page(state: &Arc<AdminState>, call: &AdminCall) -> Result<AdminAnswer, Problem> {
-    let PageCall { transfer, offset, inquiry } =
-        PageCall::parse(&call.path).ok_or_else(|| bad_query("invalid call for evidence"))?;
-    authorize(state, call.token.as_deref(), &inquiry)?;
-    let transfers = &enabled(state)?.transfers;
+async fn page(evidence: &Arc<Evidence>, call: PageCall) -> Result<Page, CallRefusal> {
+    let PageCall { transfer, offset, inquiry } = call;
+    evidence.recorder()?;
+    let transfers = &evidence.transfers;
     let id = (transfer, inquiry);
-    let mut pending = transfers.find_or_begin(state, &id, offset)?;
+    let mut pending = transfers.find_or_begin(evidence, &id, offset)?;
     let waiting = async { pending.wait_for(Option::is_some).await.ok().and_then(|answer| answer.clone()) };
     let Ok(answer) = timeout(ANSWER_DELAY_MAX, waiting).await else {
-        return Ok(AdminAnswer { status: PENDING, body: Bytes::new() });
+        return Ok(Page::Pending);
     };
     let answer = answer.unwrap_or_else(|| Err(not_provided(EXPIRED)));
     let end = offset.saturating_add(PAGE_BYTES_MAX);
     if let Ok(bytes) = &answer
         && end < bytes.len()
     {
-        return Ok(AdminAnswer { status: MORE, body: bytes.slice(offset..end) });
+        return Ok(Page::More(bytes.slice(offset..end)));
     }
     transfers.table().remove(&id);
-    answer.map(|bytes| AdminAnswer { status: 200, body: bytes.slice(offset.min(bytes.len())..) })
-}
-
-/// The node that serves a portal has no token, and has checked that one of the tenant's admins asks.
-fn authorize(state: &AdminState, token: Option<&str>, inquiry: &Inquiry) -> Result<(), Problem> {
-    let Inquiry::Part { tenant, life, .. } = inquiry else {
-        return state.access.check(token, AdminRole::Viewer);
-    };
-    let policy = &state.shared.snapshot().policy;
-    let current = policy.tenant_in_life(tenant, life).and_then(|index| policy.tenant(index));
-    if token.is_none() && current.is_some_and(|tenant| tenant.portal.is_some()) {
-        return Ok(());
-    }
-    state.access.check_reader(token, tenant)
+    let bytes = answer?;
+    Ok(Page::Last(bytes.slice(offset.min(bytes.len())..)))
 }
 
 /// Nodes can have different names for a life that no document names. Under the other's, this one would prove that it has
 /// seen nothing.
-fn refuse_other_name(state: &AdminState, id: &TenantId, life: &Life) -> Result<(), Problem> {
-    let policy = &state.shared.snapshot().policy;
+fn refuse_other_name(evidence: &Evidence, id: &TenantId, life: &Life) -> Result<(), Problem> {
+    let policy = &evidence.shared.snapshot().policy;
     match policy.tenant_by_id(id).and_then(|index| policy.tenant(index)) {
         Some(tenant) if !tenant.is_life_written && tenant.life != *life => Err(not_provided(&format!(
             "it knows a tenant with this id by another life, `{}`; ask for that one, or if both are the same, name the \
@@ -112,7 +95,7 @@ fn encode(value: Option<impl Serialize>) -> Option<Bytes> {
 impl Transfers {
     fn find_or_begin(
         self: &Arc<Self>,
-        state: &Arc<AdminState>,
+        evidence: &Arc<Evidence>,
         id: &TransferId,
         offset: usize,
     ) -> Result<PendingAnswer, Problem> {
@@ -129,11 +112,11 @@ impl Transfers {
         let (sender, pending) = watch::channel(None);
         table.insert(id.clone(), pending.clone());
         let transfers = Arc::clone(self);
-        let state = Arc::clone(state);
+        let evidence = Arc::clone(evidence);
         let id = id.clone();
         task::spawn_detached("evidence transfer", async move {
             let providing = async {
-                sender.send_replace(Some(here(&state, &id.1).await));
+                sender.send_replace(Some(here(&evidence, &id.1).await));
                 sender.closed().await;
             };
             if timeout(TRANSFER_TIME_MAX, providing).await.is_err() {

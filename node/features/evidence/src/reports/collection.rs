@@ -1,28 +1,26 @@
 //! Asks all nodes for their answers to one inquiry.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
-use graticule_node_api::Problem;
+use graticule_node_control::peer_calls::{
+    Absent, Answers, Audience, CallError, CallRefusal, Deadline, LargeJson, Pace,
+};
 use graticule_node_evidence_core::{Missing, Part, Report};
-use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::sleep;
 
+use super::Evidence;
 use super::answers::{TRANSFER_TIME_MAX, here};
-use super::inquiry::{Inquiry, MORE, PENDING, PageCall};
-use crate::{AdminState, confirmation, remote};
+use super::inquiry::{Inquiry, Page, PageCall};
 
 /// For each known node, the pages of its answer, or why there is none.
-pub(super) struct Collected(Vec<(NodeName, Result<Vec<Bytes>, String>)>);
+pub(super) struct Collected(Answers<Vec<Bytes>>);
 
 struct Collection<'a> {
-    state: &'a AdminState,
+    evidence: &'a Evidence,
     inquiry: &'a Inquiry,
     token: Option<&'a str>,
     transfer: u64,
@@ -30,61 +28,48 @@ struct Collection<'a> {
     bytes: AtomicUsize,
 }
 
-pub(super) async fn collect(state: &AdminState, inquiry: &Inquiry, token: Option<&str>) -> Collected {
-    let view = Arc::clone(&state.view.borrow());
-    let live: BTreeSet<_> =
-        view.live().map(|member| member.node.clone()).chain([state.node.clone()]).collect();
-    let dead = confirmation::dead_nodes(state).into_iter().map(|dead| (dead.node, Err(DEAD.to_owned())));
-    let left = confirmation::left_nodes(state).into_iter().map(|node| (node, Err(LEFT.to_owned())));
-    let mut answers: Vec<_> = dead.chain(left).collect();
-
-    let transfer = state.clock.now().as_micros();
-    let collection = &Collection { state, inquiry, token, transfer, bytes: AtomicUsize::new(0) };
-    let deadline = Instant::now() + TRANSFER_TIME_MAX;
-    let ask = |node: NodeName| async move {
-        let answer = timeout_at(deadline, collection.ask(&node)).await;
-        (node, answer.unwrap_or_else(|_| Err("it has not answered in time".to_owned())))
-    };
-    answers
-        .extend(stream::iter(live).map(ask).buffer_unordered(CONCURRENT_NODES_MAX).collect::<Vec<_>>().await);
-    answers.sort_by(|(one, _), (other, _)| one.cmp(other));
-    Collected(answers)
+pub(super) async fn collect(evidence: &Evidence, inquiry: &Inquiry, token: Option<&str>) -> Collected {
+    let transfer = evidence.clock.now().as_micros();
+    let collection = &Collection { evidence, inquiry, token, transfer, bytes: AtomicUsize::new(0) };
+    let audience = Audience::Fleet(Absent::NameDeadAndLeft);
+    let ask = |node: NodeName| async move { collection.ask(&node).await };
+    Collected(evidence.peers.ask_all(audience, Pace::Limited, Deadline::Total(TRANSFER_TIME_MAX), ask).await)
 }
 
 impl Collection<'_> {
-    async fn ask(&self, node: &NodeName) -> Result<Vec<Bytes>, String> {
-        if *node == self.state.node {
-            let answer = here(self.state, self.inquiry).await.map_err(|problem| problem.detail)?;
+    async fn ask(&self, node: &NodeName) -> Result<Vec<Bytes>, CallError> {
+        if *node == self.evidence.peers.node {
+            let answer = here(self.evidence, self.inquiry).await?;
             self.count(0, &answer)?;
             return Ok(vec![answer]);
         }
         let mut pages = Vec::new();
         let mut call = PageCall { transfer: self.transfer, offset: 0, inquiry: self.inquiry.clone() };
         loop {
-            let asking = AdminCall { path: call.to_string(), token: self.token.map(str::to_owned) };
-            let AdminAnswer { status, body } = remote::ask(self.state, node, asking).await?;
-            match status {
-                PENDING | BUSY => sleep(RETRY_PAUSE).await,
-                200 | MORE => {
-                    self.count(call.offset, &body)?;
-                    call.offset += body.len();
-                    let is_last = status != MORE || body.is_empty();
-                    pages.push(body);
-                    if is_last {
-                        return Ok(pages);
-                    }
+            let (is_last, body) = match self.evidence.peers.ask(node, &call, self.token).await {
+                Ok(Page::More(body)) => (body.is_empty(), body),
+                Ok(Page::Last(body)) => (true, body),
+                Err(error) if error.status() != Some(BUSY) => return Err(error),
+                Ok(Page::Pending) | Err(_) => {
+                    sleep(RETRY_PAUSE).await;
+                    continue;
                 }
-                _ => return Err(refusal(status, &body)),
+            };
+            self.count(call.offset, &body)?;
+            call.offset += body.len();
+            pages.push(body);
+            if is_last {
+                return Ok(pages);
             }
         }
     }
 
     /// Counts a page that follows `offset` bytes of the same answer.
-    fn count(&self, offset: usize, page: &[u8]) -> Result<(), String> {
+    fn count(&self, offset: usize, page: &[u8]) -> Result<(), CallError> {
         let total = self.bytes.fetch_add(page.len(), Ordering::Relaxed) + page.len();
         if offset + page.len() > Part::BYTES_MAX || total > ANSWERS_BYTES_MAX {
             self.bytes.fetch_sub(offset + page.len(), Ordering::Relaxed);
-            return Err("its records exceed the size of a report".to_owned());
+            return Err(CallError::Unable("its records exceed the size of a report".to_owned()));
         }
         Ok(())
     }
@@ -93,30 +78,29 @@ impl Collection<'_> {
 impl Collected {
     /// Returns the answers, and the nodes without one. This takes a while.
     pub(super) fn parse<T: DeserializeOwned>(self) -> (Vec<T>, Vec<Missing>) {
-        let mut answers = Vec::new();
-        let mut missing = Vec::new();
-        for (node, pages) in self.0 {
-            let parsed = pages.and_then(|pages| {
-                let json = pages.concat();
-                let parsed = (!json.is_empty()).then(|| serde_json::from_slice::<T>(&json)).transpose();
-                parsed.map_err(|_| "its answer cannot be read".to_owned())
-            });
-            match parsed {
-                Ok(answer) => answers.extend(answer),
-                Err(reason) => missing.push(Missing { node: node.to_string(), reason }),
-            }
-        }
-        (answers, missing)
+        let Answers { replies, missing } = self.0.and_then(|pages| {
+            let json = pages.concat();
+            (!json.is_empty()).then(|| LargeJson::<T>::from_encoded(json).parse()).transpose()
+        });
+        let missing =
+            missing.iter().map(|(node, error)| Missing { node: node.to_string(), reason: reason(error) });
+        (replies.into_iter().filter_map(|(_, reply)| reply).collect(), missing.collect())
     }
 }
 
-fn refusal(status: u16, body: &[u8]) -> String {
-    match serde_json::from_slice::<Problem>(body) {
-        // Earlier releases read every unknown path as a bad query of another call.
-        Ok(problem) if status != 400 && problem.r#type != Problem::UNKNOWN_PATH => {
+fn reason(error: &CallError) -> String {
+    match (error, error.status()) {
+        (CallError::Refused(CallRefusal::Problem(problem)), _) if !error.is_unsupported() => {
             problem.detail.chars().take(REASON_CHARS_MAX).collect()
         }
-        _ => format!("it has answered with status {status}; releases before 0.4.0 record no evidence"),
+        (_, Some(status)) => {
+            format!("it has answered with status {status}; releases before 0.4.0 record no evidence")
+        }
+        (CallError::Dead, _) => DEAD.to_owned(),
+        (CallError::Left, _) => LEFT.to_owned(),
+        (CallError::Late(_), _) => "it has not answered in time".to_owned(),
+        (CallError::Malformed(_), _) => "its answer cannot be read".to_owned(),
+        _ => error.to_string(),
     }
 }
 
@@ -124,7 +108,6 @@ const DEAD: &str = "it is down or cut off";
 const LEFT: &str = "it has left the mesh; `graticule evidence report --data` reads its directory";
 const BUSY: u16 = 429;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-const CONCURRENT_NODES_MAX: usize = 16;
 /// Leaves room for the names of missing nodes.
 const ANSWERS_BYTES_MAX: usize = Report::BYTES_MAX - (4 << 20);
 const REASON_CHARS_MAX: usize = 200;

@@ -1,7 +1,10 @@
-//! What one node asks another for, as the path of a call.
+//! What one node asks another for, and the pages of the answer.
 
-use std::fmt;
-
+use bytes::Bytes;
+use graticule_node_config::config::AdminRole;
+use graticule_node_control::peer_calls::{Access, CallError, CallRefusal, PeerCall, Reply, body_of};
+use graticule_node_control::problems::bad_query;
+use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::policy::{Life, TenantId};
 
 /// Times are seconds since 1970. A node first signs a record if its chain ends before `to_s`.
@@ -22,14 +25,36 @@ pub(super) struct PageCall {
     pub(super) inquiry: Inquiry,
 }
 
-/// Returns whether the call of another node is one for evidence. The node that answers it checks its token.
-pub(crate) fn is_peer_call(path: &str) -> bool {
-    path.starts_with(PATH)
+pub(super) enum Page {
+    Pending,
+    More(Bytes),
+    Last(Bytes),
 }
 
-impl PageCall {
-    pub(super) fn parse(path: &str) -> Option<Self> {
-        let segments: Vec<_> = path.strip_prefix(PATH)?.splitn(7, '/').collect();
+impl PeerCall for PageCall {
+    type Reply = Page;
+    const PREFIX: &'static str = "/v1/node-evidence/";
+    const FORWARDER_CHECKS_TOKEN: bool = false;
+
+    fn access(&self) -> Access {
+        match &self.inquiry {
+            Inquiry::Head { .. } => Access::Role(AdminRole::Viewer),
+            Inquiry::Part { tenant, life, .. } => Access::ReaderOrPortal(tenant.clone(), life.clone()),
+        }
+    }
+
+    fn encode(&self) -> String {
+        let Self { transfer, offset, inquiry } = self;
+        match inquiry {
+            Inquiry::Head { to_s } => format!("{transfer}/{offset}/{to_s}"),
+            Inquiry::Part { tenant, life, from_s, to_s } => {
+                format!("{transfer}/{offset}/{to_s}/{from_s}/{tenant}/{life}")
+            }
+        }
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let segments: Vec<_> = arguments.splitn(7, '/').collect();
         let ([transfer, offset, to_s], rest) = segments.split_first_chunk()?;
         let to_s = to_s.parse().ok()?;
         let inquiry = match rest {
@@ -43,23 +68,34 @@ impl PageCall {
         };
         Some(Self { transfer: transfer.parse().ok()?, offset: offset.parse().ok()?, inquiry })
     }
+
+    fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
+        Some(Err(bad_query("invalid call for evidence").into()))
+    }
 }
 
-impl fmt::Display for PageCall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PATH}{}/{}/", self.transfer, self.offset)?;
-        match &self.inquiry {
-            Inquiry::Head { to_s } => write!(f, "{to_s}"),
-            Inquiry::Part { tenant, life, from_s, to_s } => write!(f, "{to_s}/{from_s}/{tenant}/{life}"),
+impl Reply for Page {
+    fn into_answer(self) -> AdminAnswer {
+        match self {
+            Self::Pending => AdminAnswer { status: PENDING, body: Bytes::new() },
+            Self::More(body) => AdminAnswer { status: MORE, body },
+            Self::Last(body) => AdminAnswer { status: 200, body },
+        }
+    }
+
+    fn from_answer(answer: AdminAnswer) -> Result<Self, CallError> {
+        match answer.status {
+            PENDING => Ok(Self::Pending),
+            MORE => Ok(Self::More(answer.body)),
+            _ => body_of(answer, 200).map(Self::Last),
         }
     }
 }
 
 /// The status of a page that others follow. The last one has 200, and is empty if the node has nothing to contribute.
-pub(super) const MORE: u16 = 206;
+const MORE: u16 = 206;
 /// The status of an answer that is not ready. The call is repeated.
-pub(super) const PENDING: u16 = 202;
-const PATH: &str = "/v1/node-evidence/";
+const PENDING: u16 = 202;
 const PERIOD_S_MAX: u64 = 31 * 86_400;
 
 #[cfg(test)]
@@ -71,7 +107,7 @@ mod tests {
         let part = |life| Inquiry::Part { tenant: "acme".parse().unwrap(), life, from_s: 5, to_s: 9 };
         for inquiry in [Inquiry::Head { to_s: 9 }, part(Life::UNNAMED), part("second".parse().unwrap())] {
             let call = PageCall { transfer: u64::MAX, offset: 7, inquiry };
-            assert_eq!(PageCall::parse(&call.to_string()), Some(call));
+            assert_eq!(PageCall::decode(&call.encode()), Some(call));
         }
     }
 
@@ -86,7 +122,7 @@ mod tests {
             "1/0/5/9/acme/first",
             "1/0/2678401/0/acme/first",
         ] {
-            assert_eq!(PageCall::parse(&format!("{PATH}{rest}")), None, "{rest}");
+            assert_eq!(PageCall::decode(rest), None, "{rest}");
         }
     }
 }

@@ -5,12 +5,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use graticule_node_api::Problem;
-use graticule_node_evidence::Asker;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::Mutex as Lane;
 use tokio::time::timeout;
 
 use super::busy;
+use crate::Asker;
 
 /// Operators and tenants each have one report in progress, so that tenants cannot hold up an audit. Each tenant has one
 /// place in the queue, so that it cannot hold up the others.

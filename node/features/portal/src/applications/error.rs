@@ -4,7 +4,7 @@ use graticule_node_editing::ApplicationError;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_portal_core::applications::{APPLICATIONS_PER_TEAM_MAX, Field, KEYS_PER_APPLICATION_MAX};
 
-use crate::tenants::PortalEditError;
+use crate::backend::PortalEditError;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, View};
+use graticule_node_control::regional::permits_all_data;
 use graticule_node_policy::document::{Canonical, DocumentFormat};
 use graticule_node_policy::policy::{Digest, Policy};
 use graticule_node_portal_core::keepers::{self, COPIES};
 use tokio::time::Instant;
 
-use super::store::{Files, Owner};
-use crate::AdminState;
-use crate::regional::permits_all_data;
+use super::store::{Files, NameStore, Owner};
 
 /// The live nodes that may have the names of a tenant.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ pub(super) struct Receipts {
 
 impl Candidates {
     /// Returns `None` if the tenant is not in force with this life. Its names then stay where they are until it is erased.
-    pub(super) fn of(state: &AdminState, policy: &Policy, view: &View, owner: &Owner) -> Option<Self> {
+    pub(super) fn of(store: &NameStore, policy: &Policy, view: &View, owner: &Owner) -> Option<Self> {
         let tenant = owner.find(policy)?;
         let mut nodes: Vec<_> = view
             .live()
@@ -66,9 +65,9 @@ impl Candidates {
             (node.node.as_str(), node.region.as_str())
         });
         let (keepers, spares) = nodes.split_at(count);
-        let role = if !permits_all_data(policy, tenant, &state.region) {
+        let role = if !permits_all_data(policy, tenant, &store.peers.region) {
             Role::Forbidden
-        } else if keepers.len() < COPIES || keepers.iter().any(|keeper| keeper.node == state.node) {
+        } else if keepers.len() < COPIES || keepers.iter().any(|keeper| keeper.node == store.peers.node) {
             Role::Keeper
         } else {
             Role::Permitted
@@ -78,7 +77,7 @@ impl Candidates {
             .map(|keeper| Canonical::default().text(keeper.node.as_str()).number(keeper.generation.0));
         let identity = Canonical::default().list(runs).digest();
         let [keepers, spares] = [keepers, spares].map(|nodes| {
-            let others = nodes.iter().filter(|other| other.node != state.node);
+            let others = nodes.iter().filter(|other| other.node != store.peers.node);
             others.take(SPARES_MAX).map(|other| other.node.clone()).collect()
         });
         Some(Self { role, keepers, spares, identity })
@@ -100,14 +99,14 @@ impl Placement {
 impl Files<'_> {
     pub(super) fn placement(&self, owner: &Owner, policy: &Policy, view: &View) -> Option<Placement> {
         let slot = self.slots.get(owner)?;
-        let candidates = Candidates::of(self.state, policy, view, owner)?;
+        let candidates = Candidates::of(self.store, policy, view, owner)?;
         Some(Placement { owner: owner.clone(), digest: slot.digest, candidates, pins: slot.pins })
     }
 
     /// Returns the files that a keeper may lack, or that this node should not keep. Those that keep failing come last.
     pub(super) fn unsettled(&self) -> Vec<Placement> {
-        let policy = Arc::clone(&self.state.shared.snapshot().policy);
-        let view = Arc::clone(&self.state.view.borrow());
+        let policy = Arc::clone(&self.store.shared.snapshot().policy);
+        let view = Arc::clone(&self.store.peers.view.borrow());
         let mut found = Vec::new();
         for (owner, slot) in &*self.slots {
             if let Some(placement) = self.placement(owner, &policy, &view)

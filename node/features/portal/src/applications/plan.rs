@@ -1,6 +1,7 @@
 //! Checks a command against the role of its actor, and divides it into an edit of the document and records of names.
 
 use graticule_node_base::text::Hex;
+use graticule_node_control::tokens::new_api_key;
 use graticule_node_editing::{ApplicationEdit, Operation, key_id};
 use graticule_node_policy::policy::{ApiKeyDigest, OpenApi};
 use graticule_node_portal_core::applications::{
@@ -11,7 +12,6 @@ use time::UtcDateTime;
 
 use super::overview::Overview;
 use super::{Error, IssuedKey};
-use crate::tenants::new_api_key;
 
 /// What a command does. Whether the application is the actor's is checked with the edit, in the latest document.
 pub(super) struct Plan {
@@ -168,7 +168,7 @@ impl Planner<'_> {
             return Err(Error::invalid(Field::Expiry, "Select an expiry in the future."));
         }
         let expires = expires_s.map(written_time).transpose()?;
-        let secret = new_api_key().ok_or_else(Error::internal)?;
+        let secret = new_api_key().map_err(|_| Error::internal())?;
         let digest = ApiKeyDigest::of(secret.as_bytes());
         self.names.push((Topic::Key(key_id(&digest)), Record { name: label, ..self.signed(String::new()) }));
         self.key = Some(IssuedKey { secret });

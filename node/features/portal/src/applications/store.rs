@@ -8,20 +8,30 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use graticule_node_control::peer_calls::Peers;
+use graticule_node_control::regional::permits_all_data;
 use graticule_node_editing::key_id;
 use graticule_node_policy::policy::{Consumers, Digest, Life, Policy, Tenant, TenantId};
 use graticule_node_portal_core::names::{Names, NamesError, Topic};
-use graticule_node_runtime::task::Background;
+use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::now_ms;
-use crate::AdminState;
-use crate::regional::permits_all_data;
 
 /// The names that a node keeps for portals. It has no thread and no index until they are first needed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct NameStore {
+    pub(super) shared: Arc<NodeState>,
+    pub(super) world: World,
+    pub(super) peers: Peers,
+    /// The thread for the work that needs no file.
+    pub(super) background: Arc<Background>,
+    /// The data directory.
+    data: PathBuf,
+    threads: Threads,
     thread: OnceLock<Option<Background>>,
     /// The index of the files. Only background threads take the lock, and hold it while they use the disk.
     slots: Mutex<Option<BTreeMap<Owner, Slot>>>,
@@ -53,30 +63,71 @@ pub(super) struct Slot {
 
 /// The access to all files, on their thread.
 pub(super) struct Files<'f> {
-    pub(super) state: &'f AdminState,
+    pub(super) store: &'f NameStore,
     pub(super) slots: &'f mut BTreeMap<Owner, Slot>,
+}
+
+impl NameStore {
+    pub fn new(
+        shared: Arc<NodeState>,
+        world: World,
+        peers: Peers,
+        background: Arc<Background>,
+        data: PathBuf,
+        threads: Threads,
+    ) -> Self {
+        Self {
+            shared,
+            world,
+            peers,
+            background,
+            data,
+            threads,
+            thread: OnceLock::new(),
+            slots: Mutex::default(),
+            has_changed: AtomicBool::new(false),
+            first_use: Notify::new(),
+        }
+    }
+
+    /// Deletes the names of all erased tenants, and what crashes have left.
+    pub fn erase(&self) -> Result<(), String> {
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let erased = self.shared.erased_lives();
+        let is_erased = |owner: &Owner| erased.covers(owner.tenant.as_str(), &owner.life);
+        if let Some(slots) = &mut *slots {
+            slots.retain(|owner, _| !is_erased(owner));
+        }
+        let removing = paths(self).and_then(|mut paths| {
+            paths.retain(|path| {
+                Owner::of_file(path).map_or_else(|| is_temporary(path), |owner| is_erased(&owner))
+            });
+            paths.iter().try_for_each(|path| remove(self, path))
+        });
+        removing.map_err(|error| format!("{DIRECTORY}: {error}"))
+    }
 }
 
 /// Runs a job on the thread of the store. Logs its error, and returns `None` then.
 pub(super) async fn with_files<T: Send + 'static>(
-    state: &Arc<AdminState>,
+    store: &Arc<NameStore>,
     job: impl FnOnce(&mut Files<'_>) -> io::Result<T> + Send + 'static,
 ) -> Option<T> {
     let start = || {
-        let started = Background::start(DIRECTORY, state.symptom_file.threads);
+        let started = Background::start(DIRECTORY, store.threads);
         started
             .inspect_err(|error| tracing::error!(%error, "cannot start the thread for the names of portals"))
             .ok()
     };
-    let thread = state.portal_names.thread.get_or_init(start).as_ref()?;
-    let own = Arc::clone(state);
+    let thread = store.thread.get_or_init(start).as_ref()?;
+    let own = Arc::clone(store);
     let running = thread.run(move || {
-        let mut slots = own.portal_names.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = own.slots.lock().unwrap_or_else(PoisonError::into_inner);
         let slots = match &mut *slots {
             Some(slots) => slots,
             absent => absent.insert(load(&own)?),
         };
-        job(&mut Files { state: &own, slots })
+        job(&mut Files { store: &own, slots })
     });
     let result = running.await?;
     result
@@ -85,25 +136,8 @@ pub(super) async fn with_files<T: Send + 'static>(
 }
 
 /// Returns whether the node has no file of names.
-pub(super) fn is_empty(state: &AdminState) -> bool {
-    paths(state).is_ok_and(|paths| paths.is_empty())
-}
-
-/// Deletes the names of all erased tenants, and what crashes have left.
-pub(crate) fn erase(state: &AdminState) -> Result<(), String> {
-    let mut slots = state.portal_names.slots.lock().unwrap_or_else(PoisonError::into_inner);
-    let erased = state.shared.erased_lives();
-    let is_erased = |owner: &Owner| erased.covers(owner.tenant.as_str(), &owner.life);
-    if let Some(slots) = &mut *slots {
-        slots.retain(|owner, _| !is_erased(owner));
-    }
-    let removing = paths(state).and_then(|mut paths| {
-        paths.retain(|path| {
-            Owner::of_file(path).map_or_else(|| is_temporary(path), |owner| is_erased(&owner))
-        });
-        paths.iter().try_for_each(|path| remove(state, path))
-    });
-    removing.map_err(|error| format!("{DIRECTORY}: {error}"))
+pub(super) fn is_empty(store: &NameStore) -> bool {
+    paths(store).is_ok_and(|paths| paths.is_empty())
 }
 
 impl Files<'_> {
@@ -123,7 +157,7 @@ impl Files<'_> {
         if !self.slots.contains_key(owner) {
             return Ok(None);
         }
-        match self.state.world.disk.read(&owner.path(self.state), Names::BYTES_MAX) {
+        match self.store.world.disk.read(&owner.path(self.store), Names::BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             read => read.map(Some),
         }
@@ -131,11 +165,11 @@ impl Files<'_> {
 
     /// Adds records to a file, and returns when they are durable. A damaged file is replaced.
     pub(super) fn merge(&mut self, owner: &Owner, new: Names) -> io::Result<()> {
-        let state = self.state;
-        let snapshot = state.shared.snapshot();
+        let store = self.store;
+        let snapshot = store.shared.snapshot();
         let tenant = owner
             .find(&snapshot.policy)
-            .filter(|tenant| permits_all_data(&snapshot.policy, tenant, &state.region));
+            .filter(|tenant| permits_all_data(&snapshot.policy, tenant, &store.peers.region));
         let tenant =
             tenant.ok_or_else(|| io::Error::other(format!("`{}` has left this region", owner.tenant)))?;
         let old = self.bytes(owner)?;
@@ -148,27 +182,27 @@ impl Files<'_> {
         let none = Consumers::default();
         names.prune(
             existing_topics(tenant.gate.as_ref().map_or(&none, |gate| &gate.consumers)),
-            now_ms(state),
+            now_ms(store),
         );
         let bytes = names.encode();
         if bytes.len() > Names::BYTES_MAX {
             return Err(owner.invalid(format!("it would exceed {} bytes", Names::BYTES_MAX)));
         }
         if old.as_ref() != Some(&bytes) {
-            state.world.disk.create_directory(&directory(state))?;
-            state.world.disk.replace(&owner.path(state), &bytes)?;
+            store.world.disk.create_directory(&directory(store))?;
+            store.world.disk.replace(&owner.path(store), &bytes)?;
         }
         let digest = Digest::of(&bytes);
         let slot = self.slots.entry(owner.clone()).or_insert_with(|| Slot::new(digest));
         slot.digest = digest;
         slot.pins += 1;
-        state.portal_names.has_changed.store(true, Ordering::Relaxed);
-        state.portal_names.first_use.notify_one();
+        store.has_changed.store(true, Ordering::Relaxed);
+        store.first_use.notify_one();
         Ok(())
     }
 
     pub(super) fn remove(&mut self, owner: &Owner) -> io::Result<()> {
-        remove(self.state, &owner.path(self.state))?;
+        remove(self.store, &owner.path(self.store))?;
         self.slots.remove(owner);
         Ok(())
     }
@@ -190,8 +224,8 @@ impl Owner {
         io::Error::new(ErrorKind::InvalidData, format!("the file of `{}`: {problem}", self.tenant))
     }
 
-    fn path(&self, state: &AdminState) -> PathBuf {
-        directory(state).join(format!("{}+{}.json", self.tenant, self.life))
+    fn path(&self, store: &NameStore) -> PathBuf {
+        directory(store).join(format!("{}+{}.json", self.tenant, self.life))
     }
 
     fn of_file(path: &Path) -> Option<Self> {
@@ -217,25 +251,25 @@ fn existing_topics(consumers: &Consumers) -> impl Fn(&Topic) -> bool {
 
 /// Reads the index, and deletes what crashes have left. A file that cannot be read is listed too, so that it is deleted
 /// when its tenant moves.
-fn load(state: &AdminState) -> io::Result<BTreeMap<Owner, Slot>> {
+fn load(store: &NameStore) -> io::Result<BTreeMap<Owner, Slot>> {
     let mut slots = BTreeMap::new();
-    for path in paths(state)? {
+    for path in paths(store)? {
         if let Some(owner) = Owner::of_file(&path) {
-            let digest = state.world.disk.digest(&path, Names::BYTES_MAX).unwrap_or_default();
+            let digest = store.world.disk.digest(&path, Names::BYTES_MAX).unwrap_or_default();
             slots.insert(owner, Slot::new(Digest(digest)));
         } else if is_temporary(&path) {
-            remove(state, &path)?;
+            remove(store, &path)?;
         }
     }
     Ok(slots)
 }
 
-fn directory(state: &AdminState) -> PathBuf {
-    state.symptom_file.data.join(DIRECTORY)
+fn directory(store: &NameStore) -> PathBuf {
+    store.data.join(DIRECTORY)
 }
 
-fn paths(state: &AdminState) -> io::Result<Vec<PathBuf>> {
-    match state.world.disk.list(&directory(state)) {
+fn paths(store: &NameStore) -> io::Result<Vec<PathBuf>> {
+    match store.world.disk.list(&directory(store)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         listed => listed,
     }
@@ -245,8 +279,8 @@ fn is_temporary(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".tmp"))
 }
 
-fn remove(state: &AdminState, path: &Path) -> io::Result<()> {
-    match state.world.disk.remove(path) {
+fn remove(store: &NameStore, path: &Path) -> io::Result<()> {
+    match store.world.disk.remove(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,
     }

@@ -2,35 +2,48 @@
 
 use std::time::Duration;
 
-use graticule_gossip_core::View;
+use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, View};
+use graticule_node_control::members::MemberStore;
+use graticule_node_control::peer_calls::{CallRouter, Peers};
+use graticule_node_control::tokens::AdminTokens;
 use graticule_node_link::testing::{policy, tenant};
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_portal_core::names::{Record, Topic};
+use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
+use graticule_node_state::testing::snapshot;
 use graticule_node_tls::identity::testing::{authority, identity};
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::placement::{Placement, Receipts};
-use super::store::with_files;
+use super::store::{NameStore, with_files};
 use super::*;
-use crate::regional::regional_path;
-use crate::tests::{member, state};
 
 /// Returns `node-1` in `eu`, which has a name of the tenant `acme`. That may be in `eu` only.
-async fn node() -> (Arc<AdminState>, TempDir) {
+async fn node() -> (Arc<NameStore>, TempDir) {
     let data = tempfile::tempdir().unwrap();
-    let (mut state, _) = state();
-    state.symptom_file.data = data.path().to_owned();
+    let policy = policy(&[tenant("acme", &["DE"], &[("eu", ([127, 0, 0, 1], 80).into())])]);
+    let shared = Arc::new(NodeState::new(snapshot(policy, ("node-1", "eu"), &[]), 1).0);
     let members = [("node-1", "eu"), ("edge-1", "us")].map(|(node, region)| {
-        let mut member = member(node, region, true);
-        member.announcement.document_format = 6;
-        (member.announcement.node.clone(), member)
+        let mesh = MeshAddress { base: "192.0.2.1:7400".parse().unwrap(), workers: 2 };
+        let mut announcement =
+            Announcement::new(node.parse().unwrap(), region.parse().unwrap(), Generation(7), mesh);
+        announcement.document_format = 6;
+        (announcement.node.clone(), Member { announcement, alive: true })
     });
-    state.view = watch::channel(Arc::new(View { members: members.into() })).1;
-    let state = Arc::new(state);
-    assert_eq!(copies::save(&state, &acme(), shop()).await, Some(Vec::new()));
-    (state, data)
+    let view = watch::channel(Arc::new(View { members: members.into() })).1;
+    let world = World::system();
+    let members = MemberStore::open(&world, &shared, "atlas".parse().unwrap(), data.path(), Threads::Own);
+    let tunnels = watch::channel(Arc::default()).1;
+    let (peers, _) = Peers::new(Arc::clone(&shared), "eu".parse().unwrap(), members, view, tunnels);
+    let background = Arc::new(Background::start("responses", Threads::Own).unwrap());
+    let store =
+        Arc::new(NameStore::new(shared, world, peers, background, data.path().to_owned(), Threads::Own));
+    assert_eq!(copies::save(&store, &acme(), shop()).await, Some(Vec::new()));
+    (store, data)
 }
 
 fn acme() -> Owner {
@@ -42,75 +55,77 @@ fn shop() -> Names {
     Names::default().update([(Topic::Application("app-1".to_owned()), record)], 1)
 }
 
-fn move_to_us(state: &AdminState) {
+fn move_to_us(store: &NameStore) {
     let moved = Arc::new(policy(&[tenant("acme", &["US"], &[("us", ([127, 0, 0, 1], 80).into())])]));
-    state.shared.update(|snapshot| snapshot.policy = moved);
+    store.shared.update(|snapshot| snapshot.policy = moved);
 }
 
-async fn ask(state: &Arc<AdminState>, region: &str, call: AdminCall) -> AdminAnswer {
+async fn ask(store: &Arc<NameStore>, region: &str, call: AdminCall) -> AdminAnswer {
     let peer = identity(&authority("atlas"), region, "peer-1").own();
-    Box::pin(crate::answer_peer(Arc::clone(state), peer, call)).await
+    let mut router = CallRouter::new(store.peers.clone(), AdminTokens::new(Vec::new()));
+    copies::add_calls(&mut router, store);
+    router.answer(&peer, call).await
 }
 
 fn fetch(life: &str) -> AdminCall {
-    AdminCall { path: regional_path(&acme().tenant, &format!("names/{life}/")), token: None }
+    AdminCall { path: format!("/v1/regional/acme/names/{life}/"), token: None }
 }
 
-async fn unsettled(state: &Arc<AdminState>) -> Placement {
-    with_files(state, |files| Ok(files.unsettled())).await.unwrap().remove(0)
+async fn unsettled(store: &Arc<NameStore>) -> Placement {
+    with_files(store, |files| Ok(files.unsettled())).await.unwrap().remove(0)
 }
 
 /// Returns whether the node still has its file after `saved` other nodes have taken it.
-async fn keeps(state: &Arc<AdminState>, placement: Placement, saved: usize, now: Instant) -> bool {
-    let settling = with_files(state, move |files| {
+async fn keeps(store: &Arc<NameStore>, placement: Placement, saved: usize, now: Instant) -> bool {
+    let settling = with_files(store, move |files| {
         files.settle(&placement, &Receipts { saved, failed_keepers: Vec::new() }, now)
     });
     settling.await.unwrap();
-    !store::is_empty(state)
+    !store::is_empty(store)
 }
 
 #[tokio::test]
 async fn names_are_told_only_to_a_permitted_region_and_for_the_life_in_force() {
-    let (state, _data) = node().await;
-    assert_eq!(Names::decode(&ask(&state, "eu", fetch("first")).await.body), Ok(shop()));
-    assert_eq!(ask(&state, "eu", fetch("second")).await.status, 503);
-    assert_eq!(ask(&state, "us", fetch("first")).await.status, 409);
+    let (store, _data) = node().await;
+    assert_eq!(Names::decode(&ask(&store, "eu", fetch("first")).await.body), Ok(shop()));
+    assert_eq!(ask(&store, "eu", fetch("second")).await.status, 503);
+    assert_eq!(ask(&store, "us", fetch("first")).await.status, 409);
     let forwarded = fetch("first").forwarded_to(&"node-2".parse().unwrap());
-    assert_eq!(ask(&state, "us", forwarded.forwarded_to(&state.node)).await.status, 400);
-    assert_eq!(ask(&state, "us", forwarded).await.status, 409);
+    assert_eq!(ask(&store, "us", forwarded.forwarded_to(&store.peers.node)).await.status, 400);
+    assert_eq!(ask(&store, "us", forwarded).await.status, 409);
 }
 
 #[tokio::test]
 async fn region_that_has_lost_its_permission_tells_its_names_and_takes_no_more() {
-    let (state, _data) = node().await;
-    let digest = unsettled(&state).await.digest;
+    let (store, _data) = node().await;
+    let digest = unsettled(&store).await.digest;
     let offer = || AdminCall { path: format!("/v1/portal-names/acme/first/{digest}/edge-1"), token: None };
-    assert_eq!(ask(&state, "us", offer()).await.status, 200);
-    move_to_us(&state);
-    assert_eq!(ask(&state, "us", offer()).await.status, 503);
-    assert_eq!(copies::save(&state, &acme(), shop()).await, None);
-    assert_eq!(Names::decode(&ask(&state, "us", fetch("first")).await.body), Ok(shop()));
+    assert_eq!(ask(&store, "us", offer()).await.status, 200);
+    move_to_us(&store);
+    assert_eq!(ask(&store, "us", offer()).await.status, 503);
+    assert_eq!(copies::save(&store, &acme(), shop()).await, None);
+    assert_eq!(Names::decode(&ask(&store, "us", fetch("first")).await.body), Ok(shop()));
 }
 
 #[tokio::test]
 async fn copy_is_deleted_after_its_handover_unless_a_peer_has_relied_on_it_since() {
-    let (state, _data) = node().await;
+    let (store, _data) = node().await;
     let now = Instant::now();
-    move_to_us(&state);
-    assert!(keeps(&state, unsettled(&state).await, 0, now).await);
-    let overtaken = unsettled(&state).await;
-    with_files(&state, |files| Ok(files.pin(&acme()))).await.unwrap();
-    assert!(keeps(&state, overtaken, 1, now).await);
-    assert!(!keeps(&state, unsettled(&state).await, 1, now).await);
+    move_to_us(&store);
+    assert!(keeps(&store, unsettled(&store).await, 0, now).await);
+    let overtaken = unsettled(&store).await;
+    with_files(&store, |files| Ok(files.pin(&acme()))).await.unwrap();
+    assert!(keeps(&store, overtaken, 1, now).await);
+    assert!(!keeps(&store, unsettled(&store).await, 1, now).await);
 }
 
 #[tokio::test]
 async fn forbidden_region_deletes_after_an_hour_without_a_handover() {
-    let (state, _data) = node().await;
+    let (store, _data) = node().await;
     let start = Instant::now();
-    move_to_us(&state);
+    move_to_us(&store);
     for (minutes, is_kept) in [(0, true), (59, true), (60, false)] {
         let now = start + Duration::from_mins(minutes);
-        assert_eq!(keeps(&state, unsettled(&state).await, 0, now).await, is_kept, "{minutes}");
+        assert_eq!(keeps(&store, unsettled(&store).await, 0, now).await, is_kept, "{minutes}");
     }
 }

@@ -9,7 +9,7 @@ use http::header;
 use super::reply::{Failure, Reply};
 use super::visit::Member;
 use crate::applications;
-use crate::calls::{self, Days};
+use crate::backend::LastDays;
 
 pub(super) async fn list(member: &Member) -> Result<Reply, Failure> {
     let rendering = member.render(|member, frame| {
@@ -27,8 +27,8 @@ pub(super) async fn page(member: &Member, name: String) -> Result<Reply, Failure
     if is_deprecated && member.is_admin() {
         let actor = member.actor();
         let (rows, names) = tokio::join!(
-            Box::pin(calls::callers(&visit.state, &visit.tenant, Days::last(CALLERS_DAYS, visit.now_s))),
-            Box::pin(applications::names(&visit.state, &actor))
+            visit.server.reports.callers(&visit.tenant, LastDays { count: CALLERS_DAYS, now_s: visit.now_s }),
+            Box::pin(applications::names(&visit.server.applications, &actor))
         );
         callers = Some((rows?, names?));
     }

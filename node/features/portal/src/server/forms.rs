@@ -22,7 +22,7 @@ pub(super) async fn submit(
         Ok(command) => command,
         Err(mistake) => return show_again(member, 422, Attempt { action, fields, mistake }).await,
     };
-    let outcome = if applications::can_sign(&member.visit.state) {
+    let outcome = if member.visit.server.applications.publisher.can_sign() {
         apply(member, command).await
     } else if member.visit.tenant.is_managed {
         Box::pin(relay::submit(member, request)).await.unwrap_or_else(Outcome::from)
@@ -77,7 +77,8 @@ async fn show_key(
     is_confirmed: bool,
 ) -> Result<Reply, Failure> {
     // Without the listing, the page only lacks its example.
-    let listing = Box::pin(applications::get(&member.visit.state, &member.actor(), &application)).await;
+    let listing =
+        Box::pin(applications::get(&member.visit.server.applications, &member.actor(), &application)).await;
     let listing = listing.unwrap_or_default();
     let rendering = member.render(move |member, frame| {
         let is_granted = |scope: &str| {

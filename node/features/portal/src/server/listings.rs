@@ -11,11 +11,11 @@ use crate::applications;
 /// Responds with one of these pages. It shows the form of `attempt` as that was typed.
 pub(super) async fn page(member: &Member, route: Route, attempt: Option<Attempt>) -> Result<Reply, Failure> {
     member.authorize(&route)?;
-    let state = &member.visit.state;
+    let server = &member.visit.server;
     let actor = member.actor();
     let listing = match &route {
-        Route::Application(id) => Box::pin(applications::get(state, &actor, id)).await?,
-        _ => Box::pin(applications::list(state, &actor)).await?,
+        Route::Application(id) => Box::pin(applications::get(&server.applications, &actor, id)).await?,
+        _ => Box::pin(applications::list(&server.applications, &actor)).await?,
     };
     let rendering = member.render(move |_, frame| {
         let frame = Frame { done: frame.done.clone().filter(|_| attempt.is_none()), ..frame.clone() };

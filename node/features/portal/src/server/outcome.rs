@@ -42,7 +42,7 @@ enum FieldName {
 
 /// Applies a command at this node.
 pub(super) async fn apply(member: &Member, command: Command) -> Outcome {
-    match Box::pin(applications::apply(&member.visit.state, &member.actor(), command)).await {
+    match Box::pin(applications::apply(&member.visit.server.applications, &member.actor(), command)).await {
         Ok(applied) => Outcome::Applied {
             application: applied.application,
             key: applied.key.map(|key| key.secret),

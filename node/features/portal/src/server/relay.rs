@@ -7,9 +7,11 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
-use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_control::peer_calls::{Access, CallRefusal, Opaque, PeerCall, Preference, first_reply};
+use graticule_node_control::problems::problem;
+use graticule_node_control::regional::{find_tenant, is_permitted};
+use graticule_node_policy::policy::TenantId;
 use graticule_node_portal_core::form::Fields;
 use graticule_node_portal_core::route::Route;
 use graticule_node_portal_core::seal::{Keys, Sealed};
@@ -19,14 +21,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::outcome::{self, Outcome};
-use super::random;
 use super::reply::Failure;
 use super::visit::{Member, Visit};
-use crate::portal_origin::Origin;
-use crate::portal_secrets::keys_of;
-use crate::problems::for_peer;
-use crate::regional::{find_tenant, is_permitted, regional_path, split_regional};
-use crate::{AdminState, applications, problem, remote};
+use super::{PortalServer, random};
+use crate::origin::Origin;
+use crate::secrets::keys_of;
 
 mod ledger;
 
@@ -73,6 +72,30 @@ enum Answer {
     Done(Outcome),
 }
 
+/// A [`Question`], sealed with the keys of a tenant. The reply is a sealed [`Answer`].
+pub(super) struct SealedQuestion {
+    tenant: TenantId,
+    question: String,
+}
+
+impl PeerCall for SealedQuestion {
+    type Reply = Opaque;
+    const PREFIX: &'static str = "/v1/regional/*/forms/";
+
+    fn access(&self) -> Access {
+        Access::RegionsOf(self.tenant.clone())
+    }
+
+    fn encode(&self) -> String {
+        format!("{}/{}", self.tenant, self.question)
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenant, question) = arguments.split_once('/')?;
+        Some(Self { tenant: tenant.parse().ok()?, question: question.to_owned() })
+    }
+}
+
 impl Sealed for Question {
     const PURPOSE: &'static str = "question";
     const LIFETIME_S: u64 = 60;
@@ -88,8 +111,8 @@ pub(super) async fn submit(member: &Member, request: &PortalRequest) -> Result<O
     let body = str::from_utf8(&request.body).ok().filter(|body| body.len() <= BODY_BYTES_MAX);
     let body = body.ok_or_else(|| Failure::new(413, "The form is too large. Nothing was changed."))?;
     let found = timeout(SEARCH_TIME_MAX, find_signer(member)).await.ok().flatten();
-    let Visit { state, tenant, .. } = &member.visit;
-    state.portal.unsigned.record(&tenant.id, found.is_some(), state.clock.now());
+    let Visit { server, tenant, .. } = &member.visit;
+    server.unsigned.record(&tenant.id, found.is_some(), server.world.clock.now());
     let (node, process) = found.ok_or_else(|| Failure::new(503, NO_SIGNER))?;
     let form = Form {
         id: random()?,
@@ -105,28 +128,26 @@ pub(super) async fn submit(member: &Member, request: &PortalRequest) -> Result<O
 
 /// Returns a node of a permitted region that can sign, and has the same keys for the tenant.
 async fn find_signer(member: &Member) -> Option<(NodeName, Id)> {
-    let Visit { state, policy, tenant, .. } = &member.visit;
-    let last_signer = || state.portal.relay.last_signer.lock().unwrap_or_else(PoisonError::into_inner);
+    let Visit { server, policy, tenant, .. } = &member.visit;
+    let last_signer = || server.relay.last_signer.lock().unwrap_or_else(PoisonError::into_inner);
     let last = last_signer().clone();
-    let view = Arc::clone(&state.view.borrow());
+    let view = Arc::clone(&server.peers.view.borrow());
     let mut nodes: Vec<_> = view
         .live()
-        .filter(|other| other.node != state.node && is_permitted(policy, tenant, &other.region))
+        .filter(|other| other.node != server.peers.node && is_permitted(policy, tenant, &other.region))
         .collect();
     nodes.sort_by_key(|other| {
-        (Some(&other.node) != last.as_ref(), other.draining, other.region != state.region)
+        (Some(&other.node) != last.as_ref(), other.draining, other.region != server.peers.region)
     });
     let question = &member.visit.seal(&member.keys, &Question::CanSign).ok()?;
-    let asking = stream::iter(nodes)
-        .map(|other| async move { (&other.node, ask(member, &other.node, question).await) });
-    let mut answers = asking.buffer_unordered(CONCURRENT_NODES_MAX);
-    while let Some((node, answer)) = answers.next().await {
-        if let Some(Answer::CanSign { process }) = answer {
-            *last_signer() = Some(node.clone());
-            return Some((node.clone(), process));
-        }
-    }
-    None
+    let can_sign = |node: NodeName| async move {
+        let Answer::CanSign { process } = ask(member, &node, question).await? else { return None };
+        Some((node, process))
+    };
+    let nodes = nodes.into_iter().map(|other| other.node.clone()).collect();
+    let (node, process) = first_reply(nodes, Preference::Fastest, can_sign).await?;
+    *last_signer() = Some(node.clone());
+    Some((node, process))
 }
 
 /// Repeats a question until its form has an outcome. Returns `None` if that cannot be known.
@@ -144,49 +165,50 @@ async fn follow(member: &Member, node: &NodeName, question: &str) -> Option<Outc
 }
 
 async fn ask(member: &Member, node: &NodeName, question: &str) -> Option<Answer> {
-    let Visit { state, tenant, now_s, .. } = &member.visit;
-    let call = AdminCall { path: regional_path(&tenant.id, &format!("{PATH}{question}")), token: None };
-    let answer = remote::ask(state, node, call).await.ok()?;
-    member.keys.open(str::from_utf8(&answer.body).ok()?, *now_s).ok()
+    let Visit { server, tenant, now_s, .. } = &member.visit;
+    let call = SealedQuestion { tenant: tenant.id.clone(), question: question.to_owned() };
+    let Opaque(answer) = server.peers.ask(node, &call, None).await.ok()?;
+    member.keys.open(str::from_utf8(&answer).ok()?, *now_s).ok()
 }
 
-/// Responds if the call of another node is about a form.
-pub(crate) async fn answer_peer(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
-    let (id, rest) = split_regional(path)?;
-    let question = rest.strip_prefix(PATH)?;
+pub(super) async fn answer_peer(
+    server: &Arc<PortalServer>,
+    call: SealedQuestion,
+) -> Result<Opaque, CallRefusal> {
+    let SealedQuestion { tenant: id, question } = call;
     let answering = async {
-        let (policy, tenant) = find_tenant(state, &id)?;
-        let is_served = is_permitted(&policy, &tenant, &state.region)
+        let (policy, tenant) = find_tenant(&server.shared, &id)?;
+        let is_served = is_permitted(&policy, &tenant, &server.peers.region)
             && !tenant.suspended
-            && !state.shared.confirmations.have_expired(&tenant, &*state.clock);
+            && !server.shared.confirmations.have_expired(&tenant, &*server.world.clock);
         if !is_served {
             return None;
         }
-        let keys = keys_of(state, &tenant).await.ok()?;
+        let keys = keys_of(&server.secrets, &tenant).await.ok()?;
         let visit = Visit {
-            state: Arc::clone(state),
+            server: Arc::clone(server),
             policy,
             tenant,
             origin: Origin { is_secure: true, port: None },
             query: Fields::default(),
-            now_s: state.shared.time.now_s(&*state.clock),
+            now_s: server.shared.time.now_s(&*server.world.clock),
         };
-        let answer = answer(&visit, &keys, keys.open(question, visit.now_s).ok()?).await?;
+        let answer = answer(&visit, &keys, keys.open(&question, visit.now_s).ok()?).await?;
         visit.seal(&keys, &answer).ok()
     };
     let Some(sealed) = answering.await else {
         let detail = format!("this node does not serve the portal of `{id}`, or has other keys for it");
-        return Some(for_peer(&problem(409, "no-portal", "No portal", detail)));
+        return Err(problem(409, "no-portal", "No portal", detail).into());
     };
-    Some(AdminAnswer { status: 200, body: sealed.into() })
+    Ok(Opaque(sealed.into()))
 }
 
 async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer> {
-    let relay = &visit.state.portal.relay;
+    let relay = &visit.server.relay;
     let drawn = random().ok()?;
     let process = *relay.process.get_or_init(|| drawn);
     let form = match question {
-        Question::CanSign if applications::can_sign(&visit.state) => {
+        Question::CanSign if visit.server.applications.publisher.can_sign() => {
             return Some(Answer::CanSign { process });
         }
         Question::CanSign => return Some(Answer::CannotSign),
@@ -205,7 +227,7 @@ async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer
                     Box::pin(apply(&visit, &keys, &form)).await.unwrap_or_else(Outcome::from),
                 ));
                 sleep(MEMORY).await;
-                visit.state.portal.relay.ledger.forget(&visit.tenant.id, form.id);
+                visit.server.relay.ledger.forget(&visit.tenant.id, form.id);
             });
             outcome
         }
@@ -236,11 +258,8 @@ const UNKNOWN_OUTCOME: &str = "The node that makes this change has stopped respo
 const BUSY: &str =
     "Nothing was changed, because too many other changes are being made. Try again in a minute.";
 
-/// What the rest of a regional path begins with. A sealed [`Question`] follows.
-const PATH: &str = "forms/";
 /// With the session, and sealed, it fits into a call.
 const BODY_BYTES_MAX: usize = 16 << 10;
-const CONCURRENT_NODES_MAX: usize = 4;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(8);
 /// With the search, shorter than the time for which a worker waits for the page.
 const OUTCOME_TIME_MAX: Duration = Duration::from_secs(36);

@@ -8,7 +8,7 @@ use graticule_node_state::PortalResponse;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 
 use crate::applications;
-use crate::portal_secrets::NoFleetSecret;
+use crate::secrets::NoFleetSecret;
 
 /// A response that lacks the usual headers.
 #[derive(Debug)]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use graticule_node_policy::policy::{SignIn, Tenant};
-use graticule_node_portal::{Identity, Issuer, Providers, SignInError};
 use graticule_node_portal_core::oidc::{Attempt, CallbackError};
 use graticule_node_portal_core::route::Route;
 use graticule_node_portal_core::seal::{Keys, SealError, Sealed};
@@ -14,10 +13,11 @@ use graticule_node_portal_core::view::SignInPage;
 use graticule_node_state::PortalRequest;
 use http::{Method, header};
 
+use super::random;
 use super::reply::{Failure, Reply};
 use super::visit::{Member, Visit, cookie};
-use super::{background, random};
-use crate::portal_secrets;
+use crate::oidc::{Identity, Issuer, Providers, SignInError};
+use crate::secrets;
 
 /// Why the page for signing in is shown.
 enum Occasion {
@@ -120,11 +120,12 @@ async fn identify(
     attempt: &Attempt,
     code: &str,
 ) -> Result<User, Failure> {
-    let Visit { state, tenant, now_s, .. } = visit;
+    let Visit { server, tenant, now_s, .. } = visit;
     let secret = client_secret(visit, settings).await?;
     let issuer = issuer(settings);
-    let identified =
-        providers.identify(&issuer, attempt, code, secret.as_deref(), *now_s, background(state)).await;
+    let identified = providers
+        .identify(&issuer, attempt, code, secret.as_deref(), *now_s, server.secrets.background())
+        .await;
     let Identity { claims, user_info_error } = identified.map_err(|error| {
         // The provider's own text may name the user.
         if !matches!(error, SignInError::Refused(_)) && may_warn(visit) {
@@ -166,7 +167,7 @@ fn unusable(reason: impl Display) -> Failure {
 
 async fn client_secret(visit: &Visit, settings: &SignIn) -> Result<Option<String>, Failure> {
     let Some(id) = settings.secret(&visit.tenant.id) else { return Ok(None) };
-    portal_secrets::client_secret(&visit.state, &visit.tenant, &id).await.map(Some).map_err(|error| {
+    secrets::client_secret(&visit.server.secrets, &visit.tenant, &id).await.map(Some).map_err(|error| {
         let fault = "cannot read the file of `portal.sign_in.secret`";
         if may_warn(visit) {
             tracing::warn!(tenant = %visit.tenant.id, %error, "{fault}");
@@ -177,8 +178,8 @@ async fn client_secret(visit: &Visit, settings: &SignIn) -> Result<Option<String
 
 /// Anyone can make a sign-in fail, so at most one failure in a second is logged.
 fn may_warn(visit: &Visit) -> bool {
-    let now_s = visit.state.clock.wall_s();
-    visit.state.portal.warned_s.swap(now_s, Ordering::Relaxed) != now_s
+    let now_s = visit.server.world.clock.wall_s();
+    visit.server.warned_s.swap(now_s, Ordering::Relaxed) != now_s
 }
 
 fn begin_session(visit: &Visit, keys: &Keys, user: User, next: &LocalPath) -> Result<Reply, Failure> {

@@ -8,20 +8,19 @@ use graticule_node_state::PortalQueue;
 
 use super::reply::{Failure, Reply};
 use super::visit::{Member, Visit};
-use crate::calls::{self, Days};
-use crate::{evidence, tenants};
+use crate::backend::LastDays;
 
 pub(super) async fn domains(member: &Member) -> Result<Reply, Failure> {
-    let domains = Box::pin(tenants::portal::domains(&member.visit.state, &member.visit.tenant)).await;
+    let domains = member.visit.server.reports.domains(&member.visit.tenant).await;
     let domains = domains.ok_or_else(|| Failure::new(503, "The domains cannot be read now. Try again."))?;
     Ok(Reply::page(member.render(move |_, frame| DomainsPage { domains: &domains }.render(frame)).await?))
 }
 
 pub(super) async fn locations(member: &Member) -> Result<Reply, Failure> {
-    let Visit { state, tenant, query, now_s, .. } = &member.visit;
+    let Visit { server, tenant, query, now_s, .. } = &member.visit;
     let query = LocationsQuery::read(query);
-    let locations = Box::pin(calls::locations(state, tenant, Days::last(query.days, *now_s))).await?;
-    let has_evidence = state.evidence.is_some();
+    let locations = server.reports.locations(tenant, LastDays { count: query.days, now_s: *now_s }).await?;
+    let has_evidence = server.reports.has_evidence();
     let rendering = member.render(move |member, frame| {
         let rules = rules(&member.visit.policy.fleet, &member.visit.tenant);
         LocationsPage { query, rules: &rules, locations: &locations, has_evidence }.render(frame)
@@ -30,9 +29,9 @@ pub(super) async fn locations(member: &Member) -> Result<Reply, Failure> {
 }
 
 pub(super) async fn evidence(member: &Member) -> Result<Reply, Failure> {
-    let Visit { state, tenant, query, .. } = &member.visit;
+    let Visit { server, tenant, query, .. } = &member.visit;
     let month = query::month(query).ok_or_else(|| Failure::new(400, "Name a month in the form 2027-01."))?;
-    let report = Box::pin(evidence::report_for_portal(state, tenant, month)).await?;
+    let report = server.reports.evidence(tenant, month).await?;
     if report.len() > PortalQueue::RESPONSE_BYTES_MAX {
         let message = "This report is too large for the portal. The operator can make it with `graticule evidence report`.";
         return Err(Failure::new(507, message));

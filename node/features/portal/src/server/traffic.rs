@@ -9,18 +9,17 @@ use tokio::time::timeout;
 
 use super::reply::{Failure, Reply};
 use super::visit::{Member, Visit};
-use crate::calls::{self, CallSearch, Days, Filter};
-use crate::{applications, quotas};
+use crate::applications;
+use crate::backend::LastDays;
 
 pub(super) async fn usage(member: &Member) -> Result<Reply, Failure> {
-    let Visit { state, tenant, query, now_s, .. } = &member.visit;
+    let Visit { server, tenant, query, now_s, .. } = &member.visit;
     let query = UsageQuery::read(query);
     let names = names(member).await?;
     let consumers = consumers(member.is_admin(), &names, query.consumer.as_deref());
-    let filter = Filter { consumers: consumers.clone(), ..Filter::default() };
     let (usage, quotas) = tokio::join!(
-        Box::pin(calls::usage(state, tenant, filter, Days::last(query.days, *now_s))),
-        timeout(QUOTA_TIME_MAX, Box::pin(quotas::read_limiting(state, tenant, consumers.as_deref())))
+        server.reports.usage(tenant, consumers.clone(), LastDays { count: query.days, now_s: *now_s }),
+        timeout(QUOTA_TIME_MAX, server.reports.quotas(tenant, consumers.as_deref()))
     );
     let usage = usage?;
     let quotas = quotas.ok().and_then(Result::ok);
@@ -31,12 +30,12 @@ pub(super) async fn usage(member: &Member) -> Result<Reply, Failure> {
 }
 
 pub(super) async fn usage_csv(member: &Member) -> Result<Reply, Failure> {
-    let Visit { state, tenant, query, now_s, .. } = &member.visit;
+    let Visit { server, tenant, query, now_s, .. } = &member.visit;
     let query = UsageQuery::read(query);
     let names = names(member).await?;
     let consumers = consumers(member.is_admin(), &names, query.consumer.as_deref());
-    let filter = Filter { consumers, ..Filter::default() };
-    let usage = Box::pin(calls::usage_rows(state, tenant, filter, Days::last(query.days, *now_s))).await?;
+    let usage =
+        server.reports.usage_rows(tenant, consumers, LastDays { count: query.days, now_s: *now_s }).await?;
     // The format has no place for a remark.
     let name = if usage.truncated || !usage.coverage.complete { "usage-incomplete.csv" } else { "usage.csv" };
     let text = member.visit.in_background(move || csv::usage(&usage.rows, &names)).await?;
@@ -44,21 +43,11 @@ pub(super) async fn usage_csv(member: &Member) -> Result<Reply, Failure> {
 }
 
 pub(super) async fn calls(member: &Member) -> Result<Reply, Failure> {
-    let Visit { state, tenant, query, .. } = &member.visit;
+    let Visit { server, tenant, query, .. } = &member.visit;
     let query = CallsQuery::read(query);
     let names = names(member).await?;
-    let search = CallSearch {
-        filter: Filter {
-            consumers: consumers(member.is_admin(), &names, query.consumer.as_deref()),
-            api: query.api.clone(),
-            operation: query.operation.clone(),
-        },
-        status_class: query.status_class,
-        request_id: query.request_id.clone(),
-        cursor: query.cursor.clone(),
-        limit: CallsQuery::LIMIT,
-    };
-    let page = Box::pin(calls::calls(state, tenant, search)).await?;
+    let consumers = consumers(member.is_admin(), &names, query.consumer.as_deref());
+    let page = server.reports.calls(tenant, consumers, &query).await?;
     let retention = tenant.portal.as_ref().and_then(|portal| portal.calls);
     let retention_days = retention.map(|retention| retention.as_secs().div_ceil(86_400));
     let rendering = member.render(move |_, frame| {
@@ -68,7 +57,7 @@ pub(super) async fn calls(member: &Member) -> Result<Reply, Failure> {
 }
 
 async fn names(member: &Member) -> Result<Names, Failure> {
-    Ok(Box::pin(applications::names(&member.visit.state, &member.actor())).await?)
+    Ok(Box::pin(applications::names(&member.visit.server.applications, &member.actor())).await?)
 }
 
 /// Returns the consumers whose calls a page shows; `None` for all. `own` are the applications of the session, so

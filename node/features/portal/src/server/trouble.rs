@@ -9,8 +9,8 @@ use graticule_node_diagnosis::local;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_shared::Moment;
 
-use crate::AdminState;
-use crate::portal_secrets::{NoFleetSecret, has_fleet_secret};
+use super::PortalServer;
+use crate::secrets::{NoFleetSecret, has_fleet_secret};
 
 /// The tenants for whose last form no signer was found, with the time of that search.
 #[derive(Debug, Default)]
@@ -34,20 +34,21 @@ impl Unsigned {
 }
 
 /// Reads a file if this node has a portal to serve: call this on the background thread.
-pub(crate) fn finding(state: &AdminState) -> Option<Finding> {
-    let snapshot = state.shared.snapshot();
+pub(crate) fn finding(server: &PortalServer) -> Option<Finding> {
+    let snapshot = server.shared.snapshot();
     let tenants = snapshot.policy.tenants.iter();
     let mut served =
         tenants.filter(|tenant| tenant.portal_regions().contains(snapshot.here.region)).peekable();
     served.peek()?;
-    let (cause, tenants): (_, Vec<_>) = if has_fleet_secret(state) {
-        let unsigned = state.portal.unsigned.recent(state.clock.now()).clone();
+    let (cause, tenants): (_, Vec<_>) = if has_fleet_secret(&server.secrets) {
+        let unsigned = server.unsigned.recent(server.world.clock.now()).clone();
         (NO_SIGNER.to_owned(), served.filter(|tenant| unsigned.contains_key(&tenant.id)).collect())
     } else {
         (NoFleetSecret.to_string(), served.collect())
     };
     let tenants: Vec<_> = tenants.iter().map(|tenant| tenant.id.to_string()).collect();
-    (!tenants.is_empty()).then(|| local::portal(state.node.as_str(), state.region.as_str(), cause, tenants))
+    (!tenants.is_empty())
+        .then(|| local::portal(server.peers.node.as_str(), server.peers.region.as_str(), cause, tenants))
 }
 
 const NO_SIGNER: &str = "forms are refused: it reaches no node in the tenant's regions that has `admin.signing_key` and the \

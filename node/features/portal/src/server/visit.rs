@@ -12,15 +12,14 @@ use graticule_node_state::PortalRequest;
 use http::header;
 
 use super::reply::{Failure, Reply};
-use super::{background, random};
-use crate::AdminState;
+use super::{PortalServer, random};
 use crate::applications::Actor;
-use crate::portal_origin::Origin;
+use crate::origin::Origin;
 
 /// A request for the portal of a tenant, by anyone.
 #[derive(Clone)]
 pub(super) struct Visit {
-    pub(super) state: Arc<AdminState>,
+    pub(super) server: Arc<PortalServer>,
     pub(super) policy: Arc<Policy>,
     pub(super) tenant: Arc<Tenant>,
     pub(super) origin: Origin,
@@ -40,11 +39,11 @@ pub(super) struct Member {
 }
 
 impl Visit {
-    pub(super) fn of(state: Arc<AdminState>, request: &PortalRequest) -> Self {
+    pub(super) fn of(server: Arc<PortalServer>, request: &PortalRequest) -> Self {
         let port = request.authority.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         Self {
-            now_s: state.shared.time.now_s(&*state.clock),
-            state,
+            now_s: server.shared.time.now_s(&*server.world.clock),
+            server,
             policy: Arc::clone(&request.policy),
             tenant: Arc::clone(&request.tenant),
             origin: Origin { is_secure: request.is_secure, port },
@@ -102,7 +101,7 @@ impl Visit {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Failure> {
-        background(&self.state).run(work).await.ok_or_else(Failure::internal)
+        self.server.secrets.background().run(work).await.ok_or_else(Failure::internal)
     }
 }
 

@@ -8,11 +8,11 @@ use graticule_node_telemetry::access_log::rfc_3339;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::webhooks::fact::{Condition, Fact, Now, Owner, Standing, Subject, forget_consumer, hosts};
+use crate::fact::{Condition, Fact, Now, Owner, Standing, Subject, forget_consumer, hosts};
 
 /// It is saved as JSON.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(in crate::webhooks) struct Book {
+pub(crate) struct Book {
     marks: BTreeMap<Subject, Mark>,
     /// The oldest first.
     events: Vec<Event>,
@@ -38,8 +38,8 @@ struct Mark {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(in crate::webhooks) struct Event {
-    pub(in crate::webhooks) subject: Subject,
+pub(crate) struct Event {
+    pub(crate) subject: Subject,
     number: u32,
     condition: Condition,
     kind: String,
@@ -52,13 +52,13 @@ pub(in crate::webhooks) struct Event {
 
 /// What another node with this destination knows about some subjects of an owner.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(in crate::webhooks) struct PeerAnswer {
+pub(crate) struct PeerAnswer {
     /// Whether its attempts fail for a reason that another node may not have.
     pub(super) is_stuck: bool,
     pub(super) marks: BTreeMap<Subject, PeerMark>,
     /// Whether its name comes before this node's, so that it sends first.
     #[serde(skip)]
-    pub(in crate::webhooks) goes_first: bool,
+    pub(crate) goes_first: bool,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -305,24 +305,24 @@ impl PeerMark {
 
 impl Event {
     /// Returns the `webhook-id`, which every node derives from the same facts.
-    pub(in crate::webhooks) fn id(&self, owner: &Owner) -> String {
+    pub(crate) fn id(&self, owner: &Owner) -> String {
         let life = owner.life.as_deref().unwrap_or_default();
         Self::id_from(&format!("{}@{life} {} {} {}", owner.tenant, self.kind, self.subject.0, self.number))
     }
 
-    pub(in crate::webhooks) fn id_from(name: &str) -> String {
+    pub(crate) fn id_from(name: &str) -> String {
         let [high, low] = [0, 1].map(|half| Digest::of(format!("{half} {name}")).prefix());
         format!("evt_{high:016x}{low:016x}")
     }
 
-    pub(in crate::webhooks) fn body(mut self, may_name_consumers: bool) -> String {
+    pub(crate) fn body(mut self, may_name_consumers: bool) -> String {
         if !may_name_consumers {
             forget_consumer(&mut self.data);
         }
         Self::body_from(&self.kind, self.noticed_s, &self.data)
     }
 
-    pub(in crate::webhooks) fn body_from(kind: &str, noticed_s: u64, data: &Value) -> String {
+    pub(crate) fn body_from(kind: &str, noticed_s: u64, data: &Value) -> String {
         json!({ "type": kind, "timestamp": rfc_3339(noticed_s), "data": data }).to_string()
     }
 }

@@ -4,7 +4,7 @@ use graticule_node_policy::document::testing::policy_with_budgets;
 use serde_json::json;
 
 use super::*;
-use crate::webhooks::fact::Condition;
+use crate::fact::Condition;
 
 fn at(seconds: u64) -> Now {
     Now { elapsed: Duration::from_secs(seconds), wall_s: 1_000_000 + seconds }

@@ -1,0 +1,112 @@
+//! Checks the tokens of the admin API, also in calls that other nodes make for their holders, and generates API keys.
+
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::error::Unspecified;
+use graticule_node_api::Problem;
+use graticule_node_base::text::Hex;
+use graticule_node_config::config::{AdminRole, AdminToken};
+use graticule_node_policy::policy::TenantId;
+use http::{HeaderMap, header};
+
+use crate::problems::problem;
+
+/// The tokens in `node.toml`. Without any, every caller is an operator.
+#[derive(Debug, Clone)]
+pub struct AdminTokens {
+    tokens: Arc<[AdminToken]>,
+}
+
+impl AdminTokens {
+    pub fn new(tokens: Vec<AdminToken>) -> Self {
+        Self { tokens: tokens.into() }
+    }
+
+    pub fn all(&self) -> &[AdminToken] {
+        &self.tokens
+    }
+
+    /// Checks that `token` has the permissions of `role`.
+    pub fn check(&self, token: Option<&str>, role: AdminRole) -> Result<(), Problem> {
+        if self.tokens.is_empty() {
+            return Ok(());
+        }
+        let known = self.authenticate(token)?;
+        if known.role < role {
+            return Err(insufficient_role(known, role));
+        }
+        Ok(())
+    }
+
+    /// Checks that `token` may purge the cache of `tenant`.
+    pub fn check_purge(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
+        match self.purger(token) {
+            None => self.check(token, AdminRole::Operator),
+            Some(purger) if purger.tenants.iter().flatten().any(|listed| listed == tenant) => Ok(()),
+            Some(purger) => Err(insufficient_role(purger, AdminRole::Operator)),
+        }
+    }
+
+    /// Checks that `token` may read `tenant` through the tenant API.
+    pub fn check_reader(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
+        if self.tokens.is_empty() {
+            return Ok(());
+        }
+        let known = self.authenticate(token)?;
+        let is_listed = known.tenants.as_ref().is_none_or(|listed| listed.contains(tenant));
+        if known.role == AdminRole::Purger || !is_listed {
+            return Err(insufficient_role(known, AdminRole::Viewer));
+        }
+        Ok(())
+    }
+
+    pub fn authenticate(&self, token: Option<&str>) -> Result<&AdminToken, Problem> {
+        let Some(token) = token else {
+            let detail = "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN";
+            return Err(problem(401, "no-token", "Token required", detail.to_owned()));
+        };
+        let detail =
+            "this node does not know the token; `[[admin.tokens]]` in its node.toml lists the valid ones";
+        self.known(token).ok_or_else(|| problem(401, "unknown-token", "Unknown token", detail.to_owned()))
+    }
+
+    pub fn purger(&self, token: Option<&str>) -> Option<&AdminToken> {
+        self.known(token?).filter(|known| known.role == AdminRole::Purger)
+    }
+
+    pub fn known(&self, token: &str) -> Option<&AdminToken> {
+        // Compares hashes, so that the duration reveals nothing about any token.
+        let hash = digest(&SHA256, token.as_bytes());
+        self.tokens.iter().find(|known| known.sha256 == hash.as_ref())
+    }
+}
+
+pub fn insufficient_role(token: &AdminToken, needed: AdminRole) -> Problem {
+    let name = &token.name;
+    let detail = match token.role {
+        AdminRole::Purger => format!("the token of `{name}` may only purge the tenants that it lists"),
+        AdminRole::Tenants => format!("the token of `{name}` is for the tenant API only"),
+        role => {
+            format!("the token of `{name}` is a {}'s, and this needs an {}'s", role.label(), needed.label())
+        }
+    };
+    problem(403, "role", "Insufficient role", detail)
+}
+
+/// Returns the bearer token of a call.
+pub fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = value.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// Returns a key for a consumer. Fails if there are no random numbers.
+pub fn new_api_key() -> Result<String, Unspecified> {
+    let mut random = [0; KEY_BYTES];
+    aws_lc_rs::rand::fill(&mut random)?;
+    Ok(format!("gk_{}", Hex(&random)))
+}
+
+/// As many as `graticule consumer key` draws.
+const KEY_BYTES: usize = 24;

@@ -1,0 +1,192 @@
+//! Gives the tenant API, the features beside it and the background services their handles, and starts their tasks.
+
+use std::sync::Arc;
+
+use graticule_node_cache_purge::Purger;
+use graticule_node_calls::fleet::FleetCalls;
+use graticule_node_control::current_rules::RuleConfirmer;
+use graticule_node_control::issuers::Dialer;
+use graticule_node_control::key_uses::KeyUseKeeper;
+use graticule_node_control::missing_endpoints::EndpointWatcher;
+use graticule_node_control::own_certificates::OwnCertificates;
+use graticule_node_evidence::reports::Evidence;
+use graticule_node_portal::secrets::PortalSecrets;
+use graticule_node_portal::{Applications, NameStore, PortalServer};
+use graticule_node_runtime::task::{Background, Task};
+use graticule_node_runtime::world::World;
+use graticule_node_tenant_api::served_domains::ServedDomains;
+use graticule_node_tenant_api::{TenantApiState, TenantPublisher};
+use graticule_node_webhooks::{WebhookReports, Webhooks, WebhooksSetup};
+
+use super::{ControlSetup, FleetState};
+use crate::node::eraser;
+use crate::node::resources::Resources;
+
+/// The services that the admin API calls too.
+pub(super) struct Services {
+    /// The thread that computes large responses.
+    pub(super) background: Arc<Background>,
+    pub(super) tenants: Arc<TenantApiState>,
+    pub(super) purger: Arc<Purger>,
+    pub(super) webhooks: Arc<Webhooks>,
+    pub(super) portal: Arc<PortalServer>,
+    portal_names: Arc<NameStore>,
+}
+
+impl Services {
+    pub(super) fn new(
+        setup: &ControlSetup,
+        fleet: &FleetState,
+        background: Arc<Background>,
+        publisher: Option<TenantPublisher>,
+        reports: Arc<WebhookReports>,
+    ) -> Self {
+        let Resources { world, config, shared, members, threads, .. } = &setup.resources;
+        let FleetState { peers, history, .. } = fleet;
+        let tenants = Arc::new(tenant_api(setup, fleet, &background, publisher));
+        let purger = Arc::new(Purger::open(
+            Arc::clone(shared),
+            world.clone(),
+            peers.clone(),
+            &config.data,
+            *threads,
+            members.has_peers(),
+        ));
+        let webhooks = Arc::new(Webhooks::new(WebhooksSetup {
+            shared: Arc::clone(shared),
+            world: world.clone(),
+            peers: peers.clone(),
+            history: history.clone(),
+            background: Arc::clone(&background),
+            config: Some(config.webhooks.clone()),
+            data: config.data.clone(),
+            threads: *threads,
+            reports,
+        }));
+        let portal_names = Arc::new(NameStore::new(
+            Arc::clone(shared),
+            world.clone(),
+            peers.clone(),
+            Arc::clone(&background),
+            config.data.clone(),
+            *threads,
+        ));
+        let portal = Arc::new(PortalServer::new(
+            Arc::clone(shared),
+            world.clone(),
+            peers.clone(),
+            Arc::clone(&tenants.portal_secrets),
+            Applications { names: Arc::clone(&portal_names), publisher: tenants.clone() },
+            tenants.clone(),
+        ));
+        Self { background, tenants, purger, webhooks, portal, portal_names }
+    }
+
+    pub(super) fn start(&self, setup: &ControlSetup, fleet: &FleetState) -> Vec<Task> {
+        let Resources { world, config, shared, net, threads, .. } = &setup.resources;
+        let mut tasks = graticule_node_tenant_api::start(&self.tenants);
+        tasks.extend(self.purger.start());
+        tasks.extend(self.portal.start(Dialer::new(world.clone(), net.unguarded(), net.clone())));
+        let unguarded = World { net: net.unguarded(), ..world.clone() };
+        tasks.push(graticule_node_webhooks::start(
+            Arc::clone(&self.webhooks),
+            self.tenants.clone(),
+            unguarded,
+            net.clone(),
+        ));
+        let key_uses = KeyUseKeeper {
+            shared: Arc::clone(shared),
+            world: world.clone(),
+            background: Arc::clone(&self.background),
+            data: config.data.clone(),
+            threads: *threads,
+        };
+        let endpoints = EndpointWatcher {
+            shared: Arc::clone(shared),
+            clock: Arc::clone(&world.clock),
+            peers: fleet.peers.clone(),
+            background: Arc::clone(&self.background),
+        };
+        tasks.extend([key_uses.start(), endpoints.start()]);
+        if let Some(history) = &fleet.history {
+            let rules = RuleConfirmer {
+                shared: Arc::clone(shared),
+                world: world.clone(),
+                peers: fleet.peers.clone(),
+            };
+            tasks.extend([rules.start(history.clone()), eraser::start(self.stores(setup), history.clone())]);
+        }
+        tasks
+    }
+
+    fn stores(&self, setup: &ControlSetup) -> eraser::Stores {
+        let Resources { world, config, shared, identity, acme, uploads, threads, .. } = &setup.resources;
+        eraser::Stores {
+            shared: Arc::clone(shared),
+            world: world.clone(),
+            region: identity.own().region,
+            data: config.data.clone(),
+            documents: config.documents.clone(),
+            threads: *threads,
+            acme: acme.clone(),
+            uploads: Arc::clone(uploads),
+            calls: setup.calls.clone(),
+            evidence: setup.evidence.clone(),
+            usage: setup.usage.clone(),
+            webhooks: Arc::clone(&self.webhooks),
+            portal_names: Arc::clone(&self.portal_names),
+            purger: Arc::clone(&self.purger),
+        }
+    }
+}
+
+fn tenant_api(
+    setup: &ControlSetup,
+    FleetState { peers, history, .. }: &FleetState,
+    background: &Arc<Background>,
+    publisher: Option<TenantPublisher>,
+) -> TenantApiState {
+    let Resources { world, config, shared, identity, acme, uploads, name_server, threads, .. } =
+        &setup.resources;
+    TenantApiState {
+        shared: Arc::clone(shared),
+        world: world.clone(),
+        peers: peers.clone(),
+        background: Arc::clone(background),
+        history: history.clone(),
+        publisher,
+        domains: Arc::new(ServedDomains {
+            shared: Arc::clone(shared),
+            background: Arc::clone(background),
+            certificates: OwnCertificates {
+                mesh: Some(identity.clone()),
+                ingress: setup.resources.certificates.clone(),
+                admin: setup.resources.admin_certificates.clone(),
+            },
+            acme: acme.clone(),
+            uploads: Arc::clone(uploads),
+            name_server: Arc::clone(name_server),
+        }),
+        usage: setup.usage.clone(),
+        calls: Arc::new(FleetCalls {
+            shared: Arc::clone(shared),
+            peers: peers.clone(),
+            background: Arc::clone(background),
+            log: setup.calls.clone(),
+        }),
+        evidence: Arc::new(Evidence::new(
+            Arc::clone(shared),
+            Arc::clone(&world.clock),
+            peers.clone(),
+            setup.evidence.clone(),
+        )),
+        portal_secrets: Arc::new(PortalSecrets::new(
+            config.backends.secrets.clone(),
+            Arc::clone(&world.disk),
+            *threads,
+            Arc::clone(background),
+        )),
+        http_port: setup.addresses.http.port(),
+        has_https: setup.addresses.https.is_some(),
+    }
+}

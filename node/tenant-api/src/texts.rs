@@ -1,0 +1,28 @@
+//! The texts that the history has of a document, and who has signed them.
+
+use graticule_node_api::history as api;
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::DocumentPath;
+use graticule_node_control::history::HistoryState;
+
+/// Returns the texts of a document, the newest first.
+pub fn document_texts(history: &HistoryState, path: &DocumentPath) -> api::DocumentTexts {
+    let texts = history.catalogue.texts(path).into_iter().rev().map(|kept| api::DocumentText {
+        version: kept.version,
+        text: kept.contents.map(|contents| contents.to_text()),
+        signer: signer_name(history, &kept.key),
+        change: kept.origin.as_ref().map(|origin| origin.change),
+        accepted_ms: kept.origin.as_ref().map(|origin| origin.accepted_ms),
+        note: kept.origin.map(|origin| origin.note).unwrap_or_default(),
+    });
+    let texts: Vec<_> = texts.collect();
+    // Finished changes are forgotten in the order in which they were accepted.
+    let oldest = history.catalogue.changes().find(|change| !change.state.is_rolling());
+    let has_undated = texts.iter().any(|text| text.accepted_ms.is_none());
+    let undated_before_ms = if has_undated { oldest.map(|change| change.accepted_ms) } else { None };
+    api::DocumentTexts { path: path.to_string(), texts, undated_before_ms }
+}
+
+pub fn signer_name(state: &HistoryState, key: &SignerKey) -> String {
+    state.rights.as_ref().map_or_else(|| key.to_string(), |rights| rights.name(key))
+}
