@@ -6,17 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use graticule_node_openapi::{BYTES_MAX, DEPTH_MAX, Fault, Kind, VALUES_MAX, pointer};
-use serde_json::{Map, Value};
+use graticule_node_openapi::{BYTES_MAX, DEPTH_MAX, Fault, Json, Kind, Members, VALUES_MAX, pointer};
 
 use crate::error::ImportError;
 use crate::identifiers::POINTER_BYTES_MAX;
 use crate::source::has_extension;
-use crate::sources::{Site, Sources, count, is_url};
+use crate::sources::{Site, Sources, is_url};
 
 /// A description in one value.
 pub(crate) struct Bundle {
-    pub(crate) root: Value,
+    pub(crate) root: Json,
     pub(crate) origins: Origins,
 }
 
@@ -49,13 +48,14 @@ pub(crate) fn bundle(sources: &mut Sources<'_>) -> Result<Bundle, ImportError> {
     };
     bundler.keep_names(&main)?;
     let mut root = bundler.part(&main, Kind::Root, String::new(), 0)?;
+    let mut sections = BTreeMap::<_, Vec<_>>::new();
     while let Some(Component { site, kind, section, name }) = bundler.pending.pop_front() {
         let value = bundler.part(&site, kind, format!("/components/{section}/{name}"), 3)?;
+        sections.entry(section).or_default().push((name, value));
+    }
+    for (section, components) in sections {
         let not_object = || main.child("components").child(section).error(Fault::Expected("an object"));
-        let members = ["components", section]
-            .into_iter()
-            .try_fold(&mut root, |parent, key| Some(object(parent)?.entry(key).or_insert(Value::Null)));
-        members.and_then(object).ok_or_else(not_object)?.insert(name, value);
+        object_at(&mut root, &["components", section]).ok_or_else(not_object)?.extend(components);
     }
     Ok(Bundle { root, origins: Origins(bundler.origins) })
 }
@@ -116,7 +116,7 @@ impl Bundler<'_, '_> {
 
     /// Returns the target in another file of an object that is only a reference, or else `site`.
     fn follow(&mut self, site: Site) -> Result<Site, ImportError> {
-        let members = site.value().and_then(Value::as_object).filter(|members| members.len() == 1);
+        let members = site.value().and_then(Json::as_object).filter(|members| members.keys().len() == 1);
         let Some(reference) = members.and_then(|members| members.get("$ref")?.as_str()) else {
             return Ok(site);
         };
@@ -125,34 +125,34 @@ impl Bundler<'_, '_> {
     }
 
     /// Copies the value at `site`, which exists, for the pointer `to`.
-    fn part(&mut self, site: &Site, kind: Kind, to: String, depth: usize) -> Result<Value, ImportError> {
+    fn part(&mut self, site: &Site, kind: Kind, to: String, depth: usize) -> Result<Json, ImportError> {
         self.origins.insert(to.clone(), site.clone());
         let mut cursor = Cursor { from: site.clone(), to };
-        self.copy(site.value().unwrap_or(&Value::Null), Some(kind), &mut cursor, depth)
+        self.copy(site.value().unwrap_or(&Json::Null), Some(kind), &mut cursor, depth)
     }
 
     /// Copies a value of a kind, or data.
     fn copy(
         &mut self,
-        value: &Value,
+        value: &Json,
         kind: Option<Kind>,
         cursor: &mut Cursor,
         depth: usize,
-    ) -> Result<Value, ImportError> {
+    ) -> Result<Json, ImportError> {
         match (value, kind) {
-            (Value::Object(_) | Value::Array(_), Some(_)) if depth >= DEPTH_MAX => {
+            (Json::Object(_) | Json::Array(_), Some(_)) if depth >= DEPTH_MAX => {
                 Err(cursor.from.error(Fault::TooDeep))
             }
-            (Value::Object(members), Some(kind)) => self.copy_object(members, kind, cursor, depth),
-            (Value::Array(items), Some(kind)) => {
+            (Json::Object(members), Some(kind)) => self.copy_object(members, kind, cursor, depth),
+            (Json::Array(items), Some(kind)) => {
                 self.charge(1, 2)?;
                 let copy = |(index, item): (usize, _)| {
                     self.copy_child(&index.to_string(), item, Some(kind.item()), cursor, depth)
                 };
-                items.iter().enumerate().map(copy).collect()
+                items.iter().enumerate().map(copy).collect::<Result<_, _>>().map(Json::Array)
             }
             _ => {
-                self.charge(count(value), text_bytes(value))?;
+                self.charge(value.count(), text_bytes(value))?;
                 Ok(value.clone())
             }
         }
@@ -161,11 +161,11 @@ impl Bundler<'_, '_> {
     fn copy_child(
         &mut self,
         key: &str,
-        value: &Value,
+        value: &Json,
         kind: Option<Kind>,
         cursor: &mut Cursor,
         depth: usize,
-    ) -> Result<Value, ImportError> {
+    ) -> Result<Json, ImportError> {
         let lengths = (cursor.from.pointer.len(), cursor.to.len());
         pointer::push(&mut cursor.from.pointer, key);
         pointer::push(&mut cursor.to, key);
@@ -182,23 +182,23 @@ impl Bundler<'_, '_> {
 
     fn copy_object(
         &mut self,
-        members: &Map<String, Value>,
+        members: &Members,
         kind: Kind,
         cursor: &mut Cursor,
         depth: usize,
-    ) -> Result<Value, ImportError> {
+    ) -> Result<Json, ImportError> {
         self.charge(1, 2)?;
-        let reference = members.get("$ref").and_then(Value::as_str);
+        let reference = members.get("$ref").and_then(Json::as_str);
         let mut copy = match reference {
             Some(reference) => match self.refer(reference, kind, cursor, depth)? {
-                Value::Object(copy) => copy,
+                Json::Object(copy) => copy.into_vec(),
                 other => return Ok(other),
             },
-            None => Map::new(),
+            None => Vec::new(),
         };
-        for (key, member) in members {
+        for (key, member) in members.iter() {
             // All references become pointers from the root of the bundle, which an `$id` would misdirect.
-            let is_identifier = kind == Kind::Schema && matches!(key.as_str(), "$id" | "$anchor" | "$schema");
+            let is_identifier = kind == Kind::Schema && matches!(key, "$id" | "$anchor" | "$schema");
             if is_identifier || (key == "$ref" && reference.is_some()) {
                 continue;
             }
@@ -208,9 +208,9 @@ impl Bundler<'_, '_> {
                 self.redirect_mapping(&mut member, &cursor.from.child(key).child("mapping"))?;
             }
             restore_strings(kind, key, &mut member);
-            copy.insert(key.clone(), member);
+            copy.push((key.into(), member));
         }
-        Ok(copy.into())
+        Ok(copy.into_iter().collect())
     }
 
     /// Returns what replaces a reference: one within the bundle, or its target.
@@ -220,14 +220,14 @@ impl Bundler<'_, '_> {
         kind: Kind,
         cursor: &Cursor,
         depth: usize,
-    ) -> Result<Value, ImportError> {
+    ) -> Result<Json, ImportError> {
         let from = cursor.from.child("$ref");
         let target = self.sources.target(&from, reference)?;
         if let Some(home) = self.home(&target, kind).map_err(|NoTarget| from.dangling(reference))?
             && (home != cursor.to || self.sources.is_main(&target))
         {
             self.charge(1, home.len())?;
-            return Ok(Map::from_iter([("$ref".to_owned(), pointer::to_reference(&home).into())]).into());
+            return Ok(Json::from_iter([("$ref", pointer::to_reference(&home).into())]));
         }
         let key = target.key();
         if self.inlining.contains(&key) || self.inlining.len() == DEPTH_MAX {
@@ -267,11 +267,11 @@ impl Bundler<'_, '_> {
     }
 
     /// Rewrites the references among the values of a discriminator's `mapping`. The others are names of schemas.
-    fn redirect_mapping(&mut self, discriminator: &mut Value, mapping: &Site) -> Result<(), ImportError> {
-        for (name, value) in
-            discriminator.get_mut("mapping").and_then(Value::as_object_mut).into_iter().flatten()
-        {
-            if let Value::String(text) = value
+    fn redirect_mapping(&mut self, discriminator: &mut Json, mapping: &Site) -> Result<(), ImportError> {
+        let Json::Object(discriminator) = discriminator else { return Ok(()) };
+        let Some(Json::Object(targets)) = discriminator.get_mut("mapping") else { return Ok(()) };
+        for (name, value) in targets.iter_mut() {
+            if let Json::String(text) = value
                 && (text.contains(['/', '#']) || has_extension(text, &["json", "yaml", "yml"]))
                 && !is_url(text)
             {
@@ -280,7 +280,7 @@ impl Bundler<'_, '_> {
                 if let Some(home) =
                     self.home(&target, Kind::Schema).map_err(|NoTarget| from.dangling(text))?
                 {
-                    *text = pointer::to_reference(&home);
+                    *text = pointer::to_reference(&home).into();
                 }
             }
         }
@@ -301,16 +301,21 @@ impl Bundler<'_, '_> {
 
 struct NoTarget;
 
-fn keys(site: &Site) -> impl Iterator<Item = &String> {
-    site.value().and_then(Value::as_object).into_iter().flat_map(Map::keys)
+fn keys(site: &Site) -> impl Iterator<Item = &str> {
+    site.value().and_then(Json::as_object).into_iter().flat_map(Members::keys)
 }
 
-/// Returns the members of an object, which `null` becomes.
-fn object(value: &mut Value) -> Option<&mut Map<String, Value>> {
+/// Returns the members of the object that `keys` lead to. Missing values and `null` on the way become objects.
+fn object_at<'v>(value: &'v mut Json, keys: &[&str]) -> Option<&'v mut Members> {
     if value.is_null() {
-        *value = Map::new().into();
+        *value = Json::Object(Members::default());
     }
-    value.as_object_mut()
+    let Json::Object(members) = value else { return None };
+    let [key, rest @ ..] = keys else { return Some(members) };
+    if members.get(key).is_none() {
+        members.extend([(*key, Json::Null)]);
+    }
+    object_at(members.get_mut(key)?, rest)
 }
 
 /// Returns a name for a component: its key, or the name of its file, in the characters that OpenAPI permits.
@@ -326,17 +331,17 @@ fn name_of(site: &Site) -> String {
 }
 
 /// Turns scalars into strings where OpenAPI has only these, as in `type: [string, null]` and `name: 2` without quotes.
-fn restore_strings(kind: Kind, key: &str, value: &mut Value) {
+fn restore_strings(kind: Kind, key: &str, value: &mut Json) {
     match (kind, key, value) {
-        (Kind::Schema, "type" | "required", Value::Array(items)) => {
-            for item in items.iter_mut().filter(|item| item.is_null() || item.is_number()) {
+        (Kind::Schema, "type" | "required", Json::Array(items)) => {
+            for item in items.iter_mut().filter(|item| matches!(item, Json::Null | Json::Number(_))) {
                 *item = item.to_string().into();
             }
         }
-        (Kind::Schema, "type", value @ Value::Null)
-        | (Kind::Schema, "title" | "description" | "pattern", value @ Value::Number(_))
-        | (Kind::Parameter, "name", value @ Value::Number(_))
-        | (Kind::Operation, "operationId" | "summary", value @ Value::Number(_)) => {
+        (Kind::Schema, "type", value @ Json::Null)
+        | (Kind::Schema, "title" | "description" | "pattern", value @ Json::Number(_))
+        | (Kind::Parameter, "name", value @ Json::Number(_))
+        | (Kind::Operation, "operationId" | "summary", value @ Json::Number(_)) => {
             *value = value.to_string().into();
         }
         _ => {}
@@ -344,11 +349,11 @@ fn restore_strings(kind: Kind, key: &str, value: &mut Value) {
 }
 
 /// Returns a lower bound of the size of a value as JSON.
-fn text_bytes(value: &Value) -> usize {
+fn text_bytes(value: &Json) -> usize {
     match value {
-        Value::String(text) => text.len(),
-        Value::Array(items) => items.iter().map(text_bytes).sum(),
-        Value::Object(members) => members.iter().map(|(key, member)| key.len() + text_bytes(member)).sum(),
+        Json::String(text) => text.len(),
+        Json::Array(items) => items.iter().map(text_bytes).sum(),
+        Json::Object(members) => members.iter().map(|(key, member)| key.len() + text_bytes(member)).sum(),
         _ => 1,
     }
 }

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_openapi::pointer;
-use serde_json::Value;
+use graticule_node_openapi::{Json, pointer};
 
 /// A *resource* is a schema with an `$id`, or the whole file. It is named by its pointer.
 #[derive(Default)]
@@ -16,7 +15,7 @@ pub(crate) struct Identifiers {
 }
 
 impl Identifiers {
-    pub(crate) fn of(root: &Value) -> Self {
+    pub(crate) fn of(root: &Json) -> Self {
         let mut identifiers = Self::default();
         identifiers.collect(root, &mut String::new(), 0);
         identifiers
@@ -48,7 +47,7 @@ impl Identifiers {
     }
 
     /// The enclosing resource is the first `resource_bytes` of `at`.
-    fn collect(&mut self, value: &Value, at: &mut String, mut resource_bytes: usize) {
+    fn collect(&mut self, value: &Json, at: &mut String, mut resource_bytes: usize) {
         let length = at.len();
         if length > POINTER_BYTES_MAX || self.resources.len() + self.anchors.len() >= IDENTIFIERS_MAX {
             return;
@@ -61,20 +60,15 @@ impl Identifiers {
         for name in ["$anchor", "$dynamicAnchor"].into_iter().filter_map(|key| value[key].as_str()) {
             self.anchors.insert((at[..resource_bytes].to_owned(), name.to_owned()), at.clone());
         }
-        let mut visit = |key: &str, child: &Value| {
-            if child.is_object() || child.is_array() {
+        let mut visit = |key: &str, child: &Json| {
+            if matches!(child, Json::Object(_) | Json::Array(_)) {
                 pointer::push(at, key);
                 self.collect(child, at, resource_bytes);
                 at.truncate(length);
             }
         };
-        value.as_object().into_iter().flatten().for_each(|(key, member)| visit(key, member));
-        value
-            .as_array()
-            .into_iter()
-            .flatten()
-            .enumerate()
-            .for_each(|(index, item)| visit(&index.to_string(), item));
+        value.members().for_each(|(key, member)| visit(key, member));
+        value.items().iter().enumerate().for_each(|(index, item)| visit(&index.to_string(), item));
     }
 }
 

@@ -28,9 +28,9 @@ pub struct Objection {
 /// A further check of a bundle, which returns warnings or an error. The import adds the file and place to each.
 pub type Review = fn(&Description) -> Result<Vec<Objection>, Objection>;
 
-/// Imports a description that is one text. Errors call it `name`.
-pub fn import_text(name: &str, bytes: &[u8]) -> Result<Imported, ImportError> {
-    run(Sources::new(name, bytes, None)?, |_| Ok(Vec::new()))
+/// Imports a description that is one text. Errors call it `name`. Bytes that it gets by value are not copied.
+pub fn import_text(name: &str, bytes: impl Into<Vec<u8>>) -> Result<Imported, ImportError> {
+    run(Sources::new(name, bytes.into(), None)?, |_| Ok(Vec::new()))
 }
 
 /// Imports the description whose main file has `bytes`, and the path `name` among `files`.
@@ -40,7 +40,7 @@ pub fn import(
     files: &mut dyn Files,
     review: Review,
 ) -> Result<Imported, ImportError> {
-    run(Sources::new(name, bytes, Some(files))?, review)
+    run(Sources::new(name, bytes.to_vec(), Some(files))?, review)
 }
 
 fn run(mut sources: Sources<'_>, review: Review) -> Result<Imported, ImportError> {
@@ -57,6 +57,7 @@ fn run(mut sources: Sources<'_>, review: Review) -> Result<Imported, ImportError
         |objection: &Objection| located(&objection.pointer, Cause::Objection(objection.problem.clone()));
     let description = Description::read(text.as_bytes())
         .map_err(|invalid| located(&invalid.pointer, invalid.fault.into()))?;
+    drop(text);
     let objections = review(&description).map_err(|objection| objected(&objection))?;
     let mut warnings = warnings::of(&description);
     warnings.extend(objections.iter().take(OBJECTIONS_MAX).map(|objection| objected(objection).to_string()));

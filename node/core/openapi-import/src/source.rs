@@ -2,8 +2,7 @@
 
 use std::cell::OnceCell;
 
-use graticule_node_openapi::{Fault, json};
-use serde_json::Value;
+use graticule_node_openapi::{Fault, Json, json};
 
 use crate::error::{Cause, ImportError, Mistake};
 use crate::identifiers::Identifiers;
@@ -11,21 +10,21 @@ use crate::yaml;
 
 pub(crate) struct Source {
     pub(crate) path: String,
-    pub(crate) root: Value,
+    pub(crate) root: Json,
     text: String,
     is_json: bool,
     identifiers: OnceCell<Identifiers>,
 }
 
 impl Source {
-    pub(crate) fn parse(path: &str, bytes: &[u8]) -> Result<Self, ImportError> {
+    pub(crate) fn parse(path: &str, bytes: Vec<u8>) -> Result<Self, ImportError> {
         let mut text = decode(bytes).map_err(|mistake| mistake.in_file(path))?;
         let (root, is_json) = parse(path, &mut text).map_err(|mistake| mistake.in_file(path))?;
         Ok(Self { path: path.to_owned(), root, text, is_json, identifiers: OnceCell::new() })
     }
 
     /// Returns a file that is one string, such as the Markdown of a `description`.
-    pub(crate) fn prose(path: &str, bytes: &[u8]) -> Result<Self, ImportError> {
+    pub(crate) fn prose(path: &str, bytes: Vec<u8>) -> Result<Self, ImportError> {
         let root = decode(bytes).map_err(|mistake| mistake.in_file(path))?.replace("\r\n", "\n").into();
         Ok(Self {
             path: path.to_owned(),
@@ -54,7 +53,7 @@ impl Source {
 }
 
 /// Returns the value, and whether the text is JSON. The name decides only about texts that could be either.
-fn parse(path: &str, text: &mut String) -> Result<(Value, bool), Mistake> {
+fn parse(path: &str, text: &mut String) -> Result<(Json, bool), Mistake> {
     let members = text.trim_start().strip_prefix(['{', '[']).map(str::trim_start);
     if members.is_some_and(|members| members.starts_with('"') || has_extension(path, &["json"])) {
         match json::parse(text) {
@@ -73,15 +72,19 @@ pub(crate) fn has_extension(path: &str, extensions: &[&str]) -> bool {
 }
 
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark.
-fn decode(bytes: &[u8]) -> Result<String, Mistake> {
-    let text = match bytes {
+fn decode(mut bytes: Vec<u8>) -> Result<String, Mistake> {
+    let text = match bytes.as_slice() {
         [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, ..] => utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, ..] => utf16(rest, u16::from_be_bytes)?,
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => std::str::from_utf8(rest)
-            .map_err(|error| {
-                Mistake::at(&String::from_utf8_lossy(rest), error.valid_up_to(), Fault::Encoding)
+        _ => {
+            if bytes.starts_with(&[0xef, 0xbb, 0xbf]) {
+                bytes.drain(..3);
+            }
+            String::from_utf8(bytes).map_err(|error| {
+                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+                Mistake::at(&String::from_utf8_lossy(valid), valid.len(), Fault::Encoding)
             })?
-            .to_owned(),
+        }
     };
     // The YAML parser takes NUL for the end, and would drop the rest.
     match text.find('\0') {

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
-use graticule_node_openapi::{Fault, VALUES_MAX, pointer};
+use graticule_node_openapi::{Fault, Json, VALUES_MAX, pointer};
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
 
 use crate::error::{Cause, ImportError};
 use crate::source::{Source, has_extension};
@@ -38,15 +37,16 @@ pub(crate) struct Site {
 impl<'f> Sources<'f> {
     pub(crate) fn new(
         path: &str,
-        bytes: &[u8],
+        bytes: Vec<u8>,
         files: Option<&'f mut dyn Files>,
     ) -> Result<Self, ImportError> {
-        if bytes.len() > SOURCE_BYTES_MAX {
+        let length = bytes.len();
+        if length > SOURCE_BYTES_MAX {
             return Err(ImportError::in_file(path, TOO_LARGE));
         }
         let main = Rc::new(Source::parse(path, bytes)?);
         let by_path = BTreeMap::from([(path.to_owned(), Rc::clone(&main))]);
-        Ok(Self { files, values: count(&main.root), main, by_path, bytes: bytes.len(), reference_bytes: 0 })
+        Ok(Self { files, values: main.root.count(), main, by_path, bytes: length, reference_bytes: 0 })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -115,8 +115,8 @@ impl<'f> Sources<'f> {
             return Err(from.error(TOO_LARGE));
         }
         let parse = if has_extension(&path, &["md", "txt"]) { Source::prose } else { Source::parse };
-        let source = Rc::new(parse(&path, &bytes)?);
-        self.values += count(&source.root);
+        let source = Rc::new(parse(&path, bytes)?);
+        self.values += source.root.count();
         if self.values > SOURCE_VALUES_MAX {
             return Err(from.error(Fault::TooManyValues));
         }
@@ -126,7 +126,7 @@ impl<'f> Sources<'f> {
 }
 
 impl Site {
-    pub(crate) fn value(&self) -> Option<&Value> {
+    pub(crate) fn value(&self) -> Option<&Json> {
         pointer::get(&self.source.root, &self.pointer)
     }
 
@@ -169,14 +169,6 @@ fn join(from: &str, uri: &str) -> Option<String> {
         }
     }
     Some(segments.join("/"))
-}
-
-pub(crate) fn count(value: &Value) -> usize {
-    1 + match value {
-        Value::Array(items) => items.iter().map(count).sum(),
-        Value::Object(members) => members.values().map(count).sum(),
-        _ => 0,
-    }
 }
 
 /// The maximum size of all files. They are larger than their bundle, which has no indentation and no comments.

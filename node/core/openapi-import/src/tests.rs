@@ -23,7 +23,7 @@ fn bundled(main: &str, files: &[(&str, &str)]) -> Result<Value, ImportError> {
     let imported = import("api.yaml", main.as_bytes(), &mut Folder(files), |_| Ok(Vec::new()))?;
     let again = import_text("api.json", imported.description.text().as_bytes())?;
     assert_eq!(again.description.text(), imported.description.text(), "a bundle is its own import");
-    Ok(imported.description.document().into_root())
+    Ok(imported.description.document().root().to_value())
 }
 
 fn error(main: &str, files: &[(&str, &str)]) -> String {
@@ -39,7 +39,7 @@ fn encodings_and_line_ends_give_the_same_bundle() {
         for text in [format!("\u{feff}{text}"), text] {
             let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
             for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-                assert_eq!(&**import_text("api", &bytes).unwrap().description.text(), expected);
+                assert_eq!(&**import_text("api", bytes).unwrap().description.text(), expected);
             }
         }
     }
@@ -51,7 +51,7 @@ fn encodings_and_line_ends_give_the_same_bundle() {
 fn unquoted_scalars_keep_their_meaning() {
     let text = "openapi: 3.0\ninfo: {version: 1.10}\npaths: {/a: {get: {responses: {200: {}}}}}\ncomponents:\n  schemas:\n    \
                 A: {type: [string, null], enum: [NO, on, 007, 2024-01-02, !!str 1, 9223372036854775807, -1.5e3, true, ~, inf]}";
-    let root = import_text("api", text.as_bytes()).unwrap().description.document().into_root();
+    let root = import_text("api", text.as_bytes()).unwrap().description.document().root().to_value();
     assert_eq!([&root["openapi"], &root["info"]["version"]], ["3.0", "1.10"]);
     assert_eq!(root["paths"]["/a"]["get"]["responses"], json!({ "200": {} }));
     let values = json!(["NO", "on", "007", "2024-01-02", "1", i64::MAX, -1500.0, true, null, "inf"]);
@@ -227,4 +227,13 @@ fn misspelt_key_of_an_operation_is_warned_about() {
     let text = "openapi: 3.0.0\npaths:\n  /a: {post: {requestbody: {}, x-own: 1, summary: s}}";
     let warnings = import_text("api", text.as_bytes()).unwrap().warnings;
     assert_eq!(warnings, ["POST /a has the unknown key `requestbody`, which is ignored"]);
+}
+
+#[test]
+fn unknown_keys_of_a_shared_operation_are_examined_within_a_limit() {
+    let operation: Value = (0..1_000).map(|at| (at.to_string(), 0)).collect();
+    let paths: Value = (0..10).map(|at| (format!("/{at}"), json!({ "$ref": "#/webhooks/a" }))).collect();
+    let root = json!({ "openapi": "3.1.0", "paths": paths, "webhooks": { "a": { "get": operation } } });
+    let warnings = import_text("api", root.to_string()).unwrap().warnings;
+    assert_eq!(warnings[10..], [format!("{} more warnings are not shown", 10 * 64 - 10)]);
 }

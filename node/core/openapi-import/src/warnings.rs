@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_openapi::{Description, Fault, Operation};
+use graticule_node_openapi::{Description, Document, Fault, Operation};
 
 pub(crate) fn of(description: &Description) -> Vec<String> {
     let operations = description.operations();
@@ -29,29 +29,25 @@ pub(crate) fn of(description: &Description) -> Vec<String> {
             )
         }));
     }
-    warnings.extend(unknown_keys(description));
-    if warnings.len() > WARNINGS_MAX {
-        let more = warnings.len() - WARNINGS_MAX;
-        warnings.truncate(WARNINGS_MAX);
+    let document = description.document();
+    let unknown = operations.iter().flat_map(|operation| unknown_keys(&document, operation));
+    let mut all = warnings.into_iter().chain(unknown);
+    let mut warnings: Vec<_> = all.by_ref().take(WARNINGS_MAX).collect();
+    let more = all.count();
+    if more > 0 {
         warnings.push(format!("{more} more warnings are not shown"));
     }
     warnings
 }
 
 /// Finds keys such as `requestbody`, whose contents would silently go unchecked.
-fn unknown_keys(description: &Description) -> Vec<String> {
-    let document = description.document();
-    let mut warnings = Vec::new();
-    for operation in description.operations() {
-        let item = document.resolve(&document.root()["paths"][&operation.path]);
-        let written = item[operation.method.to_ascii_lowercase()].as_object();
-        let keys = written.into_iter().flat_map(serde_json::Map::keys);
-        let unknown = keys.filter(|key| !key.starts_with("x-") && !OPERATION_KEYS.contains(&key.as_str()));
-        warnings.extend(unknown.map(|key| {
-            format!("{} has the unknown key `{}`, which is ignored", shown(operation), Fault::excerpt(key))
-        }));
-    }
-    warnings
+fn unknown_keys(document: &Document, operation: &Operation) -> impl Iterator<Item = String> {
+    let item = document.resolve(&document.root()["paths"][&operation.path]);
+    let keys =
+        item[&operation.method.to_ascii_lowercase()].members().take(KEYS_CHECKED_MAX).map(|(key, _)| key);
+    keys.filter(|key| !key.starts_with("x-") && !OPERATION_KEYS.contains(key)).map(|key| {
+        format!("{} has the unknown key `{}`, which is ignored", shown(operation), Fault::excerpt(key))
+    })
 }
 
 fn shown(operation: &Operation) -> String {
@@ -73,3 +69,5 @@ const OPERATION_KEYS: [&str; 12] = [
     "tags",
 ];
 const WARNINGS_MAX: usize = 10;
+/// For each operation. Through references, thousands of them can share one huge object.
+const KEYS_CHECKED_MAX: usize = 64;

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_openapi::{DEPTH_MAX, Fault, Place, VALUES_MAX, pointer};
-use serde_json::{Map, Value};
+use graticule_node_openapi::{DEPTH_MAX, Fault, Json, Place, VALUES_MAX, pointer};
 use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, Scanner, StrInput, Token, TokenType};
 
 use crate::error::{Cause, Mistake};
@@ -17,7 +16,7 @@ mod scalar;
 ///
 /// The parser refuses more than 32 comments in a row, which every block that is commented out has. So a text that fails
 /// loses its comments, and is read again. Lines and columns stay the same.
-pub(crate) fn parse(text: &mut String) -> Result<Value, Mistake> {
+pub(crate) fn parse(text: &mut String) -> Result<Json, Mistake> {
     match document(text) {
         Err(Mistake { cause: Cause::Yaml(_), .. }) if text.contains('#') => {
             *text = without_comments(text);
@@ -42,14 +41,14 @@ fn without_comments(text: &str) -> String {
     kept + text.get(copied..).unwrap_or_default()
 }
 
-fn document(text: &str) -> Result<Value, Mistake> {
+fn document(text: &str) -> Result<Json, Mistake> {
     let mut reader = Reader {
         events: Events::new(text),
         anchors: BTreeMap::new(),
         size: Size::default(),
         anchored: Size::default(),
     };
-    let mut document = Value::Null;
+    let mut document = Json::Null;
     while let Some(event) = reader.events.next()? {
         let start = reader.events.offset;
         let node = reader.node(event, 0, Role::Root)?;
@@ -172,7 +171,7 @@ struct Reader<'t> {
 
 #[derive(Clone)]
 struct Node {
-    value: Value,
+    value: Json,
     size: Size,
     /// The levels of collections in the value.
     height: usize,
@@ -213,7 +212,7 @@ impl<'t> Reader<'t> {
         }
         let (value, height) = match event {
             Event::Scalar(text, ScalarStyle::Plain, ..) if !is_text => (scalar::plain(&text), 0),
-            Event::Scalar(text, ..) => (text.into(), 0),
+            Event::Scalar(text, ..) => (Json::String(text.as_ref().into()), 0),
             _ if depth == DEPTH_MAX => return Err(self.events.mistake(Fault::TooDeep)),
             Event::SequenceStart(..) => self.sequence(depth + 1)?,
             _ => self.mapping(depth + 1, role)?,
@@ -242,7 +241,7 @@ impl<'t> Reader<'t> {
     }
 
     /// Returns the list and its height.
-    fn sequence(&mut self, depth: usize) -> Result<(Value, usize), Mistake> {
+    fn sequence(&mut self, depth: usize) -> Result<(Json, usize), Mistake> {
         let mut items = Vec::new();
         let mut height = 0;
         while let Some(event) = self.events.next_inside()? {
@@ -250,13 +249,13 @@ impl<'t> Reader<'t> {
             height = height.max(item.height);
             items.push(item.value);
         }
-        Ok((items.into(), height + 1))
+        Ok((Json::Array(items.into()), height + 1))
     }
 
     /// Returns the object and its height. Its own members win over merged ones, and earlier merged ones over later.
-    fn mapping(&mut self, depth: usize, role: Role) -> Result<(Value, usize), Mistake> {
-        let mut members = Map::new();
-        let mut inherited = Map::new();
+    fn mapping(&mut self, depth: usize, role: Role) -> Result<(Json, usize), Mistake> {
+        let mut members = BTreeMap::new();
+        let mut inherited = BTreeMap::new();
         let mut height = 0;
         while let Some(event) = self.events.next_inside()? {
             let is_merge = event.scalar() == Some(("<<", ScalarStyle::Plain));
@@ -273,32 +272,28 @@ impl<'t> Reader<'t> {
                 return Err(self.events.invalid("`<<` needs a mapping, or a list of mappings"));
             }
         }
-        if inherited.is_empty() {
-            return Ok((members.into(), height + 1));
-        }
-        inherited.extend(members);
-        Ok((inherited.into(), height + 1))
+        Ok((inherited.into_iter().chain(members).collect(), height + 1))
     }
 
     /// Returns a key as it is spelled, so that `200` is a string.
-    fn key(&mut self, event: Event<'t>, depth: usize) -> Result<String, Mistake> {
+    fn key(&mut self, event: Event<'t>, depth: usize) -> Result<Box<str>, Mistake> {
         let key = self.node(event, depth, Role::Text)?.value;
         // The limit counts the values of JSON, which keys are not.
         self.size.values -= 1;
         match key {
-            Value::String(text) => Ok(text),
-            Value::Number(number) => Ok(number.to_string()),
+            Json::String(text) => Ok(text),
+            Json::Number(number) => Ok(number.to_string().into()),
             _ => Err(self.events.invalid("a key is not a string; put quotes around text with `{` or `[`")),
         }
     }
 }
 
 /// Adds the members that `inherited` lacks, and returns whether `value` consists of mappings.
-fn merge(inherited: &mut Map<String, Value>, value: Value) -> bool {
+fn merge(inherited: &mut BTreeMap<Box<str>, Json>, value: Json) -> bool {
     match value {
-        Value::Array(items) => items.into_iter().all(|item| merge(inherited, item)),
-        Value::Object(members) => {
-            for (key, member) in members {
+        Json::Array(items) => items.into_iter().all(|item| merge(inherited, item)),
+        Json::Object(members) => {
+            for (key, member) in members.into_vec() {
                 inherited.entry(key).or_insert(member);
             }
             true

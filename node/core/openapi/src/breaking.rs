@@ -58,7 +58,8 @@ pub fn breaking_changes(old: &Description, new: &Description, prefix: &str) -> V
         let breakages =
             after.map_or_else(|| vec![Breakage::Removed], |after| new_inputs(before, after, &mut comparison));
         let change = |breakage| BreakingChange { path: before.path.clone(), method: before.method, breakage };
-        changes.extend(breakages.into_iter().take(BREAKAGES_PER_OPERATION_MAX).map(change));
+        let listed = if changes.len() < DETAILED_CHANGES_MAX { BREAKAGES_PER_OPERATION_MAX } else { 1 };
+        changes.extend(breakages.into_iter().take(listed).map(change));
     }
     changes.into_iter().collect()
 }
@@ -120,3 +121,5 @@ impl fmt::Display for BreakingChange {
 }
 
 const BREAKAGES_PER_OPERATION_MAX: usize = 64;
+/// Beyond this many changes, each operation gets only its first. One shared schema can cause a million.
+const DETAILED_CHANGES_MAX: usize = 10_000;

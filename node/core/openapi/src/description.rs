@@ -3,13 +3,12 @@
 use std::fmt;
 use std::sync::Arc;
 
-use serde_json::Value;
-
 use crate::document::Document;
 use crate::invalid::{BYTES_MAX, Fault, Invalid};
 use crate::operation::Operation;
 use crate::router::{Mismatch, Router};
 use crate::template::decode;
+use crate::tree::Json;
 use crate::{json, operations, references, servers};
 
 /// An OpenAPI description in one JSON text. Two are equal if their texts are.
@@ -154,7 +153,7 @@ fn strip_base<'p>(path: &'p str, base: &str) -> Option<&'p str> {
 
 impl Dialect {
     /// Returns the version that the root of a description declares.
-    pub fn of(root: &Value) -> Result<Self, Invalid> {
+    pub fn of(root: &Json) -> Result<Self, Invalid> {
         let Some(version) = scalar(&root["openapi"]) else {
             let is_swagger = root.get("swagger").is_some();
             return Err(if is_swagger {
@@ -173,10 +172,10 @@ impl Dialect {
 }
 
 /// Returns a string, or a number where a string belongs, for display.
-fn scalar(value: &Value) -> Option<String> {
+fn scalar(value: &Json) -> Option<String> {
     match value {
-        Value::String(text) => Some(Fault::excerpt(text)),
-        Value::Number(number) => Some(number.to_string()),
+        Json::String(text) => Some(Fault::excerpt(text)),
+        Json::Number(number) => Some(number.to_string()),
         _ => None,
     }
 }

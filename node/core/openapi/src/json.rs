@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::invalid::{DEPTH_MAX, Fault, Invalid, Place, VALUES_MAX};
 use crate::pointer;
+use crate::tree::Json;
 
 /// Parses a text, after a scan that allocates little has found it within the limits of nesting and values.
-pub fn parse(text: &str) -> Result<Value, Invalid> {
+pub fn parse(text: &str) -> Result<Json, Invalid> {
     let duplicate = scan(text)?;
     let value = serde_json::from_str(text).map_err(|error| {
         let line: usize = text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();

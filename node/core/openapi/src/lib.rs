@@ -16,6 +16,7 @@ mod references;
 mod router;
 mod servers;
 mod template;
+mod tree;
 
 pub use breaking::{Breakage, BreakingChange, breaking_changes};
 pub use description::{Description, Dialect, Match};
@@ -24,6 +25,7 @@ pub use invalid::{BYTES_MAX, DEPTH_MAX, Fault, Invalid, Place, VALUES_MAX};
 pub use kind::Kind;
 pub use operation::{Body, Content, Location, Methods, Operation, Parameter, Style};
 pub use router::Mismatch;
+pub use tree::{Json, Members};
 
 #[cfg(test)]
 mod tests;

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::{Map, Value};
-
 use crate::document::{CHAIN_LENGTH_MAX, Document, reference};
 use crate::invalid::{Fault, Invalid};
 use crate::operation::{Body, Content, Location, METHODS, Operation, Parameter, Style};
 use crate::pointer;
 use crate::router::Router;
 use crate::template::Template;
+use crate::tree::{Json, Members};
 
 /// Returns the operations, sorted by template and method, and the router that finds them.
 pub(crate) fn read(document: &Document) -> Result<(Vec<Operation>, Router), Invalid> {
@@ -53,7 +52,7 @@ struct Reader<'d> {
 /// A value and its position.
 #[derive(Clone)]
 struct Node<'d> {
-    value: &'d Value,
+    value: &'d Json,
     pointer: String,
 }
 
@@ -107,7 +106,7 @@ impl<'d> Reader<'d> {
                     continue;
                 }
                 // GitHub marks variables that may contain slashes.
-                if item.value["x-multi-segment"] == true
+                if item.value["x-multi-segment"].is_true()
                     && parameter.location == Location::Path
                     && template.variables.last() == Some(&parameter.name)
                 {
@@ -182,7 +181,7 @@ impl<'d> Reader<'d> {
     fn content(&mut self, owner: &Node<'d>) -> Result<Vec<Content>, Invalid> {
         let Some(content) = self.member(owner, "content")? else { return Ok(Vec::new()) };
         let mut forms = Vec::new();
-        for (key, value) in content.object()? {
+        for (key, value) in content.object()?.iter() {
             self.spend(owner, key.len())?;
             let form = self.resolve(Node { value, pointer: pointer::child(&content.pointer, key) })?;
             if !form.value.is_null() {
@@ -231,7 +230,7 @@ impl<'d> Node<'d> {
         Some(Self { value, pointer: pointer::child(&self.pointer, key) })
     }
 
-    fn object(&self) -> Result<&'d Map<String, Value>, Invalid> {
+    fn object(&self) -> Result<&'d Members, Invalid> {
         self.value.as_object().ok_or_else(|| self.invalid(Fault::Expected("an object")))
     }
 
@@ -249,14 +248,14 @@ impl<'d> Node<'d> {
         expected: &'static str,
     ) -> Result<Option<T>, Invalid> {
         let Some(node) = self.child(key) else { return Ok(None) };
-        let choice = choices.iter().find(|(name, _)| node.value == name);
+        let choice = choices.iter().find(|(name, _)| node.value.as_str() == Some(*name));
         choice.map(|(_, choice)| Some(*choice)).ok_or_else(|| node.invalid(Fault::Expected(expected)))
     }
 
     /// Returns the pointer of the member `schema`.
     fn schema(&self) -> Result<Option<String>, Invalid> {
         match self.child("schema") {
-            Some(node) if !(node.value.is_object() || node.value.is_boolean()) => {
+            Some(node) if !matches!(node.value, Json::Object(_) | Json::Bool(_)) => {
                 Err(node.invalid(Fault::Expected("a schema, which is an object")))
             }
             node => Ok(node.map(|node| node.pointer)),

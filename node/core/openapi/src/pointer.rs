@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use serde_json::Value;
+
+use crate::tree::Json;
 
 /// Returns the pointer of a reference such as `#/paths/~1a%7Bb%7D`, or `None` if it is of another form.
 pub fn of_reference(reference: &str) -> Option<String> {
@@ -34,9 +35,9 @@ pub fn push(pointer: &mut String, key: &str) {
 }
 
 /// Returns the value at `pointer` in `root`.
-pub fn get<'v>(root: &'v Value, pointer: &str) -> Option<&'v Value> {
+pub fn get<'v>(root: &'v Json, pointer: &str) -> Option<&'v Json> {
     keys(pointer).try_fold(root, |value, key| match value {
-        Value::Array(items) => items.get(key.parse::<usize>().ok()?),
+        Json::Array(items) => items.get(key.parse::<usize>().ok()?),
         _ => value.get(key.as_ref()),
     })
 }

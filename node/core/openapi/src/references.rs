@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use crate::document::{Document, reference};
 use crate::invalid::{Fault, Invalid};
 use crate::kind::Kind;
 use crate::pointer;
+use crate::tree::Json;
 
 /// Checks all references, also those in extensions that others refer to. Each value is visited once.
 pub(crate) fn check(document: &Document) -> Result<(), Invalid> {
@@ -41,21 +40,22 @@ struct Walk<'d> {
 }
 
 impl<'d> Walk<'d> {
-    fn visit(&mut self, value: &'d Value, kind: Kind, at: &mut String) -> Result<(), Invalid> {
-        if !(value.is_object() || value.is_array()) || !self.visited.insert(std::ptr::from_ref(value).addr())
+    fn visit(&mut self, value: &'d Json, kind: Kind, at: &mut String) -> Result<(), Invalid> {
+        if !matches!(value, Json::Object(_) | Json::Array(_))
+            || !self.visited.insert(std::ptr::from_ref(value).addr())
         {
             return Ok(());
         }
         let length = at.len();
-        for (index, item) in value.as_array().into_iter().flatten().enumerate() {
+        for (index, item) in value.items().iter().enumerate() {
             pointer::push(at, &index.to_string());
             self.visit(item, kind.item(), at)?;
             at.truncate(length);
         }
-        for (key, member) in value.as_object().into_iter().flatten() {
+        for (key, member) in value.members() {
             pointer::push(at, key);
-            match (key.as_str(), member, kind.member(key)) {
-                ("$ref", Value::String(text), _) => {
+            match (key, member, kind.member(key)) {
+                ("$ref", Json::String(text), _) => {
                     self.add(text, kind).map_err(|fault| Invalid::new(at.as_str(), fault))?;
                 }
                 (_, _, Some(kind)) => self.visit(member, kind, at)?,

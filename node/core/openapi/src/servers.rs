@@ -1,13 +1,12 @@
 //! The path of the first server of a description. Its host is never used.
 
-use serde_json::Value;
-
 use crate::document::Document;
+use crate::tree::Json;
 
 /// Returns the path without a trailing `/`, with the defaults of its variables. It is empty if there is none.
 pub(crate) fn path(document: &Document) -> String {
-    let server = document.resolve(&document.resolve(&document.root()["servers"])[0]);
-    let url = expand(server).unwrap_or_default();
+    let server = document.resolve(&document.root()["servers"]).items().first();
+    let url = server.and_then(|server| expand(document.resolve(server))).unwrap_or_default();
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let (has_host, rest) = match url.split_once("//") {
         Some((scheme, rest)) if !scheme.contains('/') => (true, rest),
@@ -20,15 +19,15 @@ pub(crate) fn path(document: &Document) -> String {
     if path.contains('{') || path.contains(char::is_control) { String::new() } else { path }
 }
 
-fn expand(server: &Value) -> Option<String> {
+fn expand(server: &Json) -> Option<String> {
     let mut rest = server["url"].as_str()?;
     let mut url = String::new();
     while let Some((before, after)) = rest.split_once('{') {
         let (name, after) = after.split_once('}')?;
         url.push_str(before);
         match &server["variables"][name]["default"] {
-            Value::String(text) => url.push_str(text),
-            Value::Number(number) => url.push_str(&number.to_string()),
+            Json::String(text) => url.push_str(text),
+            Json::Number(number) => url.push_str(&number.to_string()),
             _ => url.push_str("{}"),
         }
         if url.len() > URL_BYTES_MAX {

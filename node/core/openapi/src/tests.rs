@@ -224,3 +224,14 @@ fn removed_operations_and_new_requirements_are_breaking() {
     assert_eq!(changes(false, true), expected);
     assert_eq!(changes(true, false), ["GET /new is removed"]);
 }
+
+#[test]
+fn every_broken_operation_is_listed_but_details_are_limited() {
+    let version = |members: usize| {
+        let required: Value = (0..members).map(|at| at.to_string()).collect();
+        let body = json!({ "content": { "application/json": { "schema": { "required": required } } } });
+        let paths: Value = (0..300).map(|at| (format!("/{at}"), json!({ "$ref": "#/x-a" }))).collect();
+        read(json!({ "paths": paths, "x-a": { "post": { "requestBody": body } } })).unwrap()
+    };
+    assert_eq!(breaking_changes(&version(0), &version(50), "").len(), 200 * 50 + 100);
+}

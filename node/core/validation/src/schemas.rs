@@ -1,13 +1,15 @@
-//! Collects the schemas that requests need, and compiles them together, so that each exists once.
+//! Collects the schemas that requests need, and compiles them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use graticule_node_openapi::{Dialect, Document};
-use serde_json::{Map, Value, json};
+use graticule_node_openapi::{Dialect, Document, Json};
+use serde_json::{Value, json};
 
 use crate::effort::Prices;
 use crate::tree::Metered;
 
+mod batches;
 mod discriminator;
 mod error;
 mod expansion;
@@ -18,6 +20,7 @@ mod translation;
 
 pub use error::SchemaError;
 pub(crate) use keywords::definition_of;
+use patterns::Patterns;
 use translation::Translation;
 
 /// The schemas of one description before they are compiled.
@@ -30,8 +33,20 @@ pub(crate) struct Schemas<'d> {
 }
 
 /// Validates an object whose member is named after the number of a definition.
-pub(crate) struct Compiled {
-    pub(crate) library: jsonschema::Validator<Metered>,
+pub(crate) type Compiled = jsonschema::Validator<Metered>;
+
+/// The translated schemas by their numbers.
+pub(crate) struct Definitions {
+    schemas: Vec<Json>,
+    /// Where each is written.
+    pointers: Vec<String>,
+    /// The numbers of those that parameters and bodies are checked against.
+    entries: BTreeSet<usize>,
+    patterns: Patterns,
+}
+
+/// What is known about all schemas of a description.
+pub(crate) struct Summary {
     pub(crate) prices: Prices,
     /// The names of all members that the schemas mention.
     pub(crate) names: BTreeSet<Box<str>>,
@@ -65,40 +80,63 @@ impl<'d> Schemas<'d> {
         let Translation { definitions, pointers: places, .. } = &mut self.translation;
         Ok(*self.by_text.entry(any.to_string()).or_insert_with(|| {
             places.push(pointers[0].to_owned());
-            definitions.push(any);
+            definitions.push(any.into());
             definitions.len() - 1
         }))
     }
 
-    pub(crate) fn definitions(&self) -> &[Value] {
+    pub(crate) fn definitions(&self) -> &[Json] {
         &self.translation.definitions
     }
 
-    pub(crate) fn compile(self) -> Result<Compiled, SchemaError> {
+    /// Ends the translation, after which the document can be dropped.
+    pub(crate) fn finish(self) -> Result<(Definitions, Summary), SchemaError> {
         let Translation { mut definitions, pointers, patterns, names, unchecked, .. } = self.translation;
         relaxation::relax(&mut definitions);
         let prices = expansion::measure(&definitions)
             .map_err(|(number, problem)| SchemaError::new(&pointers[number], problem))?;
         let prices = Prices { pattern_states: patterns.states_max(), ..prices };
-        let entries: Map<_, _> = self
-            .by_text
-            .into_values()
-            .map(|number| (number.to_string(), keywords::reference(number)))
-            .collect();
-        let definitions: Map<_, _> = definitions
-            .into_iter()
-            .enumerate()
-            .map(|(number, schema)| (number.to_string(), schema))
-            .collect();
-        let mut root = json!({});
-        root["properties"] = entries.into();
-        root["$defs"] = definitions.into();
-        let library = patterns.options().build(&root).map_err(|error| {
+        let entries = self.by_text.into_values().collect();
+        Ok((
+            Definitions { schemas: definitions, pointers, entries, patterns },
+            Summary { prices, names, unchecked },
+        ))
+    }
+}
+
+impl Definitions {
+    /// Returns the compiled batch of each number that [`Schemas::add_any`] has returned.
+    pub(crate) fn compile(mut self) -> Result<BTreeMap<usize, Arc<Compiled>>, SchemaError> {
+        let batches = batches::divide(&self.schemas, &self.entries);
+        let mut uses = vec![0_usize; self.schemas.len()];
+        for number in batches.iter().flat_map(|batch| &batch.definitions) {
+            uses[*number] += 1;
+        }
+        let mut by_entry = BTreeMap::new();
+        for batch in batches {
+            let mut root = json!({ "properties": {}, "$defs": {} });
+            for number in &batch.entries {
+                root["properties"][number.to_string()] = keywords::reference(*number);
+            }
+            for number in batch.definitions {
+                root["$defs"][number.to_string()] = self.schemas[number].to_value();
+                uses[number] -= 1;
+                if uses[number] == 0 {
+                    self.schemas[number] = Json::Null;
+                }
+            }
+            let compiled = Arc::new(self.build(&root)?);
+            by_entry.extend(batch.entries.into_iter().map(|number| (number, Arc::clone(&compiled))));
+        }
+        Ok(by_entry)
+    }
+
+    fn build(&self, root: &Value) -> Result<Compiled, SchemaError> {
+        self.patterns.options().build(root).map_err(|error| {
             let mut segments = error.instance_path().as_str().split('/').skip(2);
-            let pointer = segments.next().and_then(|number| pointers.get(number.parse::<usize>().ok()?));
+            let pointer = segments.next().and_then(|number| self.pointers.get(number.parse::<usize>().ok()?));
             let problem = format!("this is not a valid schema: {}", error.masked());
             SchemaError::new(pointer.map_or("", String::as_str), problem)
-        })?;
-        Ok(Compiled { library, prices, names, unchecked })
+        })
     }
 }

@@ -377,3 +377,23 @@ fn unique_items_are_compared_by_value_in_long_arrays() {
         assert_eq!(api.post(equal), "400 /body must not have equal items");
     }
 }
+
+#[test]
+fn each_operation_of_a_large_description_has_its_own_and_the_shared_schemas() {
+    let path = |at: usize| {
+        let own: Value = (at * 8_000..(at + 1) * 8_000).collect();
+        let schema = json!({ "properties": { "own": { "enum": own }, "shared": to("A") } });
+        let body = json!({ "content": { "application/json": { "schema": schema } } });
+        (format!("/{at}"), json!({ "post": { "requestBody": body } }))
+    };
+    let schemas = json!({ "A": { "type": "array", "items": to("A") } });
+    let api = Api::compile("3.1.0", &(0..7).map(path).collect(), &schemas).unwrap();
+    for at in 0..7 {
+        let post = |body: Value| api.send(&format!("POST /{at}"), &JSON, &body.to_string());
+        assert_eq!(post(json!({ "own": at * 8_000, "shared": [[]] })), "valid");
+        assert_eq!(
+            post(json!({ "own": (at + 1) * 8_000, "shared": [1] })),
+            "400 /body/own must be one of the allowed values; /body/shared/0 must be of type array"
+        );
+    }
+}

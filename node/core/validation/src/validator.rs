@@ -12,12 +12,12 @@ use crate::media_type::{MediaType, includes_json, is_json};
 use crate::mistakes::{MISMATCH, Mistakes, Refusal};
 use crate::parameters::{Malformed, Parameters, Shape};
 use crate::request::{Body, Request};
-use crate::schemas::{Compiled, SchemaError, Schemas};
+use crate::schemas::{Compiled, SchemaError, Schemas, Summary};
 use crate::tree::{Node, Tree};
 
 /// The compiled schemas of one description's requests.
 pub struct Validator {
-    compiled: Compiled,
+    summary: Summary,
     /// Parallel to the description's operations.
     operations: Vec<OperationSchemas>,
 }
@@ -39,6 +39,8 @@ struct OperationSchemas {
 
 /// One of the compiled schemas.
 struct Entry {
+    compiled: Arc<Compiled>,
+    /// The member by which `compiled` selects it.
     name: String,
     shape: Shape,
 }
@@ -48,14 +50,17 @@ impl Validator {
     pub fn new(description: &Description) -> Result<Self, SchemaError> {
         let document = description.document();
         let mut schemas = Schemas::new(&document, description.dialect());
-        let mut entries = BTreeMap::<_, Arc<Entry>>::new();
+        let mut shapes = BTreeMap::new();
         let mut steps = SHAPE_STEPS_MAX;
         let mut entry = |any: &[&str], has_shape: bool| {
             let number = schemas.add_any(any)?;
             let definitions = schemas.definitions();
-            let entry = entries.entry((number, has_shape)).or_insert_with(|| {
-                let shape = has_shape.then(|| Shape::of(&definitions[number], definitions, &mut steps));
-                Arc::new(Entry { name: number.to_string(), shape: shape.unwrap_or_default() })
+            shapes.entry((number, has_shape)).or_insert_with(|| {
+                if has_shape {
+                    Shape::of(&definitions[number], definitions, &mut steps)
+                } else {
+                    Shape::default()
+                }
             });
             if steps == 0 {
                 return Err(SchemaError::new(
@@ -63,21 +68,21 @@ impl Validator {
                     "the schemas of parameters are too large; simplify them",
                 ));
             }
-            Ok(Arc::clone(entry))
+            Ok((number, has_shape))
         };
         // Such a body is a file, also if the file is JSON.
         let is_file = |at: &&str| {
             let format = document.get(at).and_then(|schema| document.resolve(schema).get("format"));
-            format.is_some_and(|format| format == "binary")
+            format.is_some_and(|format| format.as_str() == Some("binary"))
         };
         let mut operations = Vec::new();
         for operation in description.operations() {
-            let mut own = OperationSchemas { parameters: Vec::new(), content: Vec::new() };
+            let (mut parameters, mut bodies) = (Vec::new(), Vec::new());
             for parameter in &operation.parameters {
                 let has_shape = parameter.media_type.is_none();
                 let is_checked = parameter.media_type.as_deref().is_none_or(is_json);
                 let at = if is_checked { parameter.schema.as_deref() } else { None };
-                own.parameters.push(at.map(|at| entry(&[at], has_shape)).transpose()?);
+                parameters.push(at.map(|at| entry(&[at], has_shape)).transpose()?);
             }
             let content = operation.body.as_ref().map_or(&[][..], |body| &body.content);
             // Types that differ only in parameters, such as a version, are one. Requests select the first.
@@ -92,16 +97,31 @@ impl Validator {
                 let any = by_type
                     .remove(&one.media_type)
                     .and_then(|all| all.into_iter().collect::<Option<Vec<_>>>());
-                own.content.push(any.map(|any| entry(&any, false)).transpose()?);
+                bodies.push(any.map(|any| entry(&any, false)).transpose()?);
             }
-            operations.push(own);
+            operations.push((parameters, bodies));
         }
-        Ok(Self { compiled: schemas.compile()?, operations })
+        let (definitions, summary) = schemas.finish()?;
+        drop(document);
+        let compiled = definitions.compile()?;
+        let mut entries = BTreeMap::new();
+        for (key @ (number, _), shape) in shapes {
+            let entry = Entry { compiled: Arc::clone(&compiled[&number]), name: number.to_string(), shape };
+            entries.insert(key, Arc::new(entry));
+        }
+        let find = |keys: Vec<Option<(usize, bool)>>| {
+            keys.into_iter().map(|key| Some(Arc::clone(&entries[&key?]))).collect()
+        };
+        let operations = operations.into_iter().map(|(parameters, bodies)| OperationSchemas {
+            parameters: find(parameters),
+            content: find(bodies),
+        });
+        Ok(Self { summary, operations: operations.collect() })
     }
 
     /// Returns the first hundred constraints that requests are not checked against.
     pub fn unchecked(&self) -> &[SchemaError] {
-        &self.compiled.unchecked
+        &self.summary.unchecked
     }
 
     /// Returns whether [`check`](Self::check) needs the bytes of this request's body.
@@ -139,7 +159,7 @@ impl Validator {
             Ok(found) => found,
         };
         let bytes = request.query.len() + if let Body::Read(bytes) = body { bytes.len() } else { 0 };
-        let meter = Meter::new(effort, self.compiled.prices, bytes);
+        let meter = Meter::new(effort, self.summary.prices, bytes);
         let others = other_readings(description, request, &found);
         let mut verdicts = std::iter::once(&found)
             .chain(&others)
@@ -157,7 +177,7 @@ impl Validator {
     ) -> Verdict {
         let mut first = None;
         for operation in candidates(description, found.operation) {
-            let mistakes = Mistakes::new(&self.compiled.names);
+            let mistakes = Mistakes::new(&self.summary.names);
             let check = Check { validator: self, meter, mistakes };
             match check.operation(operation, &found.values, request, body) {
                 _ if meter.is_exhausted() => return Verdict::Undecided,
@@ -272,7 +292,7 @@ impl Check<'_> {
         if shape.is_array()
             && let Some(list) = parameters.as_one_item(parameter)
             && let Ok(mut tree) = Tree::of_value(&entry.name, &list)
-            && self.is_valid(&mut tree)
+            && self.is_valid(entry, &mut tree)
         {
             return;
         }
@@ -293,7 +313,7 @@ impl Check<'_> {
         for keeps_strings in [false, true] {
             match Tree::of_value(&entry.name, &entry.shape.coerce(written, keeps_strings)) {
                 Ok(mut tree) => {
-                    if self.is_valid(&mut tree) {
+                    if self.is_valid(entry, &mut tree) {
                         return;
                     }
                     first.get_or_insert(tree);
@@ -302,7 +322,7 @@ impl Check<'_> {
             }
         }
         if let Some(tree) = first {
-            self.explain(&part(), tree);
+            self.explain(&part(), entry, tree);
         }
     }
 
@@ -312,25 +332,25 @@ impl Check<'_> {
         }
         match Tree::parse(&entry.name, text) {
             Ok(mut tree) => {
-                if !self.is_valid(&mut tree) {
-                    self.explain(&part(), tree);
+                if !self.is_valid(entry, &mut tree) {
+                    self.explain(&part(), entry, tree);
                 }
             }
             Err(fault) => self.mistakes.add_unreadable(&part(), &fault),
         }
     }
 
-    fn is_valid(&self, tree: &mut Tree) -> bool {
+    fn is_valid(&self, entry: &Entry, tree: &mut Tree) -> bool {
         self.meter.spend(STEPS_PER_TREE);
         tree.meter = self.meter.clone();
-        let is_valid = self.validator.compiled.library.is_valid(Node::root(tree));
+        let is_valid = entry.compiled.is_valid(Node::root(tree));
         self.meter.limit(tree.meter.left());
         is_valid
     }
 
     /// Adds the mistakes of an invalid value. The library collects all errors, so it is stopped after some thousands.
-    fn explain(&mut self, part: &str, mut tree: Tree) {
-        let Compiled { library, prices, .. } = &self.validator.compiled;
+    fn explain(&mut self, part: &str, entry: &Entry, mut tree: Tree) {
+        let prices = &self.validator.summary.prices;
         // Each error has its whole pointer, and the values that are open still get their errors after the stop.
         let (depth, pointer_bytes) = tree.extent();
         if pointer_bytes > EXPLAINED_POINTER_BYTES_MAX
@@ -344,7 +364,7 @@ impl Check<'_> {
         // Half is left for the rest of the request.
         let steps = (self.meter.left() / 2).min(EXPLAINING_STEPS_MAX);
         tree.meter.limit(steps);
-        for error in library.iter_errors(Node::root(&tree)) {
+        for error in entry.compiled.iter_errors(Node::root(&tree)) {
             self.mistakes.add_error(part, &error);
         }
         self.meter.spend(steps - tree.meter.left());

@@ -1,13 +1,14 @@
 //! The type of a scalar without quotes, by the core schema of YAML 1.2, in which `no` and dates are strings.
 
-use serde_json::{Number, Value};
+use graticule_node_openapi::Json;
+use serde_json::Number;
 
-pub(super) fn plain(text: &str) -> Value {
+pub(super) fn plain(text: &str) -> Json {
     match text {
-        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
-        "true" | "True" | "TRUE" => true.into(),
-        "false" | "False" | "FALSE" => false.into(),
-        _ => number(text).map_or_else(|| text.into(), Value::Number),
+        "" | "~" | "null" | "Null" | "NULL" => Json::Null,
+        "true" | "True" | "TRUE" => Json::Bool(true),
+        "false" | "False" | "FALSE" => Json::Bool(false),
+        _ => number(text).map_or_else(|| Json::String(text.into()), Json::Number),
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use serde_json::Value;
-
 use crate::document::{Document, reference};
 use crate::invalid::Fault;
 use crate::pointer;
+use crate::tree::Json;
 
 /// Compares schemas of two descriptions, with one budget for all of them.
 pub(super) struct Comparison<'d> {
@@ -19,8 +18,8 @@ pub(super) struct Comparison<'d> {
 #[derive(Default)]
 struct Outline<'d> {
     required: BTreeSet<&'d str>,
-    properties: BTreeMap<&'d str, Vec<&'d Value>>,
-    items: Vec<&'d Value>,
+    properties: BTreeMap<&'d str, Vec<&'d Json>>,
+    items: Vec<&'d Json>,
 }
 
 /// The remaining steps. A step is a schema, a member, or 64 bytes of a name.
@@ -69,7 +68,7 @@ impl<'d> Comparison<'d> {
 impl<'d> Outline<'d> {
     fn of(
         document: &'d Document,
-        mut schemas: Vec<&'d Value>,
+        mut schemas: Vec<&'d Json>,
         budget: &mut Budget,
         depth: usize,
     ) -> Option<Self> {
@@ -81,19 +80,19 @@ impl<'d> Outline<'d> {
                 continue;
             }
             schemas.extend(reference(schema).and_then(|text| document.target(text)));
-            schemas.extend(list(schema, "allOf"));
-            for name in list(schema, "required") {
+            schemas.extend(schema["allOf"].items());
+            for name in schema["required"].items() {
                 budget.spend(name.as_str().unwrap_or_default())?;
                 outline.required.extend(name.as_str());
             }
-            for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+            for (name, property) in schema["properties"].members() {
                 budget.spend(name)?;
                 outline.properties.entry(name).or_default().push(property);
             }
             outline.items.extend(schema.get("items"));
             if depth < CHOICE_DEPTH_MAX {
                 for keyword in ["anyOf", "oneOf"] {
-                    outline.add_choice(document, list(schema, keyword), budget, depth)?;
+                    outline.add_choice(document, schema[keyword].items(), budget, depth)?;
                 }
             }
         }
@@ -104,14 +103,14 @@ impl<'d> Outline<'d> {
     fn add_choice(
         &mut self,
         document: &'d Document,
-        branches: &'d [Value],
+        branches: &'d [Json],
         budget: &mut Budget,
         depth: usize,
     ) -> Option<()> {
         let mut common: Option<Self> = None;
         for branch in branches {
             budget.spend("")?;
-            if branch["type"] == "null" {
+            if branch["type"].as_str() == Some("null") {
                 continue;
             }
             let branch = Self::of(document, vec![branch], budget, depth + 1)?;
@@ -142,18 +141,14 @@ impl Budget {
 }
 
 /// Returns whether only responses have a member with these schemas.
-fn is_read_only(document: &Document, schemas: &[&Value]) -> bool {
-    schemas.iter().flat_map(|schema| document.chain(schema)).any(|schema| schema["readOnly"] == true)
-}
-
-fn list<'d>(schema: &'d Value, keyword: &str) -> &'d [Value] {
-    schema[keyword].as_array().map_or(&[], Vec::as_slice)
+fn is_read_only(document: &Document, schemas: &[&Json]) -> bool {
+    schemas.iter().flat_map(|schema| document.chain(schema)).any(|schema| schema["readOnly"].is_true())
 }
 
 /// Returns what identifies schemas. One that is only a reference is its target, so a recursive one is compared once.
-fn addresses(document: &Document, schemas: &[&Value]) -> Vec<usize> {
-    let address = |schema: &&Value| {
-        let is_bare = schema.as_object().is_some_and(|members| members.len() == 1);
+fn addresses(document: &Document, schemas: &[&Json]) -> Vec<usize> {
+    let address = |schema: &&Json| {
+        let is_bare = schema.as_object().is_some_and(|members| members.keys().len() == 1);
         let target = if is_bare { reference(schema).and_then(|text| document.target(text)) } else { None };
         std::ptr::from_ref(target.unwrap_or(schema)).addr()
     };

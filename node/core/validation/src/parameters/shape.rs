@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_openapi::Json;
 use jsonschema::{JsonType, JsonTypeSet};
 use serde_json::{Number, Value};
 
@@ -27,7 +28,7 @@ impl Default for Shape {
 
 impl Shape {
     /// Reads the shape of a translated schema. Each part of that takes one of `steps`.
-    pub(crate) fn of(schema: &Value, definitions: &[Value], steps: &mut usize) -> Self {
+    pub(crate) fn of(schema: &Json, definitions: &[Json], steps: &mut usize) -> Self {
         let mut shape = Self::default();
         // Breadth first, so that a recursive member does not take the steps of its neighbours.
         let mut pending = std::collections::VecDeque::from([(Vec::<Option<&str>>::new(), schema)]);
@@ -38,16 +39,16 @@ impl Shape {
                 None => shape.others.get_or_insert_default(),
             });
             target.add_types(schema);
-            let list = |keyword| schema.get(keyword).and_then(Value::as_array).into_iter().flatten();
-            let map = |keyword| schema.get(keyword).and_then(Value::as_object).into_iter().flatten();
+            let list = |keyword| schema[keyword].items();
+            let map = |keyword| schema[keyword].members();
             let parts = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(list);
             let parts = parts.chain(definition_of(schema).map(|number| &definitions[number]));
             let others =
                 ["items", "additionalProperties"].into_iter().filter_map(|keyword| schema.get(keyword));
             let others =
                 others.chain(list("prefixItems")).chain(map("patternProperties").map(|(_, one)| one));
-            let others = others.filter(|one| one.is_object()).map(|one| (None, one));
-            let children = map("properties").map(|(name, one)| (Some(name.as_str()), one)).chain(others);
+            let others = others.filter(|one| one.as_object().is_some()).map(|one| (None, one));
+            let children = map("properties").map(|(name, one)| (Some(name), one)).chain(others);
             let before = pending.len();
             for part in parts.take(own_steps) {
                 pending.push_front((path.clone(), part));
@@ -62,14 +63,18 @@ impl Shape {
         shape
     }
 
-    fn add_types(&mut self, schema: &Value) {
-        let written =
-            schema.get("type").map(|one| one.as_array().map_or(std::slice::from_ref(one), Vec::as_slice));
+    fn add_types(&mut self, schema: &Json) {
+        let written = schema.get("type").map(|one| one.as_array().unwrap_or(std::slice::from_ref(one)));
         let named = written.into_iter().flatten().filter_map(|name| name.as_str()?.parse::<JsonType>().ok());
-        let values = schema.get("enum").and_then(Value::as_array).into_iter().flatten().take(VALUES_MAX);
+        let values = schema["enum"].items().iter().take(VALUES_MAX);
         let of_values = values.chain(schema.get("const")).map(|value| match value {
-            Value::Number(number) if !number.is_f64() => JsonType::Integer,
-            value => JsonType::from(value),
+            Json::Null => JsonType::Null,
+            Json::Bool(_) => JsonType::Boolean,
+            Json::Number(number) if number.is_f64() => JsonType::Number,
+            Json::Number(_) => JsonType::Integer,
+            Json::String(_) => JsonType::String,
+            Json::Array(_) => JsonType::Array,
+            Json::Object(_) => JsonType::Object,
         });
         let implied = [("items", JsonType::Array), ("properties", JsonType::Object)].into_iter();
         let implied = implied.filter(|(keyword, _)| written.is_none() && schema.get(keyword).is_some());

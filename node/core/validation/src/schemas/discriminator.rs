@@ -2,27 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_openapi::pointer;
+use graticule_node_openapi::{Json, pointer};
 use serde_json::{Map, Value, json};
 
 /// Makes each referenced alternative refuse the tags of the others. A tag that names none of them decides nothing.
 ///
 /// Returns the number of values that were read or added.
-pub(super) fn apply(written: &Map<String, Value>, schema: &mut Map<String, Value>) -> usize {
+pub(super) fn apply(written: &Json, schema: &mut Map<String, Value>) -> usize {
     let Some(discriminator) = written.get("discriminator") else { return 0 };
     let Some(member) = discriminator["propertyName"].as_str().filter(|name| is_short(name)) else { return 0 };
     let mut values = 0;
     for keyword in ["oneOf", "anyOf"] {
-        let Some(Value::Array(references)) = written.get(keyword) else { continue };
+        let Some(Json::Array(references)) = written.get(keyword) else { continue };
         let Some(Value::Array(alternatives)) = schema.get_mut(keyword) else { continue };
-        let mapping = discriminator["mapping"].as_object();
-        if references.len() > TAGS_MAX || mapping.is_some_and(|mapping| mapping.len() > TAGS_MAX) {
+        let mapping = &discriminator["mapping"];
+        let mapped = mapping.as_object().map_or(0, |members| members.keys().len());
+        if references.len() > TAGS_MAX || mapped > TAGS_MAX {
             continue;
         }
         let targets: Vec<_> =
             references.iter().map(|one| one["$ref"].as_str().and_then(pointer::of_reference)).collect();
         let tags = tags(mapping, &targets);
-        values += mapping.map_or(0, Map::len);
+        values += mapped;
         for (alternative, target) in alternatives.iter_mut().zip(&targets) {
             let Some(target) = target else { continue };
             let others: Vec<_> = tags.iter().filter(|(_, own)| *own != target).map(|(tag, _)| *tag).collect();
@@ -39,19 +40,16 @@ pub(super) fn apply(written: &Map<String, Value>, schema: &mut Map<String, Value
 }
 
 /// Returns the pointer of the alternative that each tag selects. The name of a schema is a tag unless it is mapped.
-fn tags<'a>(
-    mapping: Option<&'a Map<String, Value>>,
-    targets: &'a [Option<String>],
-) -> BTreeMap<&'a str, String> {
+fn tags<'a>(mapping: &'a Json, targets: &'a [Option<String>]) -> BTreeMap<&'a str, String> {
     let mut tags = BTreeMap::new();
     for target in targets.iter().flatten() {
         if let Some((SCHEMAS, name)) = target.rsplit_once('/') {
             tags.insert(name, target.clone());
         }
     }
-    for (tag, to) in mapping.into_iter().flatten() {
+    for (tag, to) in mapping.members() {
         let to = to.as_str().unwrap_or_default();
-        tags.insert(tag.as_str(), pointer::of_reference(to).unwrap_or_else(|| pointer::child(SCHEMAS, to)));
+        tags.insert(tag, pointer::of_reference(to).unwrap_or_else(|| pointer::child(SCHEMAS, to)));
     }
     tags.retain(|tag, target| is_short(tag) && targets.iter().flatten().any(|one| *one == *target));
     tags

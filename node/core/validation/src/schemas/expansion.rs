@@ -1,12 +1,12 @@
 //! Limits how many schemas apply to one value, which bounds the library's stack and its work between two accesses.
 
-use serde_json::Value;
+use graticule_node_openapi::Json;
 
 use super::keywords::{children, definition_of, is_in_place};
 use crate::effort::Prices;
 
 /// Fails with the number of a definition and its problem.
-pub(super) fn measure(definitions: &[Value]) -> Result<Prices, (usize, String)> {
+pub(super) fn measure(definitions: &[Json]) -> Result<Prices, (usize, String)> {
     let mut expansion = Expansion {
         definitions,
         is_open: vec![false; definitions.len()],
@@ -21,7 +21,7 @@ pub(super) fn measure(definitions: &[Value]) -> Result<Prices, (usize, String)> 
 }
 
 struct Expansion<'d> {
-    definitions: &'d [Value],
+    definitions: &'d [Json],
     /// The definitions on the current path. The library does not follow a cycle either.
     is_open: Vec<bool>,
     total: u64,
@@ -39,26 +39,26 @@ struct Count {
 
 impl Expansion<'_> {
     /// Measures `schema`, which is written under `keyword`, and all that is written in it.
-    fn visit(&mut self, schema: &Value, keyword: &str) -> Result<(), String> {
+    fn visit(&mut self, schema: &Json, keyword: &str) -> Result<(), String> {
         if !is_in_place(keyword) {
             self.count = Count::default();
             self.expand(schema, 0)?;
             self.prices.idle_schemas = self.prices.idle_schemas.max(self.count.idle);
             self.prices.errors_per_value = self.prices.errors_per_value.max(self.count.errors);
         }
-        let patterns = schema.get("patternProperties").and_then(Value::as_object);
+        let patterns = schema.get("patternProperties").and_then(Json::as_object);
         let for_names = if keyword == "propertyNames" {
             self.count.all
         } else {
-            patterns.map_or(0, |all| all.len() as u64)
+            patterns.map_or(0, |all| all.keys().len() as u64)
         };
         self.prices.name_schemas = self.prices.name_schemas.max(for_names);
         children(schema).into_iter().try_for_each(|(keyword, child)| self.visit(child, keyword))
     }
 
-    fn expand(&mut self, schema: &Value, depth: usize) -> Result<(), String> {
+    fn expand(&mut self, schema: &Json, depth: usize) -> Result<(), String> {
         self.count.all += 1;
-        self.count.idle += u64::from(schema.as_object().is_none_or(serde_json::Map::is_empty));
+        self.count.idle += u64::from(schema.members().next().is_none());
         self.count.errors += possible_errors(schema);
         self.total += 1;
         if depth > DEPTH_MAX {
@@ -79,12 +79,12 @@ impl Expansion<'_> {
             self.expand(&self.definitions[number], depth + 1)?;
             self.is_open[number] = false;
         }
-        for (keyword, value) in schema.as_object().into_iter().flatten() {
+        for (keyword, value) in schema.members() {
             match value {
                 _ if !is_in_place(keyword) => {}
-                Value::Array(list) => list.iter().try_for_each(|one| self.expand(one, depth + 1))?,
-                Value::Object(map) if keyword == "dependentSchemas" => {
-                    map.values().try_for_each(|one| self.expand(one, depth + 1))?;
+                Json::Array(list) => list.iter().try_for_each(|one| self.expand(one, depth + 1))?,
+                Json::Object(map) if keyword == "dependentSchemas" => {
+                    map.iter().try_for_each(|(_, one)| self.expand(one, depth + 1))?;
                 }
                 one => self.expand(one, depth + 1)?,
             }
@@ -94,11 +94,10 @@ impl Expansion<'_> {
 }
 
 /// Counts each name that can be missing, and a long pattern, which its error contains, as several.
-fn possible_errors(schema: &Value) -> u64 {
-    let lists =
-        schema.get("dependentRequired").and_then(Value::as_object).into_iter().flat_map(|all| all.values());
-    let names: usize = lists.chain(schema.get("required")).filter_map(Value::as_array).map(Vec::len).sum();
-    (1 + names + schema.get("pattern").and_then(Value::as_str).map_or(0, str::len) / 256) as u64
+fn possible_errors(schema: &Json) -> u64 {
+    let lists = schema["dependentRequired"].members().map(|(_, list)| list);
+    let names: usize = lists.chain(schema.get("required")).map(|list| list.items().len()).sum();
+    (1 + names + schema.get("pattern").and_then(Json::as_str).map_or(0, str::len) / 256) as u64
 }
 
 const DEPTH_MAX: usize = 100;

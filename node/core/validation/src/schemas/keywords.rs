@@ -1,5 +1,6 @@
 //! The keywords that contain schemas, and the references between translated schemas.
 
+use graticule_node_openapi::Json;
 use serde_json::{Value, json};
 
 /// How a keyword contains its schemas.
@@ -39,17 +40,16 @@ pub(super) fn is_in_place(keyword: &str) -> bool {
 }
 
 /// Returns the schemas directly within a translated one, with their keywords.
-pub(super) fn children(schema: &Value) -> Vec<(&str, &Value)> {
+pub(super) fn children(schema: &Json) -> Vec<(&str, &Json)> {
     let mut children = Vec::new();
-    for (keyword, value) in schema.as_object().into_iter().flatten() {
-        let keyword = keyword.as_str();
+    for (keyword, value) in schema.members() {
         match (nesting(keyword), value) {
             (Some(Nesting::One), _) => children.push((keyword, value)),
-            (Some(Nesting::List), Value::Array(list)) => {
+            (Some(Nesting::List), Json::Array(list)) => {
                 children.extend(list.iter().map(|one| (keyword, one)));
             }
-            (Some(Nesting::ByName), Value::Object(map)) => {
-                children.extend(map.values().map(|one| (keyword, one)));
+            (Some(Nesting::ByName), Json::Object(map)) => {
+                children.extend(map.iter().map(|(_, one)| (keyword, one)));
             }
             _ => {}
         }
@@ -57,13 +57,28 @@ pub(super) fn children(schema: &Value) -> Vec<(&str, &Value)> {
     children
 }
 
+/// Returns a translated schema and all schemas within it, without following references.
+pub(super) fn descendants(schema: &Json) -> impl Iterator<Item = &Json> {
+    let mut open = vec![schema];
+    std::iter::from_fn(move || {
+        let schema = open.pop()?;
+        open.extend(children(schema).into_iter().map(|(_, child)| child));
+        Some(schema)
+    })
+}
+
 pub(super) fn reference(definition: usize) -> Value {
     json!({ "$ref": format!("{DEFINITIONS}{definition}") })
 }
 
 /// Returns the number of the definition that a translated schema refers to.
-pub(crate) fn definition_of(schema: &Value) -> Option<usize> {
-    schema.get("$ref")?.as_str()?.strip_prefix(DEFINITIONS)?.parse().ok()
+pub(crate) fn definition_of(schema: &Json) -> Option<usize> {
+    definition_named(schema["$ref"].as_str()?)
+}
+
+/// Returns the number of the definition that the text of a `$ref` names.
+pub(super) fn definition_named(reference: &str) -> Option<usize> {
+    reference.strip_prefix(DEFINITIONS)?.parse().ok()
 }
 
 const DEFINITIONS: &str = "#/$defs/";

@@ -3,26 +3,27 @@
 //! A schema without its pattern, or without a required member, accepts more. Below `not`, `oneOf` or `if`, that would make
 //! the whole accept less.
 
+use graticule_node_openapi::Json;
 use serde_json::{Map, Value, json};
 
-use super::keywords::{INEXACT, Nesting, REQUIRES_LESS, children, definition_of, nesting};
+use super::keywords::{
+    INEXACT, Nesting, REQUIRES_LESS, definition_named, definition_of, descendants, nesting,
+};
 
-pub(super) fn relax(definitions: &mut [Value]) {
+pub(super) fn relax(definitions: &mut [Json]) {
     relax_around(REQUIRES_LESS, definitions);
     relax_around(INEXACT, definitions);
 }
 
-fn relax_around(mark: &str, definitions: &mut [Value]) {
+fn relax_around(mark: &str, definitions: &mut [Json]) {
     let mut users = vec![Vec::new(); definitions.len()];
     let mut pending = Vec::new();
     for (number, definition) in definitions.iter().enumerate() {
-        let mut open = vec![definition];
-        while let Some(schema) = open.pop() {
+        for schema in descendants(definition) {
             pending.extend(schema.get(mark).map(|_| number));
             if let Some(target) = definition_of(schema) {
                 users[target].push(number);
             }
-            open.extend(children(schema).into_iter().map(|(_, child)| child));
         }
     }
     let mut is_inexact = vec![false; definitions.len()];
@@ -32,14 +33,17 @@ fn relax_around(mark: &str, definitions: &mut [Value]) {
     }
     for (number, definition) in definitions.iter_mut().enumerate() {
         if is_inexact[number] {
-            relax_schema(definition, mark, &is_inexact);
+            let mut schema = std::mem::take(definition).to_value();
+            relax_schema(&mut schema, mark, &is_inexact);
+            *definition = schema.into();
         }
     }
 }
 
 /// Returns whether the schema accepts more than the written one.
 fn relax_schema(schema: &mut Value, mark: &str, inexact_definitions: &[bool]) -> bool {
-    let has_inexact_target = definition_of(schema).is_some_and(|number| inexact_definitions[number]);
+    let target = schema["$ref"].as_str().and_then(definition_named);
+    let has_inexact_target = target.is_some_and(|number| inexact_definitions[number]);
     let Value::Object(schema) = schema else { return false };
     let is_marked = schema.remove(mark).is_some();
     let mut affected = Vec::new();

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_openapi::{Dialect, Document, pointer};
+use graticule_node_openapi::{Dialect, Document, Json, Members, pointer};
 use serde_json::{Map, Value, json};
 
 use super::discriminator;
@@ -15,7 +15,7 @@ use super::patterns::{Patterns, unescape_angles};
 pub(super) struct Translation<'d> {
     document: &'d Document,
     dialect: Dialect,
-    pub(super) definitions: Vec<Value>,
+    pub(super) definitions: Vec<Json>,
     /// Where each definition is written. Those beyond `definitions` have yet to be translated.
     pub(super) pointers: Vec<String>,
     numbers: BTreeMap<String, usize>,
@@ -51,7 +51,7 @@ impl<'d> Translation<'d> {
             let written =
                 self.document.get(&at).ok_or_else(|| SchemaError::new(&at, "there is no schema"))?;
             let translated = self.schema(written, &at, &Names::new())?;
-            self.definitions.push(translated);
+            self.definitions.push(translated.into());
         }
         Ok(number)
     }
@@ -64,14 +64,14 @@ impl<'d> Translation<'d> {
     }
 
     /// `read_only` are the members that other schemas for the same value declare as such.
-    fn schema(&mut self, written: &'d Value, at: &str, read_only: &Names<'d>) -> Result<Value, SchemaError> {
+    fn schema(&mut self, written: &'d Json, at: &str, read_only: &Names<'d>) -> Result<Value, SchemaError> {
         self.values += 1 + at.len() / BYTES_PER_VALUE + read_only.len() / 8;
         if self.values > VALUES_MAX {
             return Err(SchemaError::new(at, "the schemas of requests are too large; split the description"));
         }
         let members = match written {
-            Value::Bool(_) => return Ok(written.clone()),
-            Value::Object(members) => members,
+            Json::Bool(flag) => return Ok(Value::Bool(*flag)),
+            Json::Object(members) => members,
             _ => return Err(SchemaError::new(at, "a schema must be an object")),
         };
         let mut schema = Schema::new();
@@ -85,24 +85,23 @@ impl<'d> Translation<'d> {
         if self.dialect == Dialect::V3_1 || schema.is_empty() {
             let mut read_only = read_only.clone();
             self.find_read_only(written, 0, &mut read_only);
-            for (keyword, value) in members {
+            for (keyword, value) in members.iter() {
                 self.keyword(keyword, value, at, &read_only, &mut schema)?;
             }
-            apply_exclusive_flags(members, &mut schema);
-            self.values += discriminator::apply(members, &mut schema);
-            if schema.contains_key(INEXACT) && members.contains_key("patternProperties") {
+            apply_exclusive_flags(written, &mut schema);
+            self.values += discriminator::apply(written, &mut schema);
+            if schema.contains_key(INEXACT) && members.get("patternProperties").is_some() {
                 schema.remove("additionalProperties");
             }
         }
-        let is_nullable =
-            self.dialect == Dialect::V3_0 && members.get("nullable") == Some(&Value::Bool(true));
+        let is_nullable = self.dialect == Dialect::V3_0 && written["nullable"].is_true();
         Ok(if is_nullable { or_null(schema) } else { schema.into() })
     }
 
     fn keyword(
         &mut self,
         keyword: &str,
-        value: &'d Value,
+        value: &'d Json,
         parent: &str,
         read_only: &Names<'d>,
         schema: &mut Schema,
@@ -111,12 +110,12 @@ impl<'d> Translation<'d> {
         let expected = |what: &str| SchemaError::new(&at(), format!("`{keyword}` must be {what}"));
         let translated = match (keyword, value) {
             // Earlier drafts write tuples like this.
-            ("items", Value::Array(_)) => {
+            ("items", Json::Array(_)) => {
                 return self.keyword("prefixItems", value, parent, read_only, schema);
             }
             // Swagger 2 has the first for parameters, and generators leave it in schemas.
-            ("required" | "exclusiveMinimum" | "exclusiveMaximum", Value::Bool(_)) => return Ok(()),
-            ("type", Value::String(name)) if name == "file" => return Ok(()),
+            ("required" | "exclusiveMinimum" | "exclusiveMaximum", Json::Bool(_)) => return Ok(()),
+            ("type", Json::String(name)) if &**name == "file" => return Ok(()),
             ("type", _) => types(value).ok_or_else(|| expected("the name of a JSON type"))?,
             ("required", _) => {
                 let names = self.names_in(value).ok_or_else(|| expected("a list of names"))?;
@@ -127,15 +126,15 @@ impl<'d> Translation<'d> {
             }
             ("dependentRequired", _) => {
                 let lists = value.as_object().ok_or_else(|| expected("an object"))?;
-                for list in lists.values() {
+                for (_, list) in lists.iter() {
                     self.names_in(list).ok_or_else(|| expected("an object with lists of names"))?;
                 }
                 self.values += size(value);
-                value.clone()
+                value.to_value()
             }
             // Each error has a copy of the schema.
-            ("not", Value::Object(_)) => reference(self.number(at())),
-            ("pattern", Value::String(pattern)) => {
+            ("not", Json::Object(_)) => reference(self.number(at())),
+            ("pattern", Json::String(pattern)) => {
                 let pattern = unescape_angles(pattern);
                 if !self.patterns.admit(&pattern, false) {
                     self.leave_out(&at(), UNUSABLE_PATTERN, schema);
@@ -147,15 +146,15 @@ impl<'d> Translation<'d> {
                 self.leave_out(&at(), "dynamic references are not checked; use `$ref`", schema);
                 return Ok(());
             }
-            ("format", Value::String(name)) if FORMATS.contains(&name.as_str()) => value.clone(),
+            ("format", Json::String(name)) if FORMATS.contains(&&**name) => value.to_value(),
             ("const", _)
-            | ("enum", Value::Array(_))
-            | ("uniqueItems", Value::Bool(_))
-            | ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", Value::Number(_)) => {
+            | ("enum", Json::Array(_))
+            | ("uniqueItems", Json::Bool(_))
+            | ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", Json::Number(_)) => {
                 self.values += size(value);
-                value.clone()
+                value.to_value()
             }
-            ("multipleOf", _) if value.as_f64().is_some_and(|factor| factor > 0.0) => value.clone(),
+            ("multipleOf", _) if value.as_f64().is_some_and(|factor| factor > 0.0) => value.to_value(),
             ("multipleOf", _) => return Err(expected("a number above 0")),
             ("minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum", _) => {
                 return Err(expected("a number"));
@@ -165,13 +164,13 @@ impl<'d> Translation<'d> {
             ("uniqueItems", _) => return Err(expected("true or false")),
             _ if COUNTS.contains(&keyword) => {
                 let count = value.as_f64().filter(|count| *count >= 0.0 && count.fract() == 0.0);
-                count.map(|_| value.clone()).ok_or_else(|| expected("a whole number from 0"))?
+                count.map(|_| value.to_value()).ok_or_else(|| expected("a whole number from 0"))?
             }
             _ => match (nesting(keyword), value) {
-                (None, _) | (Some(_), Value::Null) => return Ok(()),
-                (Some(Nesting::List), Value::Array(list)) if list.is_empty() => return Ok(()),
-                (Some(Nesting::List), Value::Array(list)) => self.list(keyword, list, &at(), read_only)?,
-                (Some(Nesting::ByName), Value::Object(map)) => self.by_name(keyword, map, &at(), schema)?,
+                (None, _) | (Some(_), Json::Null) => return Ok(()),
+                (Some(Nesting::List), Json::Array(list)) if list.is_empty() => return Ok(()),
+                (Some(Nesting::List), Json::Array(list)) => self.list(keyword, list, &at(), read_only)?,
+                (Some(Nesting::ByName), Json::Object(map)) => self.by_name(keyword, map, &at(), schema)?,
                 (Some(Nesting::One), _) if matches!(keyword, "then" | "else") => {
                     self.schema(value, &at(), read_only)?
                 }
@@ -187,7 +186,7 @@ impl<'d> Translation<'d> {
     fn list(
         &mut self,
         keyword: &str,
-        list: &'d [Value],
+        list: &'d [Json],
         at: &str,
         read_only: &Names<'d>,
     ) -> Result<Value, SchemaError> {
@@ -202,15 +201,15 @@ impl<'d> Translation<'d> {
     fn by_name(
         &mut self,
         keyword: &str,
-        map: &'d Schema,
+        map: &'d Members,
         at: &str,
         schema: &mut Schema,
     ) -> Result<Value, SchemaError> {
         let mut translated = Schema::new();
-        for (name, one) in map {
+        for (name, one) in map.iter() {
             let at = pointer::child(at, name);
             let is_pattern = keyword == "patternProperties";
-            let name = if is_pattern { unescape_angles(name) } else { name.clone() };
+            let name = if is_pattern { unescape_angles(name) } else { name.to_owned() };
             if is_pattern && !self.patterns.admit(&name, true) {
                 self.leave_out(&at, UNUSABLE_PATTERN, schema);
                 continue;
@@ -221,9 +220,9 @@ impl<'d> Translation<'d> {
         Ok(translated.into())
     }
 
-    fn names_in(&mut self, list: &'d Value) -> Option<Names<'d>> {
+    fn names_in(&mut self, list: &'d Json) -> Option<Names<'d>> {
         self.values += size(list);
-        let names = list.as_array()?.iter().map(Value::as_str).collect::<Option<Names<'d>>>()?;
+        let names = list.as_array()?.iter().map(Json::as_str).collect::<Option<Names<'d>>>()?;
         if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
             return None;
         }
@@ -247,14 +246,14 @@ impl<'d> Translation<'d> {
     }
 
     /// Finds the members that a request need not have although they are required.
-    fn find_read_only(&mut self, schema: &'d Value, depth: usize, found: &mut Names<'d>) {
+    fn find_read_only(&mut self, schema: &'d Json, depth: usize, found: &mut Names<'d>) {
         // A plain reference has no list of its own.
         if depth == 0
             && !["required", "allOf", "anyOf", "oneOf", "if"].iter().any(|key| schema.get(key).is_some())
         {
             return;
         }
-        for (name, member) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
+        for (name, member) in schema["properties"].members() {
             if self.is_read_only(member, 0) {
                 found.insert(name);
             }
@@ -264,29 +263,28 @@ impl<'d> Translation<'d> {
         }
     }
 
-    fn is_read_only(&mut self, schema: &'d Value, depth: usize) -> bool {
+    fn is_read_only(&mut self, schema: &'d Json, depth: usize) -> bool {
         self.values += 1;
-        schema.get("readOnly") == Some(&Value::Bool(true))
+        schema["readOnly"].is_true()
             || self.parts(schema, depth).into_iter().any(|part| self.is_read_only(part, depth + 1))
     }
 
     /// Returns the schemas that always apply together with `schema`.
-    fn parts(&mut self, schema: &'d Value, depth: usize) -> Vec<&'d Value> {
+    fn parts(&mut self, schema: &'d Json, depth: usize) -> Vec<&'d Json> {
         if depth == PARTS_DEPTH_MAX || self.values > VALUES_MAX {
             return Vec::new();
         }
-        let target = schema.get("$ref").and_then(Value::as_str).and_then(|to| self.document.target(to));
-        let all = schema.get("allOf").and_then(Value::as_array).into_iter().flatten();
-        let parts: Vec<_> = target.into_iter().chain(all).collect();
+        let target = schema["$ref"].as_str().and_then(|to| self.document.target(to));
+        let parts: Vec<_> = target.into_iter().chain(schema["allOf"].items()).collect();
         self.values += parts.len();
         parts
     }
 }
 
 /// Replaces the flags of 3.0 by the limits of later drafts.
-fn apply_exclusive_flags(written: &Schema, schema: &mut Schema) {
+fn apply_exclusive_flags(written: &Json, schema: &mut Schema) {
     for (flag, limit) in [("exclusiveMinimum", "minimum"), ("exclusiveMaximum", "maximum")] {
-        if written.get(flag) == Some(&Value::Bool(true))
+        if written[flag].is_true()
             && let Some(limit) = schema.remove(limit)
         {
             schema.insert(flag.into(), limit);
@@ -310,8 +308,8 @@ fn or_null(mut schema: Schema) -> Value {
     schema.into()
 }
 
-fn types(written: &Value) -> Option<Value> {
-    let list = written.as_array().map_or(std::slice::from_ref(written), Vec::as_slice);
+fn types(written: &Json) -> Option<Value> {
+    let list = written.as_array().unwrap_or(std::slice::from_ref(written));
     // YAML reads an unquoted `null` as the value.
     let names = list.iter().map(|name| if name.is_null() { Some("null") } else { name.as_str() });
     let names = names.collect::<Option<BTreeSet<_>>>()?;
@@ -320,11 +318,11 @@ fn types(written: &Value) -> Option<Value> {
     is_known.then(|| if names.len() == 1 { first.into() } else { names.into_iter().collect() })
 }
 
-fn size(value: &Value) -> usize {
+fn size(value: &Json) -> usize {
     1 + match value {
-        Value::String(text) => text.len() / BYTES_PER_VALUE,
-        Value::Array(items) => items.iter().map(size).sum(),
-        Value::Object(members) => {
+        Json::String(text) => text.len() / BYTES_PER_VALUE,
+        Json::Array(items) => items.iter().map(size).sum(),
+        Json::Object(members) => {
             members.iter().map(|(name, one)| name.len() / BYTES_PER_VALUE + size(one)).sum()
         }
         _ => 0,

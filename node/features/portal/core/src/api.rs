@@ -1,18 +1,19 @@
 //! What the portal derives from the description of an API: its public address, search results and an example.
 
-use graticule_node_openapi::Operation;
-use serde_json::{Value, json};
+use graticule_node_openapi::{Json, Operation};
+use serde_json::json;
 
 use crate::view::Api;
 
 impl<'a> Api<'a> {
     /// Returns the description with the gateway as its only server, because the original ones may be backends.
     pub fn published_text(&self) -> String {
-        let mut root: Value = serde_json::from_str(self.description.text()).unwrap_or_default();
+        let mut root = self.description.document().into_root();
         remove_servers(&mut root);
-        if let Some(members) = root.as_object_mut() {
+        if let Json::Object(members) = &mut root {
             let url = self.base_url();
-            members.insert("servers".to_owned(), json!([{ "url": if url.is_empty() { "/" } else { &url } }]));
+            let servers = json!([{ "url": if url.is_empty() { "/" } else { &url } }]);
+            members.extend([("servers", Json::from(servers))]);
         }
         root.to_string()
     }
@@ -65,17 +66,17 @@ impl<'a> Api<'a> {
 }
 
 /// Removes the servers that paths, operations and links can have, wherever references have put these.
-fn remove_servers(value: &mut Value) {
-    let is_server = |item: &Value| item.get("url").is_some_and(Value::is_string);
-    let Some(members) = value.as_object_mut() else { return };
-    if members.get("servers").and_then(Value::as_array).is_some_and(|items| items.iter().all(is_server)) {
+fn remove_servers(value: &mut Json) {
+    let is_server = |item: &Json| item["url"].as_str().is_some();
+    let Json::Object(members) = value else { return };
+    if members.get("servers").and_then(Json::as_array).is_some_and(|items| items.iter().all(is_server)) {
         members.remove("servers");
     }
     if members.get("server").is_some_and(is_server) {
         members.remove("server");
     }
-    for (name, member) in members {
-        if !matches!(name.as_str(), "schema" | "schemas" | "example" | "examples") {
+    for (name, member) in members.iter_mut() {
+        if !matches!(name, "schema" | "schemas" | "example" | "examples") {
             remove_servers(member);
         }
     }
