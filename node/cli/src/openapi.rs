@@ -126,8 +126,8 @@ pub(super) fn run(OpenApiCommand::Import(options): &OpenApiCommand) -> Result<()
 fn review(description: &Description) -> Result<Vec<Objection>, Objection> {
     let objection =
         |error: &SchemaError| Objection { pointer: error.pointer.clone(), problem: error.problem.clone() };
-    let validator = Validator::new(description).map_err(|error| objection(&error))?;
-    Ok(validator.unchecked().iter().map(objection).collect())
+    let unchecked = Validator::review(description).map_err(|error| objection(&error))?;
+    Ok(unchecked.iter().map(objection).collect())
 }
 
 /// Returns the description that the file at `path` has now. Fails if replacing it would lose something.

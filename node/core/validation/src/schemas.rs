@@ -1,7 +1,6 @@
 //! Collects the schemas that requests need, and compiles them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use graticule_node_openapi::{Dialect, Document, Json};
 use serde_json::{Value, json};
@@ -105,14 +104,13 @@ impl<'d> Schemas<'d> {
 }
 
 impl Definitions {
-    /// Returns the compiled batch of each number that [`Schemas::add_any`] has returned.
-    pub(crate) fn compile(mut self) -> Result<BTreeMap<usize, Arc<Compiled>>, SchemaError> {
+    /// Passes each compiled batch to `keep`, with those numbers from [`Schemas::add_any`] that it validates.
+    pub(crate) fn compile(mut self, mut keep: impl FnMut(&[usize], Compiled)) -> Result<(), SchemaError> {
         let batches = batches::divide(&self.schemas, &self.entries);
         let mut uses = vec![0_usize; self.schemas.len()];
         for number in batches.iter().flat_map(|batch| &batch.definitions) {
             uses[*number] += 1;
         }
-        let mut by_entry = BTreeMap::new();
         for batch in batches {
             let mut root = json!({ "properties": {}, "$defs": {} });
             for number in &batch.entries {
@@ -125,10 +123,9 @@ impl Definitions {
                     self.schemas[number] = Json::Null;
                 }
             }
-            let compiled = Arc::new(self.build(&root)?);
-            by_entry.extend(batch.entries.into_iter().map(|number| (number, Arc::clone(&compiled))));
+            keep(&batch.entries, self.build(&root)?);
         }
-        Ok(by_entry)
+        Ok(())
     }
 
     fn build(&self, root: &Value) -> Result<Compiled, SchemaError> {

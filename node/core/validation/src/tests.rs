@@ -226,6 +226,7 @@ fn pattern_that_needs_backtracking_is_reported_and_refuses_nothing() {
     });
     let api = Api::with_schemas("3.1.0", &schemas).unwrap();
     assert_eq!(api.validator.unchecked().len(), 2);
+    assert_eq!(Validator::review(&api.description).unwrap(), api.validator.unchecked());
     assert_eq!(api.validator.unchecked()[1].pointer, "/components/schemas/P/pattern");
     assert_eq!(api.post(r#"{"one":"b","not":"b","x":1}"#), "valid");
     assert_eq!(api.post(r#"{"one":1}"#), "400 /body/one must be of type string");

@@ -12,7 +12,7 @@ use crate::media_type::{MediaType, includes_json, is_json};
 use crate::mistakes::{MISMATCH, Mistakes, Refusal};
 use crate::parameters::{Malformed, Parameters, Shape};
 use crate::request::{Body, Request};
-use crate::schemas::{Compiled, SchemaError, Schemas, Summary};
+use crate::schemas::{Compiled, Definitions, SchemaError, Schemas, Summary};
 use crate::tree::{Node, Tree};
 
 /// The compiled schemas of one description's requests.
@@ -45,9 +45,20 @@ struct Entry {
     shape: Shape,
 }
 
-impl Validator {
-    /// Compiles the schemas that requests need. This takes long for a large description.
-    pub fn new(description: &Description) -> Result<Self, SchemaError> {
+/// The schemas of a description before they are compiled.
+struct Translated {
+    definitions: Definitions,
+    summary: Summary,
+    shapes: BTreeMap<EntryKey, Shape>,
+    /// The entries of each operation's parameters, and of its media types.
+    operations: Vec<[Vec<Option<EntryKey>>; 2]>,
+}
+
+/// The number of a definition, and whether the entry needs its shape.
+type EntryKey = (usize, bool);
+
+impl Translated {
+    fn new(description: &Description) -> Result<Self, SchemaError> {
         let document = description.document();
         let mut schemas = Schemas::new(&document, description.dialect());
         let mut shapes = BTreeMap::new();
@@ -99,24 +110,43 @@ impl Validator {
                     .and_then(|all| all.into_iter().collect::<Option<Vec<_>>>());
                 bodies.push(any.map(|any| entry(&any, false)).transpose()?);
             }
-            operations.push((parameters, bodies));
+            operations.push([parameters, bodies]);
         }
         let (definitions, summary) = schemas.finish()?;
-        drop(document);
-        let compiled = definitions.compile()?;
+        Ok(Self { definitions, summary, shapes, operations })
+    }
+}
+
+impl Validator {
+    /// Compiles the schemas that requests need. This takes long for a large description.
+    pub fn new(description: &Description) -> Result<Self, SchemaError> {
+        let Translated { definitions, summary, shapes, operations } = Translated::new(description)?;
+        let mut compiled = BTreeMap::new();
+        definitions.compile(|numbers, batch| {
+            let batch = Arc::new(batch);
+            compiled.extend(numbers.iter().map(|number| (*number, Arc::clone(&batch))));
+        })?;
         let mut entries = BTreeMap::new();
         for (key @ (number, _), shape) in shapes {
             let entry = Entry { compiled: Arc::clone(&compiled[&number]), name: number.to_string(), shape };
             entries.insert(key, Arc::new(entry));
         }
-        let find = |keys: Vec<Option<(usize, bool)>>| {
+        let find = |keys: Vec<Option<EntryKey>>| {
             keys.into_iter().map(|key| Some(Arc::clone(&entries[&key?]))).collect()
         };
-        let operations = operations.into_iter().map(|(parameters, bodies)| OperationSchemas {
+        let operations = operations.into_iter().map(|[parameters, bodies]| OperationSchemas {
             parameters: find(parameters),
             content: find(bodies),
         });
         Ok(Self { summary, operations: operations.collect() })
+    }
+
+    /// Returns the error of [`new`](Self::new) or what is [`unchecked`](Self::unchecked), without the memory for a whole
+    /// validator.
+    pub fn review(description: &Description) -> Result<Vec<SchemaError>, SchemaError> {
+        let Translated { definitions, summary, .. } = Translated::new(description)?;
+        definitions.compile(|_, _| ())?;
+        Ok(summary.unchecked)
     }
 
     /// Returns the first hundred constraints that requests are not checked against.
