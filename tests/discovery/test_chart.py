@@ -256,6 +256,19 @@ class Chart(Guided):
             (container,) = self.accepted({"resources": resources})["StatefulSet", "other-eu-west"]["template"]["spec"]["containers"]
             self.assertEqual(container["resources"]["requests"].get("memory"), expected)
 
+    def test_memory_request_reads_sizes_with_units(self) -> None:
+        settings = {"cache": {"bytes_max": "1GiB"}, "ingress": {"limits": {"buffered_bytes_max": "64 MiB"}}}
+        self.assertIn(f"memory: {256 + 1024 + 2 * 64}Mi", render({"settings": settings}))
+
+    def test_default_stores_fit_the_volume(self) -> None:
+        for size, calls, records in ("1Gi", 256 << 20, 256 << 10), ("1.5G", 375_000_000, 375_000_000 // 1024), ("1Ti", 2 << 30, 1_000_000):
+            rendered = render({"persistence": {"size": size}, "settings": {"calls": {}, "usage": {}}})
+            self.assertIn(f'calls = {{ "bytes_max" = {calls} }}', rendered)
+            self.assertIn(f'usage = {{ "records_max" = {records} }}', rendered)
+        rendered = render({"settings": {"calls": {"bytes_max": "5GiB"}}})
+        self.assertIn('calls = { "bytes_max" = "5GiB" }', rendered)
+        self.assertNotIn("usage = ", rendered)
+
     def test_optional_objects_are_rendered_on_demand(self):
         def kinds(values, *flags):
             return set(re.findall(r"^kind: (\w+)", render(values, *flags), re.MULTILINE))

@@ -194,6 +194,7 @@ waf:
 settings: {}
 
 persistence:
+  # Unless `settings` limits them, the call log and the usage records take at most a quarter each.
   size: 1Gi
   # By default, the cluster's default class.
   storageClass: ""
@@ -203,6 +204,7 @@ podDisruptionBudget:
 
 # There is no CPU limit, because peers suspect a node that is throttled for about 200 ms.
 # Unless you set a request or limit for memory, the request is 256Mi more than the cache and the workers' buffers may take: 768Mi.
+# With a limit, the node lowers its default sizes to fit.
 resources:
   requests:
     cpu: 500m

@@ -65,6 +65,16 @@ securityContext:
 {{- div (add (mul (atoi $number) (get (dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000) $unit)) 999) 1000 -}}
 {{- end -}}
 
+{{/* Takes a size of node.toml or of Kubernetes, such as 1024, "64MiB" or "1.5Gi". */}}
+{{- define "graticule.bytes" -}}
+{{- if kindIs "string" . -}}
+  {{- $units := dict "" 1 "K" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "KI" 1024 "MI" 1048576 "GI" 1073741824 "TI" 1099511627776 -}}
+  {{- mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[KMGT]I?" (upper .))) | int64 -}}
+{{- else -}}
+  {{- int64 . -}}
+{{- end -}}
+{{- end -}}
+
 {{/* The listeners for clients, each with its `name`, its `port` in the pod, its `protocol` and its `servicePort`. */}}
 {{- define "graticule.listeners" -}}
 {{- $ingress := (include "graticule.config" . | fromJson).ingress -}}
@@ -109,8 +119,8 @@ securityContext:
 {{- $resources := deepCopy (.Values.resources | default dict) -}}
 {{- if not (or (($resources).requests).memory (($resources).limits).memory) -}}
   {{- $config := include "graticule.config" . | fromJson -}}
-  {{- $buffers := mul (int64 $config.workers) (int64 (dig "ingress" "limits" "buffered_bytes_max" 134217728 $config)) -}}
-  {{- $bytes := add (int64 (dig "cache" "bytes_max" 268435456 $config)) $buffers -}}
+  {{- $buffers := mul (int64 $config.workers) (include "graticule.bytes" (dig "ingress" "limits" "buffered_bytes_max" "128MiB" $config)) -}}
+  {{- $bytes := add (include "graticule.bytes" (dig "cache" "bytes_max" "256MiB" $config)) $buffers -}}
   {{- $memory := dict "memory" (printf "%dMi" (add 256 (div (add $bytes 1048575) 1048576))) -}}
   {{- $_ := set $resources "requests" (merge $memory ($resources.requests | default dict)) -}}
 {{- end -}}

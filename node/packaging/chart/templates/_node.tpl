@@ -14,6 +14,14 @@
   {{- $controller := dict "name" "chart-controller" "role" "tenants" "owner" .Values.region "sha256" (printf "%064d" 2) -}}
   {{- $_ := set $config.admin "tokens" (concat ($config.admin.tokens | default list) (list $operator $controller)) -}}
 {{- end -}}
+{{- /* The call log and the usage records, at 1 KiB each, get a quarter of the volume each, if their defaults are larger. */ -}}
+{{- $quarter := max 1048576 (div (include "graticule.bytes" .Values.persistence.size) 4) -}}
+{{- if and (kindIs "map" $config.calls) (not (hasKey $config.calls "bytes_max")) -}}
+  {{- $_ := set $config.calls "bytes_max" (min 2147483648 $quarter) -}}
+{{- end -}}
+{{- if and (kindIs "map" $config.usage) (not (hasKey $config.usage "records_max")) -}}
+  {{- $_ := set $config.usage "records_max" (min 1000000 (div $quarter 1024)) -}}
+{{- end -}}
 {{- toJson $config -}}
 {{- end -}}
 
