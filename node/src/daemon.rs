@@ -13,7 +13,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::node::{Node, StartError};
 
-mod descriptors;
+mod process_limits;
 mod settings;
 mod supervise;
 
@@ -43,12 +43,13 @@ async fn run_node(options: NodeOptions, sockets: InheritedSockets) -> Result<(),
     let mut settings = Settings::new(World::system(), options.config, overrides);
     let (config, diagnostics) = settings.read()?;
     diagnostics.iter().for_each(output::print_error);
-    let config = config.ok_or(Failure::Found)?;
+    let mut config = config.ok_or(Failure::Found)?;
     check_sockets(&sockets, &config)?;
     let log = graticule_node_export::start(&config)
         .map_err(|error| Failure::with_cause("cannot set up logging", error))?;
-    descriptors::raise(&config);
+    // The watcher compares what is written, so it gets the configuration before that is fitted.
     let settings = ConfigWatcher::new(settings, config.clone(), log);
+    process_limits::fit(&mut config);
     let supervisor = Supervisor::from_environment().map_err(|error| {
         Failure::with_cause("cannot use NOTIFY_SOCKET; unset it if there is no supervisor", error)
     })?;

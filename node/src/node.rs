@@ -43,6 +43,7 @@ mod worker;
 
 pub use fault::StartError;
 use saved_buckets::BucketFile;
+pub(crate) use worker::workers;
 
 /// The encoding of gossip messages between nodes.
 pub enum GossipCodec {

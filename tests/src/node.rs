@@ -101,6 +101,14 @@ impl Node {
         self.local.start_logging_to(&mut command, socket.into()).expect("the binary can be run");
     }
 
+    /// Starts its process with a hard limit of open files.
+    pub fn start_with_open_files_max(&mut self, open_files_max: u32) {
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"ulimit -n "$0" && exec "$@""#, &open_files_max.to_string()]);
+        command.arg(self.command.get_program()).args(self.command.get_args());
+        self.local.start(&mut command).expect("the binary can be run");
+    }
+
     /// Sends its process a signal, such as `TERM`.
     pub fn signal(&self, signal: &str) {
         send_signal(self.pid(), signal);

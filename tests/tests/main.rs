@@ -50,6 +50,7 @@ mod pool_options;
 mod pools;
 mod portal;
 mod problems;
+mod process_limits;
 mod quotas;
 mod rehearsals;
 mod renewal;

@@ -64,6 +64,8 @@ pub struct GatewaySettings {
     pub body_timeout: Duration,
     /// The memory of this worker for whole request bodies.
     pub buffered_bytes_max: usize,
+    /// The maximum number of responses that this worker compresses at once.
+    pub encoders_max: usize,
     /// How long a request waits for a free stream in a tunnel.
     pub open_timeout: Duration,
     /// The maximum number of requests in flight on this worker.
@@ -155,6 +157,7 @@ impl Gateway {
             tunnels,
             node_headers: NodeHeaders::new(&settings.name),
             buffers: BodyBuffers::new(settings.buffered_bytes_max),
+            encoders: EncoderSlots::new(settings.encoders_max),
             settings,
             slots,
             snapshots,
@@ -163,7 +166,6 @@ impl Gateway {
             witness,
             random,
             hosts: RecentHosts::default(),
-            encoders: EncoderSlots::default(),
             intake: OnceCell::new(),
             disconnected: broadcast::Sender::new(DISCONNECTED_MAX),
             dates: DateCache::default(),

@@ -25,6 +25,10 @@ use inboxes::Inboxes;
 /// The budget from which the windows of one worker's clients, or of its backends, grow.
 pub(crate) type SharedBudget = Rc<RefCell<GrowthBudget>>;
 
+pub(crate) fn shared_budget(bytes_max: u32) -> SharedBudget {
+    Rc::new(RefCell::new(GrowthBudget::new(bytes_max)))
+}
+
 /// The receive windows of one connection, shared by its task and its streams. Their growth returns to the
 /// budget when this is dropped.
 #[derive(Debug)]

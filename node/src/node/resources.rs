@@ -138,7 +138,11 @@ impl Resources {
             load_certificates(world, config, &read.files.loaded, &loader.identity.own().region)?;
         let admin_certificates = load_admin_certificates(world, config, certificates.as_ref())?;
         let (reports, failing) = mpsc::channel(FAILING_MAX);
-        let pools = PoolContext { failing: reports, trust: loader.trust(&read.files.loaded.policy, &shared) };
+        let pools = PoolContext {
+            failing: reports,
+            limits: config.worker_limits,
+            trust: loader.trust(&read.files.loaded.policy, &shared),
+        };
         let Loader { world, net, config, identity, threads } = loader;
         let files = ReloadSetup {
             world: world.clone(),

@@ -186,7 +186,11 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         &identity.tunnel_secret(),
         TunnelPurpose::Requests { congestion, route_mtu: None },
     )?;
-    let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.counters.streams_cut));
+    let backlog = Backlog::new(
+        limits.worker.backlog_bytes_max,
+        Arc::clone(&world.clock),
+        Arc::clone(&shared.counters.streams_cut),
+    );
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
     let backends = Connections::new(&world, links);
     let in_flight = gauge(&shared.capacity.in_flight, index)?;
@@ -282,7 +286,7 @@ pub(super) const START_DEADLINE: Duration = Duration::from_secs(10);
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the configured number of workers, which is the number of cores by default.
-pub(super) fn workers(config: &NodeConfig) -> usize {
+pub(crate) fn workers(config: &NodeConfig) -> usize {
     let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let workers = config.workers.map_or_else(cores, usize::from);
     workers.clamp(1, usize::from(NodeConfig::WORKERS_MAX))

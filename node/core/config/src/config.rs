@@ -32,6 +32,7 @@ mod mesh;
 mod metrics;
 mod otlp;
 mod overrides;
+mod process_limits;
 mod setting_locations;
 mod usage;
 mod waf;
@@ -52,6 +53,7 @@ pub use literal::{PathError, check_path, without_line_ends};
 pub use mesh::{HostAndPort, HostAndPortError, MeshConfig};
 pub use metrics::MetricsConfig;
 pub use otlp::{HeaderError, OtlpConfig, OtlpProtocol, OtlpTable, OtlpTarget, Signal, parse_header_lines};
+pub use process_limits::WorkerLimits;
 pub use setting_locations::SettingLocations;
 pub use usage::UsageConfig;
 pub use waf::WafConfig;
@@ -116,6 +118,8 @@ settings! {
         webhooks: WebhooksConfig = section(WebhooksConfig::read);
         /// The export to a collector, if it is enabled. [`NodeConfig::parse`] reads it, together with its variables.
         otlp: Option<OtlpConfig> = default(None, |_, _| Some(None));
+        /// What follows for each worker from the limits of the process.
+        worker_limits: WorkerLimits = combined(|_| WorkerLimits::default()) => "";
         /// Where each setting was written, for diagnostics.
         places: SettingLocations = combined(SettingLocations::of) => "";
     }

@@ -21,10 +21,11 @@ pub struct WindowSizes {
     pub connection_bytes: u32,
 }
 
-/// The bytes by which the windows of a set of connections have grown, at most [`GROWTH_BYTES_MAX`].
-#[derive(Debug, Default)]
+/// The bytes by which the windows of a set of connections have grown.
+#[derive(Debug)]
 pub struct GrowthBudget {
     used_bytes: u32,
+    bytes_max: u32,
 }
 
 /// The receive windows of one connection.
@@ -53,8 +54,12 @@ pub struct ReadMeter {
 }
 
 impl GrowthBudget {
+    pub fn new(bytes_max: u32) -> Self {
+        Self { used_bytes: 0, bytes_max }
+    }
+
     fn free_bytes(&self) -> u32 {
-        GROWTH_BYTES_MAX - self.used_bytes
+        self.bytes_max - self.used_bytes
     }
 }
 
@@ -146,7 +151,7 @@ impl ConnectionWindows {
     #[inline]
     pub fn should_close(&self, budget: &GrowthBudget, now: Moment) -> bool {
         self.has_grown()
-            && budget.used_bytes > GROWTH_BYTES_MAX / 2
+            && budget.used_bytes > budget.bytes_max / 2
             && now.since(self.needed_at) >= UNUSED_MAX
     }
 
@@ -195,7 +200,7 @@ impl ReadMeter {
     }
 }
 
-/// The total growth of the connections that share a budget.
+/// The total growth of the connections that share a budget, unless memory is scarce.
 pub const GROWTH_BYTES_MAX: u32 = 256 << 20;
 /// The size to which the window of a stream can grow.
 pub const STREAM_BYTES_MAX: u32 = 16 << 20;
@@ -278,7 +283,7 @@ mod tests {
 
     #[test]
     fn windows_of_a_client_grow_in_proportion_and_never_shrink() {
-        let mut budget = GrowthBudget::default();
+        let mut budget = GrowthBudget::new(GROWTH_BYTES_MAX);
         let mut windows = ConnectionWindows::of_client(INITIAL, true);
         for (needed, expected) in [(9, 256), (270, 256), (1_024, 1_024), (512, 1_024), (99_999, 16_384)] {
             windows.handle_need(needed << 10, &mut budget, START);
@@ -289,7 +294,7 @@ mod tests {
 
     #[test]
     fn many_connections_stay_within_the_budget_and_return_it() {
-        let mut budget = GrowthBudget::default();
+        let mut budget = GrowthBudget::new(GROWTH_BYTES_MAX);
         let mut all: Vec<_> = (0..10_000).map(|_| grown_client(&mut budget)).collect();
         let growth = all.iter().map(|windows| windows.sizes().connection_bytes - INITIAL.connection_bytes);
         assert!(growth.sum::<u32>() <= GROWTH_BYTES_MAX);
@@ -302,7 +307,7 @@ mod tests {
 
     #[test]
     fn unused_growth_closes_a_connection_only_if_the_budget_is_scarce() {
-        let mut budget = GrowthBudget::default();
+        let mut budget = GrowthBudget::new(GROWTH_BYTES_MAX);
         let later = Moment::from_millis(10_000);
         let mut windows = grown_client(&mut budget);
         assert!(!windows.should_close(&budget, later));
@@ -315,7 +320,7 @@ mod tests {
 
     #[test]
     fn growth_is_charged_for_each_stream_to_a_backend_until_the_last_one_ends() {
-        let mut budget = GrowthBudget::default();
+        let mut budget = GrowthBudget::new(GROWTH_BYTES_MAX);
         let mut windows = ConnectionWindows::of_backend(INITIAL, true);
         for _ in 0..64 {
             assert!(windows.try_open_stream(&mut budget));

@@ -56,7 +56,7 @@ pub fn congestion() -> tunnel::Congestion {
 }
 
 pub fn backlog() -> tunnel::Backlog {
-    tunnel::Backlog::new(World::system().clock, Arc::default())
+    tunnel::Backlog::new(u64::MAX, World::system().clock, Arc::default())
 }
 
 pub fn endpoint(identity: &Identity) -> Endpoint {

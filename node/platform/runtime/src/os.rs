@@ -74,6 +74,9 @@ pub trait Os {
     /// Returns the resident memory of a process in bytes, or `None` if it has ended. May block.
     fn resident_bytes(pid: u32) -> Option<u64>;
 
+    /// Returns the memory limit of this process's container or service, if it has one.
+    fn memory_bytes_max() -> io::Result<Option<u64>>;
+
     /// Raises the limit of open files as far as the system permits, and returns it. macOS starts processes with 256.
     fn raise_open_files_limit() -> io::Result<u64> {
         let granted = getrlimit(Resource::Nofile);

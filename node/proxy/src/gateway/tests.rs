@@ -78,6 +78,7 @@ impl TestNode {
         let in_flight = shared.capacity.in_flight.worker(0).unwrap();
         let connections = shared.capacity.connections.worker(0).unwrap();
         let settings = GatewaySettings {
+            encoders_max: 256,
             buffered_bytes_max: 1 << 20,
             tcp_timeout: Duration::from_secs(10),
             admin_port: 0,
@@ -118,7 +119,11 @@ impl TestNode {
             header_timeout: Duration::from_secs(5),
             idle_timeout: Duration::from_secs(5),
         };
-        let limits = IngressLimits { client, http2: config::Http2Limits::unconfigured().unwrap() };
+        let limits = IngressLimits {
+            client,
+            http2: config::Http2Limits::unconfigured().unwrap(),
+            worker: config::WorkerLimits::default(),
+        };
         let (phase, phases) = watch::channel(Phase::Serving);
         let serving = ingress::run(
             vec![ListenerConfig {

@@ -8,7 +8,7 @@ use h2::server;
 
 use super::Handler;
 use super::limits::{Deadlines, IngressLimits};
-use crate::http2::SharedBudget;
+use crate::http2::{SharedBudget, shared_budget};
 use crate::shutdown_notice::ShutdownSignal;
 
 /// Serves the connections of one worker.
@@ -26,7 +26,7 @@ impl<H: Handler> Server<H> {
     pub(super) fn new(limits: IngressLimits, handler: Rc<H>, shutdown: ShutdownSignal) -> Self {
         let deadlines = limits.deadlines();
         let http2 = limits.http2();
-        let window_budget = SharedBudget::default();
+        let window_budget = shared_budget(limits.worker.growth_bytes_max);
         Self { limits, deadlines, http2, window_budget, handler, ticker: Ticker::default(), shutdown }
     }
 }

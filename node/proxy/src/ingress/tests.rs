@@ -130,7 +130,11 @@ fn limits_with(change: impl FnOnce(&mut config::IngressLimits)) -> IngressLimits
         idle_timeout: Duration::from_millis(300),
     };
     change(&mut client);
-    IngressLimits { client, http2: Http2Limits::unconfigured().unwrap() }
+    IngressLimits {
+        client,
+        http2: Http2Limits::unconfigured().unwrap(),
+        worker: config::WorkerLimits::default(),
+    }
 }
 
 struct Running {

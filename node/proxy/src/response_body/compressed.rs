@@ -28,13 +28,12 @@ pub struct EncoderSlot {
     lane: Lane<TenantId>,
 }
 
-impl Default for EncoderSlots {
-    fn default() -> Self {
-        Self(Rc::new(RefCell::new(Shares::new(ENCODERS))))
-    }
-}
-
 impl EncoderSlots {
+    /// Creates `permits` slots, of which one tenant gets half.
+    pub fn new(permits: usize) -> Self {
+        Self(Rc::new(RefCell::new(Shares::new(ShareLimits { permits, reserved: 0 }))))
+    }
+
     /// Takes a slot, if the tenant's share has room.
     pub fn take(&self, tenant: &TenantId) -> Option<EncoderSlot> {
         let lane = Lane::of(tenant.clone());
@@ -189,8 +188,6 @@ impl Body for CompressedBody {
     }
 }
 
-/// The responses that a worker compresses at once. One tenant alone gets 128.
-const ENCODERS: ShareLimits = ShareLimits { permits: 256, reserved: 0 };
 /// Maximum input that is compressed before other tasks may run.
 const TURN_BYTES_MAX: usize = 32 << 10;
 /// What a frame counts in addition to its bytes, so that many tiny frames also end a turn.

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use graticule_node_base::Reason;
+use graticule_node_config::config::WorkerLimits;
 use graticule_node_http::headers::ConnectionAuth;
 use graticule_node_policy::policy::{Policy, Pool, PoolIndex, Protocol, TenantId, TenantIndex};
 use graticule_node_routing::fair;
@@ -28,13 +29,14 @@ use tokio::task::coop::unconstrained;
 
 use super::Trust;
 use crate::body::RequestBody;
-use crate::http2::SharedBudget;
+use crate::http2::{SharedBudget, shared_budget};
 use crate::informational::InformationalSender;
 use crate::message::{Response, UpstreamRequest};
 
 mod backends;
 mod connect_queue;
 mod connection;
+mod descriptors;
 mod exchange;
 mod frame_observer;
 mod handle;
@@ -58,6 +60,7 @@ mod uploads;
 
 use backends::Backends;
 use connection::Connection;
+use descriptors::Descriptors;
 use exchange::Exchange;
 use handle::{PoolHandle, PoolHandles};
 use http2::RequestContent;
@@ -77,6 +80,7 @@ pub struct Connections {
     backends: Rc<Backends>,
     handles: Rc<PoolHandles>,
     window_budget: SharedBudget,
+    descriptors: Descriptors,
     _sweeper: Task,
 }
 
@@ -88,6 +92,7 @@ pub struct PoolContext {
     pub failing: mpsc::Sender<(MemberId, StreakEvent)>,
     /// The authorities that verify backends' certificates.
     pub trust: Trust,
+    pub limits: WorkerLimits,
 }
 
 /// The pool that a request is sent to, as of one snapshot.
@@ -210,7 +215,8 @@ impl Connections {
             trust: context.trust,
             backends,
             handles,
-            window_budget: SharedBudget::default(),
+            window_budget: shared_budget(context.limits.growth_bytes_max),
+            descriptors: Descriptors::new(context.limits.backend_connections_max),
             _sweeper: sweeper,
         }
     }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use graticule_node_config::config::WorkerLimits;
 use graticule_node_policy::policy::{Pool, PoolIndex, TenantIndex};
 use graticule_node_routing::pool::{Condition, Member, MemberId, PoolState};
 use graticule_node_shared::{Moment, RetryBudget};
@@ -48,5 +49,5 @@ impl OnePool {
 
 /// Returns links that discard reports of failures, without any authorities.
 pub(crate) fn links() -> PoolContext {
-    PoolContext { failing: mpsc::channel(1).0, trust: Trust::default() }
+    PoolContext { failing: mpsc::channel(1).0, trust: Trust::default(), limits: WorkerLimits::default() }
 }

@@ -29,6 +29,8 @@ pub(super) enum ConnectError {
     /// The address does not accept connections.
     Unreachable(io::Error),
     TimedOut,
+    /// The worker has no file descriptor left for backends.
+    NoDescriptor,
     /// The server did not prove the name that the pool expects, or uses another protocol.
     Untrusted(io::Error),
 }
@@ -85,7 +87,7 @@ impl ConnectError {
     pub(super) fn fault(&self) -> Fault {
         match self {
             Self::Unreachable(error) if error.kind() == io::ErrorKind::ConnectionRefused => Fault::Refused,
-            Self::Unreachable(_) => Fault::Unreachable,
+            Self::Unreachable(_) | Self::NoDescriptor => Fault::Unreachable,
             Self::TimedOut => Fault::ConnectTimedOut,
             Self::Untrusted(_) => Fault::Untrusted,
         }
@@ -97,6 +99,7 @@ impl fmt::Display for ConnectError {
         match self {
             Self::Unreachable(error) | Self::Untrusted(error) => error.fmt(f),
             Self::TimedOut => f.write_str("no connection in time"),
+            Self::NoDescriptor => f.write_str("no file descriptor is left for backends"),
         }
     }
 }

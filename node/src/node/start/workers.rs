@@ -175,7 +175,7 @@ fn spawn(
 pub(super) fn limits(config: &NodeConfig) -> IngressLimits {
     let mut client = config.ingress.limits;
     client.connections_max = (client.connections_max / workers(config) as u32).max(1);
-    IngressLimits { client, http2: config.ingress.http2 }
+    IngressLimits { client, http2: config.ingress.http2, worker: config.worker_limits }
 }
 
 pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
@@ -184,6 +184,7 @@ pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
         client_address: config.ingress.client_address.clone(),
         body_timeout: config.ingress.limits.body_timeout,
         buffered_bytes_max: config.ingress.limits.buffered_bytes_max as usize,
+        encoders_max: config.worker_limits.encoders_max,
         open_timeout: config.mesh.open_timeout,
         requests_in_flight_max: (config.requests_in_flight_max / workers(config) as u32).max(1),
         tcp_timeout: config.ingress.limits.tcp_timeout,

@@ -38,6 +38,11 @@ impl SettingLocations {
         }
     }
 
+    /// Returns whether `key` was written anywhere.
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.by_key.contains_key(key)
+    }
+
     /// Returns an error about the value of `key`; about the whole file if `key` is `None`.
     pub fn error(&self, key: Option<&str>, message: String) -> Diagnostic {
         let place = key.and_then(|key| self.by_key.get(key)).cloned();

@@ -11,6 +11,7 @@ use proptest::prelude::*;
 use super::*;
 
 mod documentation;
+mod process_limits;
 mod ranges;
 
 const ROOT_KEY: &str = "ed25519:0000000000000000000000000000000000000000000000000000000000000000";

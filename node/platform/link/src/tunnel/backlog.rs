@@ -94,13 +94,10 @@ pub struct WatchedBody {
 }
 
 impl Backlog {
-    /// Creates the monitor of one worker. Aborted streams are counted in `cut`.
-    pub fn new(clock: Arc<dyn Clock>, cut: Arc<AbortedStreamCount>) -> Self {
-        Self::within(u64::from(CONNECTION_WINDOW_BYTES), clock, cut)
-    }
-
-    /// Like [`new`](Self::new), but with a limit of `bytes_max` for the data that waits for all readers.
-    pub fn within(bytes_max: u64, clock: Arc<dyn Clock>, cut: Arc<AbortedStreamCount>) -> Self {
+    /// Creates the monitor of one worker, at which `bytes_max` may wait for readers, but no more than a tunnel's window.
+    /// Aborted streams are counted in `cut`.
+    pub fn new(bytes_max: u64, clock: Arc<dyn Clock>, cut: Arc<AbortedStreamCount>) -> Self {
+        let bytes_max = bytes_max.min(CONNECTION_WINDOW_BYTES.into());
         let readers = RefCell::default();
         let sweeping = Cell::new(false);
         let limits = Limits {

@@ -18,6 +18,8 @@ use socket2::{SockRef, Socket};
 
 use super::{Os, ProcessUsage};
 
+mod cgroup;
+
 /// The system of production nodes.
 #[derive(Debug)]
 pub struct Linux;
@@ -100,6 +102,10 @@ impl Os for Linux {
             descriptors_max: getrlimit(Resource::Nofile).current,
             threads: number(&status, "Threads:"),
         }
+    }
+
+    fn memory_bytes_max() -> io::Result<Option<u64>> {
+        cgroup::memory_bytes_max("/".as_ref())
     }
 
     fn resident_bytes(pid: u32) -> Option<u64> {

@@ -97,6 +97,10 @@ impl Os for Portable {
         }
     }
 
+    fn memory_bytes_max() -> io::Result<Option<u64>> {
+        Ok(None)
+    }
+
     fn resident_bytes(pid: u32) -> Option<u64> {
         let output = Command::new("ps").args(["-o", "rss=", "-p", &pid.to_string()]).output().ok()?;
         let kib: u64 = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;

@@ -87,7 +87,8 @@ impl<H> Shared<H> {
         certificates: Arc<Certificates>,
         proxy_protocol_networks: Arc<[IpNet]>,
     ) -> Self {
-        Self { server, certificates, proxy_protocol_networks, budgets: Budgets::default() }
+        let budgets = Budgets::new(server.limits.worker.growth_bytes_max);
+        Self { server, certificates, proxy_protocol_networks, budgets }
     }
 
     pub(super) fn is_load_balancer(&self, address: IpAddr) -> bool {

@@ -7,15 +7,16 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use graticule_node_config::config::Http2Limits;
-use graticule_node_http::http2_windows::{GROWTH_BYTES_MAX, STREAM_BYTES_MAX, WindowSizes};
+use graticule_node_http::http2_windows::{STREAM_BYTES_MAX, WindowSizes};
 
 use crate::ingress::quic::QuicConnection;
 
-/// The bytes by which the connections of one worker have grown, in each direction at most [`GROWTH_BYTES_MAX`].
-#[derive(Debug, Default)]
+/// The bytes by which the connections of one worker have grown, in each direction at most `bytes_max`.
+#[derive(Debug)]
 pub(super) struct Budgets {
     input: Rc<Cell<u32>>,
     output: Rc<Cell<u32>>,
+    bytes_max: u32,
 }
 
 #[derive(Debug)]
@@ -34,6 +35,7 @@ pub(super) struct Windows {
 #[derive(Debug)]
 struct Grant {
     used_bytes: Rc<Cell<u32>>,
+    used_bytes_max: u32,
     bytes: u32,
 }
 
@@ -46,14 +48,28 @@ fn may_grow(limits: &Http2Limits) -> bool {
     limits.stream_window_bytes.is_none() && limits.connection_window_bytes.is_none()
 }
 
+impl Budgets {
+    pub(super) fn new(bytes_max: u32) -> Self {
+        Self { input: Rc::default(), output: Rc::default(), bytes_max }
+    }
+}
+
 impl Windows {
     pub(super) fn new(limits: &Http2Limits, budgets: &Budgets) -> Self {
         Self {
             initial: initial_sizes(limits),
             may_grow: may_grow(limits),
             send_buffer_bytes: limits.send_buffer_bytes_max,
-            input: Grant { used_bytes: Rc::clone(&budgets.input), bytes: 0 },
-            output: Grant { used_bytes: Rc::clone(&budgets.output), bytes: 0 },
+            input: Grant {
+                used_bytes: Rc::clone(&budgets.input),
+                used_bytes_max: budgets.bytes_max,
+                bytes: 0,
+            },
+            output: Grant {
+                used_bytes: Rc::clone(&budgets.output),
+                used_bytes_max: budgets.bytes_max,
+                bytes: 0,
+            },
             datagrams: 0,
         }
     }
@@ -85,7 +101,9 @@ impl Windows {
     /// scarce.
     #[inline]
     pub(super) fn should_close(&self, quic: &QuicConnection) -> bool {
-        self.input.bytes > 0 && quic.uploads.get() == 0 && self.input.used_bytes.get() > GROWTH_BYTES_MAX / 2
+        self.input.bytes > 0
+            && quic.uploads.get() == 0
+            && self.input.used_bytes.get() > self.input.used_bytes_max / 2
     }
 }
 
@@ -93,7 +111,7 @@ impl Grant {
     /// Takes at most half of what the others have left, so that later ones can grow, too. Returns whether it has grown.
     fn grow(&mut self, wanted_bytes: u32) -> bool {
         let others_bytes = self.used_bytes.get() - self.bytes;
-        let bytes = wanted_bytes.min((GROWTH_BYTES_MAX - others_bytes) / 2);
+        let bytes = wanted_bytes.min((self.used_bytes_max - others_bytes) / 2);
         let grows = bytes > self.bytes;
         if grows {
             self.bytes = bytes;
@@ -122,13 +140,16 @@ const DATAGRAMS_PER_UPDATE: usize = 128;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_http::http2_windows::GROWTH_BYTES_MAX;
+
     use super::*;
 
     #[test]
     fn many_connections_stay_within_the_budget_and_return_it() {
         let used_bytes = Rc::new(Cell::new(0));
         let grown = |_| {
-            let mut grant = Grant { used_bytes: Rc::clone(&used_bytes), bytes: 0 };
+            let mut grant =
+                Grant { used_bytes: Rc::clone(&used_bytes), used_bytes_max: GROWTH_BYTES_MAX, bytes: 0 };
             grant.grow(40 << 20);
             grant
         };

@@ -14,7 +14,7 @@ use crate::response_body::RelayedBody;
 const ENCODINGS: [Encoding; 3] = [Encoding::Zstd, Encoding::Brotli, Encoding::Gzip];
 
 fn compressed(mut body: ResponseBody, encoding: Encoding) -> ResponseBody {
-    body.compress(encoding, EncoderSlots::default().take(&"shop".parse().unwrap()).unwrap());
+    body.compress(encoding, EncoderSlots::new(256).take(&"shop".parse().unwrap()).unwrap());
     body
 }
 
@@ -129,7 +129,7 @@ fn large_frame_is_compressed_in_turns() {
 #[test]
 fn tenant_leaves_slots_to_others_and_gets_one_back_when_its_body_ends() {
     run(async {
-        let slots = EncoderSlots::default();
+        let slots = EncoderSlots::new(256);
         let shop = "shop".parse().unwrap();
         let mut taken: Vec<_> = std::iter::from_fn(|| slots.take(&shop)).collect();
         assert_eq!(taken.len(), 128);

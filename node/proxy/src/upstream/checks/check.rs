@@ -51,7 +51,7 @@ async fn connect(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<S
         Endpoint { address: target.address, protocol, tls: target.check.tls.clone(), provider: None };
     let connected = transport::connect(net, trust, &endpoint, target.check.timeout).await;
     connected.map_err(|error| match error {
-        ConnectError::Unreachable(_) => CheckFailure::Unreachable,
+        ConnectError::Unreachable(_) | ConnectError::NoDescriptor => CheckFailure::Unreachable,
         ConnectError::TimedOut => CheckFailure::TimedOut,
         ConnectError::Untrusted(_) => CheckFailure::Untrusted,
     })

@@ -165,6 +165,21 @@ impl Backends {
         expired
     }
 
+    /// Closes some idle connections to free their descriptors: of those to one backend, the older half.
+    pub(super) fn close_idle(&self) {
+        let mut closed = 0;
+        for backend in self.by_endpoint.borrow().values() {
+            let mut idle = backend.idle.borrow_mut();
+            let older = idle.len().div_ceil(2);
+            idle.drain(..older);
+            self.idle.set(self.idle.get() - older);
+            closed += older + backend.multiplexed.close_idle();
+            if closed >= CLOSED_AT_ONCE {
+                break;
+            }
+        }
+    }
+
     /// Returns the number of this worker's requests to an address, over all protocols.
     pub(super) fn in_flight(&self, address: std::net::SocketAddr) -> u32 {
         let known = self.by_endpoint.borrow();
@@ -182,3 +197,5 @@ impl Backends {
 const IDLE_PER_BACKEND_MAX: usize = 256;
 /// The maximum number of idle connections of one worker to all backends.
 const IDLE_MAX: usize = 8_192;
+/// How many descriptors one search for idle connections tries to free, so that searches are rare and short.
+const CLOSED_AT_ONCE: usize = 32;

@@ -115,7 +115,7 @@ mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
-    use crate::http2::{ReceiveWindows, SharedBudget};
+    use crate::http2::{ReceiveWindows, shared_budget};
 
     /// A SETTINGS frame with one value, and the header of the next frame.
     const FRAMES: &[u8] = b"\0\0\x06\x04\0\0\0\0\0\0\x08\0\0\0\x01\0\0\0\x04\x01\0\0\0\0";
@@ -125,7 +125,7 @@ mod tests {
     fn state() -> Rc<ConnectionState> {
         let sizes = WindowSizes { stream_bytes: 65_535, connection_bytes: 65_535 };
         let windows = ConnectionWindows::of_backend(sizes, true);
-        ConnectionState::new(ReceiveWindows::new(windows, &SharedBudget::default()))
+        ConnectionState::new(ReceiveWindows::new(windows, &shared_budget(256 << 20)))
     }
 
     #[test]

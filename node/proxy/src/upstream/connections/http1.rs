@@ -22,6 +22,7 @@ use http_body::{Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf};
 
 use super::OutgoingRequest;
+use super::descriptors::DescriptorPermit;
 use super::idle_timer::IdleTimer;
 use super::response_timeout::{Alarm, ResponseTimeout};
 use super::upgraded::end_without_close_notify;
@@ -48,6 +49,7 @@ pub(super) struct Http1 {
     /// Runs from the last moment at which the backend was known to be still responding. Its own timer does not wait
     /// for a slow client to read the rest.
     idle: IdleTimer,
+    _descriptor: DescriptorPermit,
 }
 
 enum Io {
@@ -97,7 +99,7 @@ impl ExpectedHead {
 }
 
 impl Http1 {
-    pub(super) fn new(stream: Stream, idle_timeout: Duration) -> Self {
+    pub(super) fn new(stream: Stream, descriptor: DescriptorPermit, idle_timeout: Duration) -> Self {
         Self {
             io: Io::Open(stream),
             input: BytesMut::new(),
@@ -107,6 +109,7 @@ impl Http1 {
             keep_alive: true,
             is_watched: false,
             idle: IdleTimer::new(idle_timeout),
+            _descriptor: descriptor,
         }
     }
 

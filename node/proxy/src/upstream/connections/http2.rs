@@ -21,6 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::OutgoingRequest;
+use super::descriptors::DescriptorPermit;
 use super::frame_observer::FrameObserver;
 use super::http2_state::ConnectionState;
 use super::idle_timer::IdleTimer;
@@ -59,6 +60,7 @@ struct SharedConnection {
     retired: Cell<bool>,
     uploads: ConnectionUploads,
     _driver: Task,
+    _descriptor: DescriptorPermit,
 }
 
 /// What a request sends, which determines the connections that it can use.
@@ -134,13 +136,15 @@ impl Http2Connections {
         load: RequestContent,
         budget: &SharedBudget,
         idle_timeout: Duration,
-        connect: impl Future<Output = Result<Stream, ConnectError>>,
+        connect: impl Future<Output = Result<(Stream, DescriptorPermit), ConnectError>>,
     ) -> Result<StreamPermit, Option<ConnectError>> {
         if load == RequestContent::Authentication {
-            let stream = connect.await.map_err(Some)?;
+            let (stream, descriptor) = connect.await.map_err(Some)?;
             // The connection is not shared, so it closes with the request.
-            return StreamPermit::on(&handshake(stream, budget, true, idle_timeout).await.map_err(Some)?)
-                .ok_or(None);
+            return StreamPermit::on(
+                &handshake(stream, descriptor, budget, true, idle_timeout).await.map_err(Some)?,
+            )
+            .ok_or(None);
         }
         let _turn = self.opening.lock().await;
         if let Some(permit) = self.permit(load) {
@@ -149,10 +153,14 @@ impl Http2Connections {
         if self.open.borrow().len() >= CONNECTIONS_MAX {
             return self.least_used().ok_or(None);
         }
-        let stream = connect.await.map_err(Some)?;
+        let (stream, descriptor) = match connect.await {
+            Err(error @ ConnectError::NoDescriptor) => return self.least_used().ok_or(Some(error)),
+            connected => connected.map_err(Some)?,
+        };
         let growing = self.open.borrow().iter().filter(|shared| shared.may_grow).count();
-        let shared =
-            handshake(stream, budget, growing < GROWING_CONNECTIONS_MAX, idle_timeout).await.map_err(Some)?;
+        let shared = handshake(stream, descriptor, budget, growing < GROWING_CONNECTIONS_MAX, idle_timeout)
+            .await
+            .map_err(Some)?;
         self.open.borrow_mut().push(Rc::clone(&shared));
         StreamPermit::on(&shared).ok_or(None)
     }
@@ -163,6 +171,11 @@ impl Http2Connections {
         let mut ready: Vec<_> = open.iter().filter(|shared| shared.has_capacity()).collect();
         ready.sort_by_key(|shared| (!shared.state.windows.is_initial(), shared.state.streams.get()));
         ready.into_iter().find_map(StreamPermit::on)
+    }
+
+    /// Closes the connections without a stream, and returns their number.
+    pub(super) fn close_idle(&self) -> usize {
+        self.open.borrow_mut().extract_if(.., |shared| shared.state.streams.get() == 0).count()
     }
 
     /// Closes connections that were idle for too long, and retires silent ones. Called once per tick. Returns
@@ -208,6 +221,7 @@ impl SharedConnection {
 /// Starts HTTP/2 over `stream`, and waits for the backend's settings.
 async fn handshake(
     stream: Stream,
+    descriptor: DescriptorPermit,
     budget: &SharedBudget,
     may_grow: bool,
     idle_timeout: Duration,
@@ -230,6 +244,7 @@ async fn handshake(
         retired: Cell::new(false),
         uploads: ConnectionUploads::default(),
         _driver: driver,
+        _descriptor: descriptor,
     }))
 }
 

@@ -10,6 +10,7 @@ use graticule_node_routing::retry::{Failure, Replay, Step};
 use http::StatusCode;
 use tokio::time::timeout;
 
+use super::descriptors::DescriptorPermit;
 use super::handle::PoolHandle;
 use super::in_flight::InFlight;
 use super::open::record_failure;
@@ -22,6 +23,7 @@ use crate::upstream::transport::ConnectError;
 pub(crate) struct BackendConnection {
     pub(crate) socket: Socket,
     _in_flight: InFlight,
+    _descriptor: DescriptorPermit,
 }
 
 impl Connections {
@@ -68,6 +70,7 @@ impl Connections {
             .connecting(target.tenant, target.pool.connect_timeout)
             .await
             .ok_or(Failure::not_sent(Reason::Overloaded))?;
+        let descriptor = self.take_descriptor().await.ok_or(Failure::not_sent(Reason::Overloaded))?;
         let address = in_flight.backend().endpoint.address;
         target.record_attempt(address);
         let connecting = async {
@@ -91,7 +94,7 @@ impl Connections {
             now,
         );
         match connected {
-            Ok(socket) => Ok(BackendConnection { socket, _in_flight: in_flight }),
+            Ok(socket) => Ok(BackendConnection { socket, _in_flight: in_flight, _descriptor: descriptor }),
             Err(error) => Err(Failure::not_sent(record_failure(in_flight.backend(), Some(error)))),
         }
     }

@@ -11,6 +11,7 @@ use graticule_node_runtime::world::Stream;
 
 use super::backends::Backend;
 use super::connection::Connection;
+use super::descriptors::DescriptorPermit;
 use super::handle::PoolHandle;
 use super::http1::Http1;
 use super::http2::RequestContent;
@@ -32,7 +33,10 @@ impl Connections {
         let limit = target.pool.connect_timeout;
         let _waiting = handle.connecting(target.tenant, limit).await.ok_or(Reason::Overloaded)?;
         let endpoint = &backend.endpoint;
-        let connect = transport::connect(&*self.world.net, &self.trust, endpoint, limit);
+        let connect = async {
+            let descriptor = self.take_descriptor().await.ok_or(ConnectError::NoDescriptor)?;
+            Ok((transport::connect(&*self.world.net, &self.trust, endpoint, limit).await?, descriptor))
+        };
         let opened = match endpoint.protocol {
             Protocol::Http1 => open_http1(connect, backend.idle_timeout).await.map_err(Some),
             Protocol::Http2 => {
@@ -45,16 +49,28 @@ impl Connections {
         };
         opened.map_err(|error| record_failure(backend, error))
     }
+
+    /// Takes the descriptor for a new connection, from an idle one if none is free.
+    pub(super) async fn take_descriptor(&self) -> Option<DescriptorPermit> {
+        if let Some(descriptor) = self.descriptors.try_take() {
+            return Some(descriptor);
+        }
+        self.backends.close_idle();
+        let descriptor = self.descriptors.try_take()?;
+        // The socket of an HTTP/2 connection closes when the runtime drops its task.
+        tokio::task::yield_now().await;
+        Some(descriptor)
+    }
 }
 
 async fn open_http1(
-    connect: impl Future<Output = Result<Stream, ConnectError>>,
+    connect: impl Future<Output = Result<(Stream, DescriptorPermit), ConnectError>>,
     idle_timeout: Duration,
 ) -> Result<Connection, ConnectError> {
-    let stream = connect.await?;
+    let (stream, descriptor) = connect.await?;
     // A server that sends data first does not use HTTP. Yielding lets the runtime receive this data.
     tokio::task::yield_now().await;
-    let mut connection = Http1::new(stream, idle_timeout);
+    let mut connection = Http1::new(stream, descriptor, idle_timeout);
     if !connection.is_ready() {
         return Err(ConnectError::Unreachable(io::ErrorKind::ConnectionAborted.into()));
     }
@@ -64,6 +80,11 @@ async fn open_http1(
 /// Records why there is no connection. Without an error, the backend has too many.
 pub(super) fn record_failure(backend: &Backend, error: Option<ConnectError>) -> Reason {
     let address = backend.endpoint.address;
+    if let Some(error @ ConnectError::NoDescriptor) = &error {
+        // This is no fault of the backend, and must not eject it.
+        tracing::debug!(%address, %error, "cannot open another backend connection");
+        return Reason::Overloaded;
+    }
     backend.set_unreachable(error.as_ref().map_or(Fault::Unreachable, ConnectError::fault));
     match error {
         Some(error @ ConnectError::Untrusted(_)) => {

@@ -69,7 +69,7 @@ async fn going_on(answers: &mut Answers) -> Vec<bool> {
 fn backlogs(streams: u64) -> ([Backlog; 2], [Arc<AbortedStreamCount>; 2]) {
     let counts: [Arc<AbortedStreamCount>; 2] = Default::default();
     let backlog = |count: &Arc<AbortedStreamCount>| {
-        Backlog::within(streams * STREAM_BYTES, World::system().clock, Arc::clone(count))
+        Backlog::new(streams * STREAM_BYTES, World::system().clock, Arc::clone(count))
     };
     ([backlog(&counts[0]), backlog(&counts[1])], counts)
 }

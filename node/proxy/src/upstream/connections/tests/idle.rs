@@ -149,3 +149,23 @@ async fn request_on_a_stale_http2_connection_is_repeated_without_the_budget() {
     assert_eq!(successes(&pool_of_http2(), Method::PUT, serve).await, 30);
     assert_eq!(successes(&pool_of_http2(), Method::POST, serve).await, 15);
 }
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn idle_connection_gives_up_the_last_descriptor_and_a_busy_one_keeps_it() {
+    let net = Arc::new(MemoryNet::default());
+    let other = Backend::in_memory(&net, ok);
+    for (backend, own_pool) in [
+        (Backend::in_memory(&net, ok), pool()),
+        (Backend::of_http2(&net, Http2::new(LocalExecutor), ok), pool_of_http2()),
+    ] {
+        let limits = WorkerLimits { backend_connections_max: 1, ..WorkerLimits::default() };
+        let connections = Connections::new(&net.world(), PoolContext { limits, ..links() });
+        let unread = send(&connections, &[backend.address], &own_pool, 0, get()).await.unwrap();
+        let failure = send(&connections, &[other.address], &pool(), 0, get()).await.unwrap_err();
+        assert_eq!((failure.reason, failure.reached), (Reason::Overloaded, false));
+        unread.into_body().collect().await.unwrap();
+        assert_eq!(fetch(&connections, &[other.address]).await, "ok");
+        sleep(Duration::from_millis(1)).await;
+        assert_eq!(backend.seen.open.get(), 0);
+    }
+}
