@@ -38,7 +38,7 @@ pub(super) async fn put(
         None => return Err(writes::no_signing_key()),
     };
     let body = long_bodies::read(body, Upload::BODY_BYTES_MAX).await?;
-    let upload = state.background.run(move || Upload::read(path, &body)).await.ok_or_else(panicked)??;
+    let upload = state.background.run(move || Upload::read(path, body)).await.ok_or_else(panicked)??;
     let mut api = call.options.api.clone();
     api.insert("file".to_owned(), upload.path.as_str().into());
     api.insert(DEFAULT_PREFIX.to_owned(), upload.default_prefix().into());

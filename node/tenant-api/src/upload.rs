@@ -1,7 +1,7 @@
 //! The description of an API that a call uploads.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -13,7 +13,7 @@ use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::source::Source;
 use graticule_node_validation::{SchemaError, Validator};
 use http_body::Body as _;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::refusal::Refusal;
@@ -30,21 +30,31 @@ pub(super) struct Upload {
 }
 
 /// Limits the long descriptions in memory. All of one tenant use the same lane, so it cannot occupy the others.
-#[derive(Debug, Default)]
-pub(super) struct UploadLanes([Mutex<()>; LANES]);
+#[derive(Debug)]
+pub(super) struct UploadLanes {
+    lanes: [Mutex<()>; LANES],
+    /// A permit for each byte of the bodies in all lanes.
+    bytes: Semaphore,
+}
+
+/// The permission to hold one long description in memory.
+pub(super) struct UploadPermit<'l> {
+    _lane: MutexGuard<'l, ()>,
+    _bytes: SemaphorePermit<'l>,
+}
 
 impl Upload {
     pub(super) const BODY_BYTES_MAX: usize = SOURCE_BYTES_MAX;
 
     /// Reads JSON or YAML. This takes long.
-    pub(super) fn read(path: DocumentPath, body: &[u8]) -> Result<Self, Refusal> {
+    pub(super) fn read(path: DocumentPath, body: Bytes) -> Result<Self, Refusal> {
         if body.is_empty() {
             let detail = "the body is empty; send the description also to change only a parameter";
             return Err(invalid(finding("", detail.to_owned())));
         }
         let Imported { description, warnings, .. } =
             import_text("body", body).map_err(|error| import_refusal(&error))?;
-        let contents = Contents(Bytes::copy_from_slice(description.text().as_bytes()));
+        let contents = Contents(Bytes::from_owner(Arc::<[u8]>::from(Arc::clone(description.text()))));
         Ok(Self { path, contents, description, warnings, unchecked: OnceLock::new() })
     }
 
@@ -67,9 +77,7 @@ impl Upload {
         let mut warnings: Vec<_> =
             breaking.chain(self.warnings.iter().cloned()).map(|detail| finding("", detail)).collect();
         if validates {
-            let compile =
-                || Validator::new(&self.description).map(|validator| validator.unchecked().to_vec());
-            match self.unchecked.get_or_init(compile) {
+            match self.unchecked.get_or_init(|| Validator::review(&self.description)) {
                 Ok(unchecked) => warnings.extend(
                     unchecked
                         .iter()
@@ -85,21 +93,36 @@ impl Upload {
     }
 }
 
+impl Default for UploadLanes {
+    fn default() -> Self {
+        Self { lanes: Default::default(), bytes: Semaphore::new(ALL_BODIES_BYTES_MAX) }
+    }
+}
+
 impl UploadLanes {
     /// Waits until a tenant may send a body of this length. A short one needs no lane.
     pub(super) async fn enter(
         &self,
         tenant: &TenantId,
         body_bytes: Option<u64>,
-    ) -> Result<Option<MutexGuard<'_, ()>>, Refusal> {
+    ) -> Result<Option<UploadPermit<'_>>, Refusal> {
         if body_bytes.is_some_and(|bytes| bytes <= Source::BYTES_MAX as u64) {
             return Ok(None);
         }
         let mut hasher = DefaultHasher::new();
         tenant.hash(&mut hasher);
-        let lane = timeout(LANE_WAIT_MAX, self.0[hasher.finish() as usize % LANES].lock()).await;
+        let bytes_max = Upload::BODY_BYTES_MAX as u64;
+        let entering = async {
+            let lane = self.lanes[hasher.finish() as usize % LANES].lock().await;
+            let bytes = self.bytes.acquire_many(body_bytes.unwrap_or(bytes_max).min(bytes_max) as u32).await;
+            bytes.map(|bytes| UploadPermit { _lane: lane, _bytes: bytes })
+        };
+        // The semaphore is never closed.
+        if let Ok(Ok(permit)) = timeout(LANE_WAIT_MAX, entering).await {
+            return Ok(Some(permit));
+        }
         let detail = "other long descriptions are being uploaded; repeat the call";
-        lane.map(Some).map_err(|_| Refusal::new(429, "too-many-uploads", "Too many uploads", detail))
+        Err(Refusal::new(429, "too-many-uploads", "Too many uploads", detail))
     }
 }
 
@@ -124,5 +147,31 @@ fn finding(pointer: &str, detail: String) -> FieldError {
 }
 
 const LANES: usize = 8;
+/// One tenant always leaves room for the longest body of another.
+const ALL_BODIES_BYTES_MAX: usize = 2 * Upload::BODY_BYTES_MAX;
 const LANE_WAIT_MAX: Duration = Duration::from_mins(2);
 const WARNINGS_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn bodies_of_all_tenants_share_one_limit() {
+        let lanes = UploadLanes::default();
+        for (body_bytes, expected) in
+            [(None, 2), (Some(u64::MAX), 2), (Some(40 << 20), 3), (Some(2 << 20), LANES)]
+        {
+            let mut permits = Vec::new();
+            for at in 0..100 {
+                let tenant = format!("t{at}").parse().unwrap();
+                permits.extend(
+                    tokio::task::coop::unconstrained(lanes.enter(&tenant, body_bytes)).now_or_never(),
+                );
+            }
+            assert_eq!(permits.len(), expected, "{body_bytes:?}");
+        }
+    }
+}
