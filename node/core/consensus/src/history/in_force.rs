@@ -21,6 +21,8 @@ use super::unchecked::UncheckedDocuments;
 pub struct DocumentsInForce {
     /// Ordered by path, without removals.
     documents: Vec<SharedDocument>,
+    /// The removals that need no further check with the same signers, ordered by path.
+    removals: Vec<SharedDocument>,
     networks: SignerNetworks,
     /// The keys of the root signers that they were checked with.
     root: Vec<SignerKey>,
@@ -67,6 +69,7 @@ impl DocumentsInForce {
     ) -> Self {
         let mut checked = self.clone();
         checked.documents.retain(|document| !refused.contains(&document.path));
+        checked.removals.retain(|removal| !refused.contains(&removal.path));
         Self::of(catalogue, node, root, &checked)
     }
 
@@ -93,13 +96,16 @@ impl DocumentsInForce {
         let rejected: BTreeSet<_> = previous.rejected.iter().map(|rejected| &rejected.path).collect();
         selection.documents.reserve(previous.documents.len() + previous.documents.len() / 16);
         let mut used = previous.documents.iter().peekable();
+        let mut removals = previous.removals.iter().peekable();
         for record in catalogue.documents().filter(|record| record.path != fleet) {
             while used.next_if(|used| used.path < record.path).is_some() {}
             let last_good = used.next_if(|used| used.path == record.path);
+            while removals.next_if(|removal| removal.path < record.path).is_some() {}
+            let removal = removals.next_if(|removal| removal.path == record.path);
             let Some(versions) = Versions::of(record, catalogue, node, last_good) else { continue };
             // The limits of some signers can only be checked by parsing the document.
             let is_checked = has_same_rights
-                && versions.last_good == Some(&versions.chosen)
+                && versions.last_good.or(removal) == Some(&versions.chosen)
                 && !rejected.contains(&versions.chosen.path);
             if is_checked || postpone(&versions.chosen, &rights) {
                 selection.insert(versions.chosen);
@@ -126,7 +132,7 @@ impl DocumentsInForce {
     /// Puts a document into force, unless it is a removal.
     fn insert(&mut self, document: SharedDocument) {
         if document.contents.is_none() {
-            return;
+            return self.removals.push(document);
         }
         if self.documents.last().is_none_or(|last| last.path < document.path) {
             return self.documents.push(document);
@@ -151,6 +157,7 @@ impl DocumentsInForce {
         let removed = self.position(path.as_str()).ok().map(|at| self.documents.remove(at));
         if let Some(previous) =
             catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_deref())
+            && previous.contents.is_some()
         {
             self.insert(previous.clone().into());
         }
@@ -262,6 +269,28 @@ mod tests {
             assert_eq!(versions(&after), [1, 1]);
             assert_eq!(after.rejected.iter().map(|rejected| rejected.version).collect::<Vec<_>>(), [2]);
         }
+    }
+
+    #[test]
+    fn removal_is_checked_once_unless_the_signers_change() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        // Only a check can tell that this one is forged.
+        append(&mut catalogue, [immediate(Author::new(9).revise("acme", 2, ["", BOTH]))]);
+        let signers = RootSigners { mesh: &mesh(), keys: &[root.key()] };
+        let (mut known, _) = DocumentsInForce::select(
+            &catalogue,
+            &node("a"),
+            signers,
+            &DocumentsInForce::default(),
+            |_, _| true,
+        );
+        for _ in 0..2 {
+            known = DocumentsInForce::of(&catalogue, &node("a"), signers, &known);
+            assert!(known.rejected.is_empty());
+        }
+        append(&mut catalogue, [immediate(root.rewrite("fleet.toml", 2, |version| fleet(version, "")))]);
+        assert_eq!(DocumentsInForce::of(&catalogue, &node("a"), signers, &known).rejected.len(), 1);
     }
 
     /// Selects the documents of a node that has just started, and whose root signer is the first author. Postponing
