@@ -80,6 +80,26 @@ fn tenant_is_served_by_all_nodes_when_each_call_returns() {
 }
 
 #[test]
+fn node_that_has_lost_its_history_copies_the_earlier_texts_too() {
+    run_test(LIMIT, async {
+        let mut saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        for name in ["a", "b", "c", "d"] {
+            saas.call("POST tenants/acme/consumers/app/keys", json!({ "name": name })).await.has(201);
+        }
+        let texts = saas.call("GET tenants/acme/texts", NONE).await.has(200);
+        assert_eq!(texts["texts"].as_array().unwrap().len(), 5);
+
+        let node = saas.published.fleet.node_mut(OTHER);
+        node.kill();
+        fs::remove_file(node.home.join("data/history.redb")).unwrap();
+        node.start();
+        node.until_ready().await;
+        assert_eq!(call(node, &[], "GET tenants/acme/texts", NONE).await.has(200), texts);
+    });
+}
+
+#[test]
 fn invalid_calls_name_the_field_and_change_nothing() {
     run_test(LIMIT, async {
         let saas = Saas::start([EU_CENTRAL, US_EAST]).await;

@@ -20,7 +20,7 @@ use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
 use graticule_node_control::problems::{bad_query, no_history, panicked};
 use graticule_node_control::{history_position, history_use};
 use graticule_node_tenant_api::long_bodies;
-use graticule_node_tenant_api::texts::{document_texts, signer_name};
+use graticule_node_tenant_api::texts::{document_texts, kept_texts, signer_name};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -159,11 +159,17 @@ pub(super) async fn texts(
         Ok(path) => path,
         Err(error) => return problem(error),
     };
-    in_background(state, move |state| {
-        let history = state.history.as_ref().map(HistoryHandle::state).unwrap_or_default();
-        Json(document_texts(&history, &path)).into_response()
-    })
-    .await
+    let known = state.history.as_ref().map(HistoryHandle::state).unwrap_or_default();
+    let texts = match &state.history {
+        Some(history) => kept_texts(history, &known, &path).await,
+        None => Ok(Vec::new()),
+    };
+    match texts {
+        Ok(texts) => {
+            in_background(state, move |_| Json(document_texts(&known, &path, texts)).into_response()).await
+        }
+        Err(error) => problem(error),
+    }
 }
 
 pub(super) async fn found(
@@ -295,9 +301,11 @@ fn committed(reply: Reply) -> Result<u64, Problem> {
     let error = match reply {
         Reply::Submitted(index) => return Ok(index),
         Reply::Refused(error) => error,
-        Reply::Update { .. } | Reply::Identity(_) | Reply::Report(_) | Reply::Confirmed(_) => {
-            SubmitError::Unavailable("unexpected response".to_owned())
-        }
+        Reply::Update { .. }
+        | Reply::Identity(_)
+        | Reply::Report(_)
+        | Reply::Confirmed(_)
+        | Reply::Texts(_) => SubmitError::Unavailable("unexpected response".to_owned()),
     };
     Err(refusal(&error))
 }

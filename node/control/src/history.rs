@@ -9,8 +9,9 @@ use graticule_gossip_core::{MeshName, NodeName};
 use graticule_node_api::history::HistoryConflict;
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
-    Catalogue, ChangeReport, DocumentsInForce, Entry, Notice, Progress, RecoveryProof, RejectedDocument,
-    Relation, Request, Response, RootSigners, SignedDocument, SignerRights, SubmitError,
+    Catalogue, ChangeReport, DocumentPath, DocumentsInForce, Entry, KeptText, Notice, Pages, Progress,
+    RecoveryProof, RejectedDocument, Relation, Request, Response, RootSigners, SignedDocument, SignerRights,
+    SubmitError,
 };
 use graticule_node_consensus::lease::{Answer, Ask};
 use graticule_node_consensus::replication::Transfer;
@@ -25,9 +26,12 @@ mod peek;
 mod prepared;
 pub(crate) mod saved;
 pub mod signing_key;
+pub(crate) mod texts;
 
 pub use peek::saved_policy;
 pub use prepared::{PreparedNode, prepare};
+pub use texts::TextsError;
+use texts::{FileJob, FileReader};
 
 /// What the rest of the node knows about the history, and sends to it. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -36,6 +40,7 @@ pub struct HistoryHandle {
     consensus_calls: mpsc::Sender<ConsensusCall>,
     state: watch::Receiver<Arc<HistoryState>>,
     background: Arc<Background>,
+    reader: FileReader,
 }
 
 /// The other ends of the channels of a [`HistoryHandle`].
@@ -45,6 +50,8 @@ pub struct HistoryChannels {
     pub(crate) calls: mpsc::Receiver<HistoryCall>,
     pub(crate) consensus_calls: mpsc::Receiver<ConsensusCall>,
     pub(crate) state: watch::Sender<Arc<HistoryState>>,
+    pub(crate) reader: FileReader,
+    pub(crate) reads: mpsc::Receiver<FileJob>,
 }
 
 /// The state of the history on this node.
@@ -103,6 +110,8 @@ pub(crate) enum HistoryCall {
     /// A request. One that only the leader can fulfil is forwarded to it, unless another node has already
     /// forwarded it.
     Request { request: Request, is_forwarded: bool, reply: oneshot::Sender<Response> },
+    /// Asks for the records that were modified after the entry at `since`.
+    Pages { since: u64, reply: oneshot::Sender<Pages> },
     /// Begins a history with these documents.
     Found { documents: Vec<SignedDocument>, reply: oneshot::Sender<Response> },
     /// Continues the history with this node as the only voter, after the others were lost.
@@ -119,7 +128,7 @@ pub(crate) enum HistoryCall {
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub(crate) transfer: Transfer,
-    pub(crate) response: Result<Bytes, String>,
+    pub(crate) response: Result<Vec<Bytes>, String>,
 }
 
 /// The identity of this node and the keys that it trusts.
@@ -160,8 +169,19 @@ impl HistoryHandle {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         let (consensus_sender, consensus_calls) = mpsc::channel(CALLS_MAX);
         let (state, receiver) = watch::channel(Arc::default());
-        let channels = HistoryChannels { sender: sender.downgrade(), calls, consensus_calls, state };
-        (Self { calls: sender, consensus_calls: consensus_sender, state: receiver, background }, channels)
+        let (reader, reads) = FileReader::new();
+        let channels = HistoryChannels {
+            sender: sender.downgrade(),
+            calls,
+            consensus_calls,
+            state,
+            reader: reader.clone(),
+            reads,
+        };
+        (
+            Self { calls: sender, consensus_calls: consensus_sender, state: receiver, background, reader },
+            channels,
+        )
     }
 
     /// Waits until this node has asked the reachable nodes for newer documents, and has copied those.
@@ -204,10 +224,52 @@ impl HistoryHandle {
 
     /// Returns the encoded response to a request of another node.
     pub async fn respond(&self, request: Request) -> Bytes {
-        let response = self.call(|reply| HistoryCall::Request { request, is_forwarded: true, reply }).await;
+        let is_whole = matches!(request, Request::Since { index: 0, .. });
+        let mut response = match request {
+            Request::Texts(queries) => match self.reader.page(queries).await {
+                Ok(page) => Response::Texts(page),
+                Err(error) => Response::unavailable(&error.to_string()),
+            },
+            request => self.call(|reply| HistoryCall::Request { request, is_forwarded: true, reply }).await,
+        };
+        // Nodes of earlier releases cannot ask for texts later.
+        let is_disk_failing = self.state().progress.condition.as_ref().is_some_and(|own| own.is_disk_failing);
+        if !is_disk_failing && let Response::Update { update, snapshot } = response {
+            let Some(update) = self.reader.fill(update, is_whole, &self.background).await else {
+                return Bytes::new();
+            };
+            response = Response::Update { update, snapshot };
+        }
         // All documents of a fleet take long to encode.
         let encoded = self.background.run(move || Bytes::from(response.encode())).await;
         encoded.unwrap_or_default()
+    }
+
+    /// Returns the records that were modified after the entry at `since`, unless the node is stopping.
+    pub(crate) async fn pages(&self, since: u64) -> Option<Pages> {
+        let (reply, pages) = oneshot::channel();
+        self.calls.send(HistoryCall::Pages { since, reply }).await.ok()?;
+        pages.await.ok()
+    }
+
+    /// Encodes a page, and returns it with the remaining ones, if there are any.
+    pub(crate) async fn next_page(&self, mut pages: Pages) -> Option<(Bytes, Option<Pages>)> {
+        self.background.run(move || Some((pages.next()?, (!pages.is_finished()).then_some(pages)))).await?
+    }
+
+    /// Returns all kept texts of a document, the oldest first. Unlike [`Catalogue::texts`], it reads the disk.
+    pub async fn texts(
+        &self,
+        catalogue: &Arc<Catalogue>,
+        path: &DocumentPath,
+    ) -> Result<Vec<KeptText>, TextsError> {
+        let archived = match catalogue.archived(path) {
+            Some(query) => self.reader.texts(query).await?,
+            None => Vec::new(),
+        };
+        let catalogue = Arc::clone(catalogue);
+        let path = path.clone();
+        self.background.run(move || catalogue.texts_with(&path, &archived)).await.ok_or(TextsError::Stopped)
     }
 
     pub fn state(&self) -> Arc<HistoryState> {

@@ -53,7 +53,7 @@ mod traffic;
 
 pub use feature_calls::CallHandler;
 pub use gossip::send_gossip;
-pub(crate) use history::call_history;
+pub(crate) use history::copy_records;
 pub use links::{Link, Links, Role};
 pub use load::measure;
 pub use port_check::{PortReport, request_port_check, unreachable_ports};

@@ -20,6 +20,7 @@ use crate::history::file::HistoryFile;
 use crate::history::{HistoryChannels, TrustedKeys};
 use crate::peers::Mesh;
 
+mod backfill;
 mod consensus;
 mod context;
 mod documents;
@@ -104,8 +105,9 @@ pub async fn run(
     tokio::select! {
         biased;
         () = context.consensus.run(channels.consensus_calls, &*clock) => {}
-        () = context.consensus.run_saves(file, &disk_thread, &*clock) => {}
+        () = context.consensus.run_saves(file, channels.reads, &disk_thread, &*clock) => {}
         () = Box::pin(erasure::run(&context)) => {}
+        () = Box::pin(backfill::run(&context, &channels.reader)) => {}
         () = Box::pin(driver.run(channels.calls)) => {}
     }
 }

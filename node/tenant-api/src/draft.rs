@@ -6,8 +6,8 @@ use graticule_gossip_core::MeshName;
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
-    CallRecord, Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, Revision, RootSigners,
-    SignedDocument, check_change_with, check_tenant_document_with,
+    CallRecord, Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, KeptText, Revision,
+    RootSigners, SignedDocument, check_change_with, check_tenant_document_with,
 };
 use graticule_node_control::history::HistoryState;
 use graticule_node_control::history::signing_key::SigningKey;
@@ -46,6 +46,8 @@ pub(super) struct Proposal<'p> {
     pub(super) call: &'p Call,
     pub(super) edit: &'p Edit,
     pub(super) identity: Option<&'p Identity>,
+    /// The text that an earlier call with the same `identity` has left, if it is still kept.
+    pub(super) first_text: Option<KeptText>,
     /// Whether all live nodes know amendments, and accept changes of limits without stages.
     pub(super) may_amend: bool,
     /// The seconds since 1970.
@@ -171,7 +173,7 @@ impl Proposal<'_> {
         if let Some(first) =
             self.identity.map_or(Ok(None), |identity| identity.earlier(catalogue, self.wall_s))?
         {
-            return self.repeated(tenant, latest, first);
+            return self.repeated(latest, first);
         }
         let old = latest.document()?;
         let mut existed = old.as_ref().is_some_and(|old| self.edit.target.find(old).is_some());

@@ -229,7 +229,7 @@ async fn dispatch(
             return Box::pin(portal::end_sessions(&state, history, call)).await;
         }
         TenantRoute::GetResolved => return read(reads::resolved).await,
-        TenantRoute::ListTexts => return read(reads::texts).await,
+        TenantRoute::ListTexts => return Box::pin(reads::texts(&state, history, call)).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,
         TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,
         TenantRoute::ListQuotas | TenantRoute::ResetQuota => {

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, KeyResource, ResolvedKey, ResolvedTenant, TenantPage,
 };
-use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions, KeptText};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::problems::panicked;
 use graticule_node_editing::{self as editing, METADATA, Object, Target, entity_tag};
@@ -19,7 +19,7 @@ use crate::call::{Call, Options};
 use crate::draft::NOTE_PREFIX;
 use crate::refusal::Refusal;
 use crate::resources::{self, Latest, Shown};
-use crate::texts::document_texts;
+use crate::texts::{document_texts, kept_texts};
 use crate::{TenantApiState, owners};
 
 pub(super) type Read = fn(&HistoryState, &Call) -> Result<Response, Refusal>;
@@ -147,9 +147,18 @@ pub(super) fn resolved(history: &HistoryState, call: &Call) -> Result<Response, 
     Ok(Json(ResolvedTenant { keys: keys.collect() }).into_response())
 }
 
-pub(super) fn texts(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
+pub(super) async fn texts(
+    state: &TenantApiState,
+    history: &HistoryHandle,
+    call: Call,
+) -> Result<Response, Refusal> {
+    let texts = kept_texts(history, &history.state(), &DocumentPath::tenant(call.tenant()?)).await?;
+    in_background(state, history, call, move |known, call| shown_texts(known, call, texts)).await
+}
+
+fn shown_texts(history: &HistoryState, call: &Call, texts: Vec<KeptText>) -> Result<Response, Refusal> {
     let tenant = call.tenant()?;
-    let mut texts = document_texts(history, &DocumentPath::tenant(tenant));
+    let mut texts = document_texts(history, &DocumentPath::tenant(tenant), texts);
     texts.texts.retain(|old| old.text.as_ref().is_none_or(|text| owners::shows_text(&call.caller, text)));
     if texts.texts.is_empty() {
         return Err(Refusal::not_found(tenant, &Target::Tenant));

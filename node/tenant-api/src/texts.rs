@@ -1,13 +1,28 @@
 //! The texts that the history has of a document, and who has signed them.
 
-use graticule_node_api::history as api;
+use graticule_node_api::{Problem, history as api};
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_consensus::history::DocumentPath;
-use graticule_node_control::history::HistoryState;
+use graticule_node_consensus::history::{DocumentPath, KeptText};
+use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_control::problems::problem;
 
-/// Returns the texts of a document, the newest first.
-pub fn document_texts(history: &HistoryState, path: &DocumentPath) -> api::DocumentTexts {
-    let texts = history.catalogue.texts(path).into_iter().rev().map(|kept| api::DocumentText {
+/// Reads all texts of a document, the oldest first.
+pub async fn kept_texts(
+    history: &HistoryHandle,
+    known: &HistoryState,
+    path: &DocumentPath,
+) -> Result<Vec<KeptText>, Problem> {
+    let texts = history.texts(&known.catalogue, path).await;
+    texts.map_err(|error| problem(503, "texts-unavailable", "Texts unavailable", error.to_string()))
+}
+
+/// Describes the texts of a document, the newest first.
+pub fn document_texts(
+    history: &HistoryState,
+    path: &DocumentPath,
+    texts: Vec<KeptText>,
+) -> api::DocumentTexts {
+    let texts = texts.into_iter().rev().map(|kept| api::DocumentText {
         version: kept.version,
         text: kept.contents.map(|contents| contents.to_text()),
         signer: signer_name(history, &kept.key),

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState, TenantRoute};
-use graticule_node_consensus::history::{CallRecord, Change, SubmitError};
+use graticule_node_consensus::history::{CallRecord, Change, DocumentPath, KeptText, SubmitError};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::problems::panicked;
 use graticule_node_control::tokens::new_api_key;
@@ -22,6 +22,7 @@ use crate::draft::{Draft, DraftKind, Proposal, conflict};
 use crate::refusal::{IN_PROGRESS, Refusal};
 use crate::repetitions::{Identity, all_nodes_amend, mark_as_replayed};
 use crate::resources::{Shown, failed_change};
+use crate::texts::kept_texts;
 use crate::{TenantApiState, TenantPublisher, domains, owners, requirement, rollouts};
 
 /// Applies an action to the target of a call.
@@ -365,6 +366,21 @@ impl<'w> Write<'w> {
         Ok(submitted)
     }
 
+    /// Returns the text that an earlier call with the same `Idempotency-Key` has left, if it is still kept.
+    async fn first_text(&self, known: &HistoryState, wall_s: u64) -> Result<Option<KeptText>, Refusal> {
+        let Some(identity) = &self.identity else { return Ok(None) };
+        let Some(first) = identity.earlier(&known.catalogue, wall_s)? else { return Ok(None) };
+        let path = DocumentPath::tenant(self.call.tenant()?);
+        let texts =
+            if known.catalogue.archived(&path).is_some_and(|query| query.versions.contains(&first.version)) {
+                kept_texts(self.history, known, &path).await?
+            } else {
+                let catalogue = Arc::clone(&known.catalogue);
+                self.state.background.run(move || catalogue.texts(&path)).await.ok_or_else(panicked)?
+            };
+        Ok(texts.into_iter().find(|text| text.version == first.version))
+    }
+
     async fn draft(&self, history: Arc<HistoryState>, is_thorough: bool) -> Result<Draft, Refusal> {
         let signer = Arc::clone(&self.publisher.signer);
         let policy = Arc::clone(&self.state.shared.snapshot().policy);
@@ -373,6 +389,7 @@ impl<'w> Write<'w> {
         let identity = self.identity.clone();
         let may_amend = all_nodes_amend(self.state);
         let wall_s = self.state.world.clock.wall_s();
+        let first_text = Box::pin(self.first_text(&history, wall_s)).await?;
         let drafting = self.state.background.run(move || {
             Proposal {
                 signer: &signer,
@@ -381,6 +398,7 @@ impl<'w> Write<'w> {
                 call: &call,
                 edit: &edit,
                 identity: identity.as_ref(),
+                first_text,
                 may_amend,
                 wall_s,
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
-    Catalogue, DocumentsInForce, Entry, Notice, Request, Response, RootSigners,
+    Catalogue, DocumentsInForce, Entry, Notice, Pages, Request, RootSigners,
 };
 use graticule_node_consensus::raft::{Replica, SavedLog, VoterId, VoterMessage};
 use graticule_node_shared::Moment;
@@ -51,8 +51,9 @@ fn catalogue(input: &[u8]) {
         assert_eq!(Entry::decode(&entry.encode()), Ok(entry));
     }
     let _ = (Notice::decode(input), Request::decode(input));
-    if let Ok(Response::Update { update, .. }) = Response::decode(input) {
+    if let Ok((update, _)) = Pages::decode([Bytes::copy_from_slice(input)]) {
         let _ = catalogue.install(update, root, None);
+        catalogue.archive_texts();
     }
     let node = "node-1".parse().unwrap();
     let in_force = DocumentsInForce::of(&catalogue, &node, root, &DocumentsInForce::default());

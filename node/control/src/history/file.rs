@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_consensus::history::DocumentPath;
+use graticule_node_consensus::history::{ArchivedTexts, DocumentPath, TextArchive, TextQuery};
 use graticule_node_consensus::raft::SavedLog;
 use graticule_node_runtime::world::Disk;
-use graticule_node_storage::history::{Contents, Store, StoreCopy, StoreError, StoreProblem, Transaction};
+use graticule_node_storage::history::{
+    Contents, Store, StoreCopy, StoreError, StoreProblem, StoredRecords, Transaction,
+};
 
 use super::saved::{self, SavedHistory};
 
@@ -21,6 +23,9 @@ pub(crate) struct HistoryFile {
     store: Option<Store>,
     /// What was written since a copy began, while that copy can still replace the file.
     journal: Option<Vec<Transaction>>,
+    /// The store whose file was deleted, until its earlier texts are written again.
+    deleted: Option<Store>,
+    pub(crate) archive: TextArchive,
 }
 
 impl HistoryFile {
@@ -31,7 +36,14 @@ impl HistoryFile {
         node: &NodeName,
     ) -> Result<(Self, SavedHistory), String> {
         disk.create_directory(data).map_err(|error| format!("cannot create {}: {error}", data.display()))?;
-        let mut file = Self { disk, path: data.join(saved::FILE), store: None, journal: None };
+        let mut file = Self {
+            disk,
+            path: data.join(saved::FILE),
+            store: None,
+            journal: None,
+            deleted: None,
+            archive: TextArchive::default(),
+        };
         let is_missing = file
             .disk
             .read(&file.path, 0)
@@ -54,10 +66,11 @@ impl HistoryFile {
     }
 
     fn read(&mut self) -> Result<SavedHistory, StoreError> {
-        let (store, saved) = Store::open_with(&*self.disk, &self.path, |contents, records| {
+        let (store, mut saved) = Store::open_with(&*self.disk, &self.path, |contents, records| {
             SavedHistory::read_with(&contents, records.map(|(_, record)| record)).and_then(check_whole)
         })?;
         self.store = Some(store);
+        self.archive = std::mem::take(&mut saved.archive);
         Ok(saved)
     }
 
@@ -68,35 +81,62 @@ impl HistoryFile {
 
     /// Writes changes. After an error, only [`rewrite`](Self::rewrite) succeeds.
     pub(crate) fn write(&mut self, transactions: Vec<Transaction>) -> Result<(), StoreError> {
+        self.write_merged(transactions, None)
+    }
+
+    /// Takes earlier texts from `base` if there is one, and otherwise from the file.
+    fn write_merged(
+        &mut self,
+        transactions: Vec<Transaction>,
+        base: Option<&StoredRecords>,
+    ) -> Result<(), StoreError> {
         let closed = || StoreProblem::Io(std::io::Error::other("an earlier write has failed"));
         let mut store = self.store.take().ok_or_else(|| self.error(closed()))?;
         self.journal.take_if(|journal| journal.len() >= JOURNAL_TRANSACTIONS_MAX);
         if let Some(journal) = &mut self.journal {
             journal.extend(transactions.iter().cloned());
         }
-        store.write_all(transactions)?;
+        store.write_all(transactions, base, &mut |record, stored| self.archive.merge(record, stored))?;
         // Writing to a deleted file succeeds.
-        self.disk.stamp(&self.path).map_err(|error| self.error(StoreProblem::Io(error)))?;
+        if let Err(error) = self.disk.stamp(&self.path) {
+            self.deleted = (error.kind() == std::io::ErrorKind::NotFound).then_some(store);
+            return Err(self.error(StoreProblem::Io(error)));
+        }
         self.store = Some(store);
+        self.archive.finish_save();
         Ok(())
+    }
+
+    /// Answers the first queries, as many as fill a page.
+    pub(crate) fn texts(&self, queries: &[TextQuery]) -> Result<Vec<ArchivedTexts>, StoreError> {
+        let records = self.records()?;
+        self.archive.page(queries, |key| records.get(key))
+    }
+
+    fn records(&self) -> Result<StoredRecords, StoreError> {
+        self.store
+            .as_ref()
+            .ok_or_else(|| self.other_error("it cannot be saved; see the log of the node"))?
+            .records()
     }
 
     /// Makes the file contain exactly `whole`, whatever it contains now.
     pub(crate) fn rewrite(&mut self, whole: Transaction) -> Result<(), StoreError> {
         self.store = None;
         self.journal = None;
+        // It gets one attempt, because it keeps its lock and its room on the disk.
+        let deleted = self.deleted.take();
+        let base = deleted.as_ref().map(Store::records).transpose()?;
         let (store, contents) = self.reopen()?;
         self.store = Some(store);
-        self.write(vec![contents.changes_to(whole)])
+        self.write_merged(vec![contents.changes_to(whole)], base.as_ref())
     }
 
-    /// Begins to remember all writes for a copy of the present contents. Returns where the file is.
-    pub(crate) fn begin_copy(&mut self) -> Result<(Arc<dyn Disk>, PathBuf), StoreError> {
-        if self.store.is_none() {
-            return Err(self.other_error("it cannot be saved; see the log of the node"));
-        }
+    /// Begins to remember all writes for a copy of the present contents. Returns the present records.
+    pub(crate) fn begin_copy(&mut self) -> Result<(Arc<dyn Disk>, StoredRecords), StoreError> {
+        let records = self.records()?;
         self.journal = Some(Vec::new());
-        Ok((Arc::clone(&self.disk), self.path.clone()))
+        Ok((Arc::clone(&self.disk), records))
     }
 
     /// Continues in the file of a copy, if that was written, and deletes any that was put aside. Returns the former
@@ -110,7 +150,7 @@ impl HistoryFile {
         let (Some(journal), Some(_)) = (journal, &self.store) else {
             return Err(self.other_error("it has changed too much while it was copied"));
         };
-        copy.catch_up(journal)?;
+        copy.catch_up(journal, &self.records()?, &mut merge_copied)?;
         let former = self.store.take();
         self.store = Some(copy.install()?);
         if let Some(damaged) = self.damaged() {
@@ -126,10 +166,10 @@ impl HistoryFile {
     fn reopen(&self) -> Result<(Store, Contents), StoreError> {
         let data = self.path.parent().unwrap_or(&self.path);
         self.disk.create_directory(data).map_err(|error| self.error(StoreProblem::Io(error)))?;
-        match Store::open(&*self.disk, &self.path) {
+        match Store::open_keys(&*self.disk, &self.path) {
             Err(StoreError { problem: StoreProblem::Damaged(problem), .. }) => {
                 self.put_aside(&problem)?;
-                Store::open(&*self.disk, &self.path)
+                Store::open_keys(&*self.disk, &self.path)
             }
             opened => opened,
         }
@@ -149,6 +189,11 @@ impl HistoryFile {
     fn error(&self, problem: StoreProblem) -> StoreError {
         StoreError { path: self.path.clone(), problem }
     }
+}
+
+/// Gives a record for a copy of the file its earlier texts.
+pub(crate) fn merge_copied(record: Vec<u8>, stored: Option<&[u8]>) -> Vec<u8> {
+    TextArchive::default().merge(record, stored)
 }
 
 /// Refuses what release 0.2.0 has left behind if the file was deleted while it ran: only the later changes.

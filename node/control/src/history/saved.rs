@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::NodeName;
-use graticule_node_consensus::history::Catalogue;
+use graticule_node_consensus::history::{Catalogue, TextArchive};
 use graticule_node_consensus::raft::{
     Ballot, LogEntry, Position, Replica, Save, SavedLog, SnapshotMeta, VoterId, VoterSet,
 };
@@ -18,6 +18,7 @@ pub(crate) struct SavedHistory {
     pub node: Option<String>,
     pub log: SavedLog,
     pub(crate) catalogue: Catalogue,
+    pub(crate) archive: TextArchive,
 }
 
 impl SavedHistory {
@@ -43,14 +44,16 @@ impl SavedHistory {
         };
         Replica::new(VoterId(0), &log, 0, Moment::default()).map_err(|error| error.to_string())?;
         let applied = number(APPLIED).unwrap_or_default();
-        let catalogue = Catalogue::restore(
+        let mut archive = TextArchive::default();
+        let catalogue = archive.restore(
             number(HISTORY).unwrap_or_default(),
             applied,
             number(COMPLETE).unwrap_or(applied),
+            contents.records.iter().map(|(key, _)| key.as_slice()),
             records,
         )?;
         let node = meta(NODE).map(|node| String::from_utf8_lossy(node).into_owned());
-        Ok(Self { id: number(ID).map(VoterId), node, log, catalogue })
+        Ok(Self { id: number(ID).map(VoterId), node, log, catalogue, archive })
     }
 }
 

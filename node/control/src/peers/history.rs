@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_gossip_core::{Member, NodeName, RegionName};
 use graticule_node_base::BodyError;
-use graticule_node_consensus::history::{ALL_FILES_BYTES_MAX, Entry, Notice, Request, Response};
+use graticule_node_consensus::history::{Entry, Notice, Request, Response, TextQuery};
 use graticule_node_consensus::raft::MESSAGE_BYTES_MAX;
 use graticule_node_mesh::framing::StreamKind;
 use graticule_node_policy::document::DocumentFormat;
@@ -14,7 +14,9 @@ use graticule_node_runtime::task;
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 
-use super::long_messages::{HISTORY_TIMEOUT, TIME_PER_MIB, read_long, time_for, write_long};
+use super::long_messages::{
+    HISTORY_TIMEOUT, TIME_PER_MIB, read_long, read_pieces, time_for, write_long, write_parts,
+};
 use super::streams::CALL_TIMEOUT;
 use super::{Link, Mesh};
 
@@ -75,6 +77,13 @@ impl Mesh {
             .collect()
     }
 
+    /// Returns the nodes that there are tunnels to, even if they are leaving.
+    pub(crate) fn linked_nodes(&self) -> Vec<NodeName> {
+        let mut nodes: Vec<_> = self.links.all().iter().map(|link| link.peer.node.clone()).collect();
+        nodes.dedup();
+        nodes
+    }
+
     /// Returns the live node that can read the fewest keys of documents, if it is of an earlier release.
     pub(crate) fn oldest_node(&self) -> Option<(NodeName, DocumentFormat)> {
         let view = self.view.borrow();
@@ -122,10 +131,20 @@ impl Mesh {
         response.map_err(|error| format!("the call to `{node}` failed: {error}"))
     }
 
-    /// Gets the records that were modified after the entry at `index`, as an encoded response.
-    pub(crate) async fn copy_history(&self, node: &NodeName, index: u64) -> Result<Bytes, String> {
+    /// Gets the records that were modified after the entry at `index`, as a stream of pages.
+    pub(crate) async fn copy_history(&self, node: &NodeName, index: u64) -> Result<Vec<Bytes>, String> {
         let link = self.links.to(node).ok_or_else(|| format!("there is no tunnel to `{node}`"))?;
-        call_history(&link.connection, &Request::Since(index)).await.map_err(|error| error.to_string())
+        copy_records(&link.connection, index).await.map_err(|error| error.to_string())
+    }
+
+    /// Gets one page of earlier texts, as an encoded response.
+    pub(crate) async fn copy_texts(
+        &self,
+        node: &NodeName,
+        queries: Vec<TextQuery>,
+    ) -> Result<Bytes, BodyError> {
+        let link = self.links.to(node).ok_or("there is no tunnel to it")?;
+        call_encoded(&link.connection, Request::Texts(queries).encode().into()).await
     }
 
     pub(super) async fn take_notice(&self, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
@@ -145,22 +164,37 @@ impl Mesh {
         let history = self.history.as_ref().ok_or("this node takes no part in the history")?;
         let bytes = read_long(&mut receiver, REQUEST_BYTES_MAX).await?;
         let request = history.copying(bytes.len(), move || Request::decode(&bytes)).await;
-        let response =
-            timeout(HISTORY_TIMEOUT, history.respond(request.ok_or("decoding the request has panicked")??))
-                .await?;
+        let request = request.ok_or("decoding the request has panicked")??;
+        if let Request::Since { index, is_paged: Some(true) } = request {
+            let mut pages =
+                Some(timeout(HISTORY_TIMEOUT, history.pages(index)).await?.ok_or("this node is stopping")?);
+            // Flow control keeps the next page from being encoded before the other node takes this one.
+            while let Some(current) = pages {
+                let (page, rest) = history.next_page(current).await.ok_or("encoding a page has panicked")?;
+                write_parts(&mut sender, vec![page]).await?;
+                pages = rest;
+            }
+            return Ok(sender.finish()?);
+        }
+        let response = timeout(HISTORY_TIMEOUT, history.respond(request)).await?;
         write_long(&mut sender, vec![response]).await
     }
 }
 
-/// Sends a request about the history and returns the encoded response.
-pub(crate) async fn call_history(connection: &Connection, request: &Request) -> Result<Bytes, BodyError> {
-    call_encoded(connection, request.encode().into()).await
+/// Gets the records that were modified after the entry at `index`, as a stream of pages.
+pub(crate) async fn copy_records(connection: &Connection, index: u64) -> Result<Vec<Bytes>, BodyError> {
+    let request = Request::Since { index, is_paged: Some(true) };
+    read_pieces(&mut send_request(connection, request.encode().into()).await?, RECORDS_BYTES_MAX).await
 }
 
 async fn call_encoded(connection: &Connection, request: Bytes) -> Result<Bytes, BodyError> {
-    let (mut sender, mut receiver) = timeout(HISTORY_TIMEOUT, connection.open_bi()).await??;
+    read_long(&mut send_request(connection, request).await?, RESPONSE_BYTES_MAX).await
+}
+
+async fn send_request(connection: &Connection, request: Bytes) -> Result<RecvStream, BodyError> {
+    let (mut sender, receiver) = timeout(HISTORY_TIMEOUT, connection.open_bi()).await??;
     write_long(&mut sender, framed(vec![request])).await?;
-    read_long(&mut receiver, RESPONSE_BYTES_MAX).await
+    Ok(receiver)
 }
 
 fn send(link: &Link, message: Bytes) {
@@ -196,5 +230,7 @@ const TURNS: u64 = 3;
 const ENVELOPE_BYTES_MAX: usize = 1_024;
 const NOTICE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + ENVELOPE_BYTES_MAX;
 const REQUEST_BYTES_MAX: usize = Entry::BYTES_MAX + ENVELOPE_BYTES_MAX;
-/// All documents of a fleet, in up to four versions, and all files.
-const RESPONSE_BYTES_MAX: usize = (512 << 20) + ALL_FILES_BYTES_MAX;
+/// Far more than a page of texts, or a report about all tenants.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// The versions of all documents and files that every node has in memory.
+const RECORDS_BYTES_MAX: usize = 4 << 30;

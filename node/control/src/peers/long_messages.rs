@@ -15,18 +15,38 @@ pub(super) fn time_for(bytes: usize) -> Duration {
 }
 
 /// Writes a message without copying it, and ends the stream.
-pub(super) async fn write_long(stream: &mut SendStream, mut parts: Vec<Bytes>) -> Result<(), BodyError> {
+pub(super) async fn write_long(stream: &mut SendStream, parts: Vec<Bytes>) -> Result<(), BodyError> {
+    write_parts(stream, parts).await?;
+    Ok(stream.finish()?)
+}
+
+/// Like [`write_long`], but leaves the stream open.
+pub(super) async fn write_parts(stream: &mut SendStream, mut parts: Vec<Bytes>) -> Result<(), BodyError> {
     let bytes: usize = parts.iter().map(Bytes::len).sum();
     if bytes > INLINE_BYTES_MAX {
         // Heartbeats and probes go first.
         stream.set_priority(-1)?;
     }
     timeout(time_for(bytes), stream.write_all_chunks(&mut parts)).await??;
-    Ok(stream.finish()?)
+    Ok(())
 }
 
 /// Reads the rest of a stream. The time for that grows with what has arrived.
 pub(super) async fn read_long(stream: &mut RecvStream, bytes_max: usize) -> Result<Bytes, BodyError> {
+    let mut pieces = read_pieces(stream, bytes_max).await?;
+    if pieces.len() <= 1 {
+        return Ok(pieces.pop().unwrap_or_default());
+    }
+    let mut whole = BytesMut::with_capacity(pieces.iter().map(Bytes::len).sum());
+    for piece in pieces {
+        whole.extend_from_slice(&piece);
+        tokio::task::yield_now().await;
+    }
+    Ok(whole.freeze())
+}
+
+/// Like [`read_long`], in pieces of about 1 MiB.
+pub(super) async fn read_pieces(stream: &mut RecvStream, bytes_max: usize) -> Result<Vec<Bytes>, BodyError> {
     let started_at = Instant::now();
     let mut pieces = Vec::new();
     let mut last = BytesMut::new();
@@ -42,19 +62,12 @@ pub(super) async fn read_long(stream: &mut RecvStream, bytes_max: usize) -> Resu
         }
         last.extend_from_slice(&chunk.bytes);
         if last.len() >= INLINE_BYTES_MAX {
-            pieces.push(std::mem::take(&mut last));
+            pieces.push(std::mem::take(&mut last).freeze());
             tokio::task::yield_now().await;
         }
     }
-    if pieces.is_empty() {
-        return Ok(last.freeze());
-    }
-    let mut whole = BytesMut::with_capacity(bytes);
-    for piece in pieces.into_iter().chain([last]) {
-        whole.extend_from_slice(&piece);
-        tokio::task::yield_now().await;
-    }
-    Ok(whole.freeze())
+    pieces.extend((!last.is_empty()).then(|| last.freeze()));
+    Ok(pieces)
 }
 
 /// The time for a call about the history. All documents of a large fleet take seconds on a slow link.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_consensus::history::Catalogue;
+use graticule_node_consensus::history::{ArchivedTexts, Catalogue, DocumentPath};
 use graticule_node_consensus::lease::{Answer, IncomingAsk};
 use graticule_node_consensus::raft::Replica;
 use graticule_node_consensus::replication::{Consensus, LeadershipEvent, Output, Verdict};
@@ -18,6 +18,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
 
 use crate::history::file::HistoryFile;
+use crate::history::texts::FileJob;
 use crate::history::{ConsensusCall, saved};
 use crate::peers::Mesh;
 
@@ -34,12 +35,18 @@ pub(super) struct SharedConsensus {
     unsaved: Notify,
     /// Wakes the loop of the documents, after a commit or an election.
     pub(super) advanced: Notify,
+    /// Wakes the loop that copies earlier texts.
+    pub(super) lacks_texts: Notify,
 }
 
 /// What waits for the disk, besides the log of the replica.
 #[derive(Debug, Default)]
 pub(super) struct SaveQueue {
     transactions: Vec<Transaction>,
+    /// Earlier texts that the catalogue does not have in memory.
+    texts: Vec<ArchivedTexts>,
+    /// The documents that are saved again, because texts of them were copied.
+    backfilled: Vec<DocumentPath>,
     /// Whether the next save writes everything, because the file may contain anything.
     needs_rewrite: bool,
     /// Those who wait for the result of the next save.
@@ -48,7 +55,6 @@ pub(super) struct SaveQueue {
 
 pub(super) type LeaseReply = oneshot::Sender<Answer>;
 type SaveJob = Box<dyn FnOnce(&mut HistoryFile) -> Result<(), StoreError> + Send>;
-type FileJob = Box<dyn FnOnce(&mut HistoryFile) + Send>;
 type Preparation = Box<dyn FnOnce(&Consensus<LeaseReply>) -> FileJob>;
 
 impl SharedConsensus {
@@ -61,6 +67,7 @@ impl SharedConsensus {
             changed: Notify::new(),
             unsaved: Notify::new(),
             advanced: Notify::new(),
+            lacks_texts: Notify::new(),
         }
     }
 
@@ -74,13 +81,14 @@ impl SharedConsensus {
         change(&mut self.consensus.borrow_mut())
     }
 
-    /// Continues with another catalogue, which `transaction` saves, and with another `replica` if the log does not
-    /// lead to it.
+    /// Continues with another catalogue, which `transaction` and `texts` save, and with another `replica` if the log
+    /// does not lead to it.
     pub(super) fn set_catalogue(
         &self,
         catalogue: Arc<Catalogue>,
         replica: Option<Replica>,
         transaction: Transaction,
+        texts: Vec<ArchivedTexts>,
         now: Moment,
     ) {
         self.change(|consensus| {
@@ -89,6 +97,7 @@ impl SharedConsensus {
                 saves.rewrite();
             }
             saves.push(transaction);
+            saves.texts.extend(texts);
             consensus.set_catalogue(catalogue, replica, now, &mut |output| self.execute(output));
         });
     }
@@ -107,6 +116,17 @@ impl SharedConsensus {
         let mut saves = self.saves.borrow_mut();
         saves.rewrite();
         saves.waiting.push(sender);
+        is_saved
+    }
+
+    /// Saves earlier texts from another node. Returns a receiver for whether that has succeeded.
+    pub(super) fn save_texts(&self, texts: Vec<ArchivedTexts>) -> oneshot::Receiver<bool> {
+        let (sender, is_saved) = oneshot::channel();
+        let mut saves = self.saves.borrow_mut();
+        saves.backfilled.extend(texts.iter().map(|texts| texts.path.clone()));
+        saves.texts.extend(texts);
+        saves.waiting.push(sender);
+        self.unsaved.notify_one();
         is_saved
     }
 
@@ -198,32 +218,78 @@ impl SharedConsensus {
         }
     }
 
-    /// Saves whatever is unsaved, while the node goes on with what it has in memory. Only returns if the thread has
-    /// panicked.
-    pub(super) async fn run_saves(&self, mut file: HistoryFile, thread: &Background, clock: &dyn Clock) {
+    /// Saves whatever is unsaved, while the node goes on with what it has in memory. Saves and `reads` take turns. Only
+    /// returns if the thread has panicked.
+    pub(super) async fn run_saves(
+        &self,
+        mut file: HistoryFile,
+        mut reads: mpsc::Receiver<FileJob>,
+        thread: &Background,
+        clock: &dyn Clock,
+    ) {
         loop {
-            while !self.has_unsaved() {
-                self.unsaved.notified().await;
+            if file.archive.take_new_gaps() {
+                self.lacks_texts.notify_one();
             }
-            let job = self.change(|consensus| self.saves.borrow_mut().begin_save(consensus, clock.now()));
-            let waiting = std::mem::take(&mut self.saves.borrow_mut().waiting);
-            let next_job = self.after_save.take().map(|prepare| self.read(prepare));
-            let saving = thread.run(move || {
-                let result = job(&mut file);
-                if let Some(next_job) = next_job {
-                    next_job(&mut file);
-                }
-                (result, file)
-            });
-            let Some((result, returned)) = saving.await else { return };
-            file = returned;
-            self.change(|consensus| self.saves.borrow_mut().finish_save(consensus, &result, clock.now()));
-            for sender in waiting {
-                let _ = sender.send(result.is_ok());
+            let read = tokio::select! {
+                biased;
+                Some(read) = reads.recv() => Some(read),
+                () = self.until_unsaved() => None,
+            };
+            // A read sees everything that was applied before it.
+            if self.has_unsaved() {
+                let Some(returned) = self.save(file, thread, clock).await else { return };
+                file = returned;
             }
-            if result.is_err() {
-                sleep(SAVE_RETRY_PAUSE).await;
+            if let Some(read) = read {
+                let reading = thread.run(move || {
+                    read(&mut file);
+                    file
+                });
+                let Some(returned) = self.watch_read(reading, clock).await else { return };
+                file = returned;
             }
+        }
+    }
+
+    async fn save(
+        &self,
+        mut file: HistoryFile,
+        thread: &Background,
+        clock: &dyn Clock,
+    ) -> Option<HistoryFile> {
+        let job = self.change(|consensus| self.saves.borrow_mut().begin_save(consensus, clock.now()));
+        let waiting = std::mem::take(&mut self.saves.borrow_mut().waiting);
+        let next_job = self.after_save.take().map(|prepare| self.read(prepare));
+        let saving = thread.run(move || {
+            let result = job(&mut file);
+            if let Some(next_job) = next_job {
+                next_job(&mut file);
+            }
+            (result, file)
+        });
+        let (result, file) = saving.await?;
+        self.change(|consensus| self.saves.borrow_mut().finish_save(consensus, &result, clock.now()));
+        for sender in waiting {
+            let _ = sender.send(result.is_ok());
+        }
+        if result.is_err() {
+            sleep(SAVE_RETRY_PAUSE).await;
+        }
+        Some(file)
+    }
+
+    /// A read that hangs holds up all saves, so it counts as a failure of the disk too.
+    async fn watch_read<T>(&self, reading: impl Future<Output = T>, clock: &dyn Clock) -> T {
+        self.consensus.borrow_mut().set_reading_since(Some(clock.now()));
+        let result = reading.await;
+        self.consensus.borrow_mut().set_reading_since(None);
+        result
+    }
+
+    async fn until_unsaved(&self) {
+        while !self.has_unsaved() {
+            self.unsaved.notified().await;
         }
     }
 
@@ -231,6 +297,7 @@ impl SharedConsensus {
         let saves = self.saves.borrow();
         saves.needs_rewrite
             || !saves.transactions.is_empty()
+            || !saves.waiting.is_empty()
             || self.after_save.borrow().is_some()
             || self.consensus.borrow().replica().has_unsaved()
     }
@@ -254,19 +321,27 @@ impl SaveQueue {
     /// has led to it, nor a shortened log without the catalogue.
     fn begin_save(&mut self, consensus: &mut Consensus<LeaseReply>, now: Moment) -> SaveJob {
         let save = consensus.begin_save(now);
+        let texts = std::mem::take(&mut self.texts);
+        let backfilled = std::mem::take(&mut self.backfilled);
+        let catalogue = Arc::clone(consensus.catalogue());
         if self.needs_rewrite {
             self.needs_rewrite = false;
             let node = consensus.node().clone();
             let id = consensus.replica().id();
             let log = consensus.replica().whole_log();
-            let catalogue = Arc::clone(consensus.catalogue());
-            return Box::new(move |file| file.rewrite(saved::save_whole(&node, id, log, &catalogue)));
+            return Box::new(move |file| {
+                file.archive.add(texts);
+                file.archive.retain(&catalogue);
+                file.rewrite(saved::save_whole(&node, id, log, &catalogue))
+            });
         }
         let mut transactions = std::mem::take(&mut self.transactions);
         Box::new(move |file| {
-            let mut log = Transaction::default();
-            saved::save_log(&mut log, save);
-            transactions.push(log);
+            file.archive.add(texts);
+            let records = backfilled.iter().map(|path| catalogue.encode_document(path)).collect();
+            let mut last = Transaction { records, ..Transaction::default() };
+            saved::save_log(&mut last, save);
+            transactions.push(last);
             file.write(transactions)
         })
     }

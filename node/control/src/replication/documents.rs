@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_node_consensus::history::{Catalogue, DocumentsInForce, Entry, Rejection};
+use graticule_node_consensus::history::{ArchivedTexts, Catalogue, DocumentsInForce, Entry, Rejection};
 use graticule_node_consensus::raft::Replica;
 use graticule_node_runtime::task::DropQueue;
 use graticule_node_storage::history::Transaction;
@@ -32,6 +32,8 @@ pub(super) struct Updated {
     in_force: Arc<DocumentsInForce>,
     /// Saves what differs from the catalogue before.
     transaction: Transaction,
+    /// The earlier texts that were taken out of the records in `transaction`.
+    texts: Vec<ArchivedTexts>,
 }
 
 /// The indexes of entries, and whether each has had an effect.
@@ -84,11 +86,12 @@ impl Documents {
             let mut catalogue = Arc::unwrap_or_clone(catalogue);
             let result = change(&mut catalogue);
             let has_same_documents = catalogue.has_changed_only_counts();
+            let texts = catalogue.archive_texts();
             let mut transaction = Transaction::default();
             saved::save_catalogue(&mut transaction, &mut catalogue);
             let in_force =
                 if has_same_documents { previous } else { Arc::new(keys.in_force(&catalogue, &previous)) };
-            (result, Updated { catalogue: Arc::new(catalogue), in_force, transaction })
+            (result, Updated { catalogue: Arc::new(catalogue), in_force, transaction, texts })
         });
         match changing.await {
             Some(prepared) => prepared,
@@ -117,9 +120,9 @@ impl Documents {
 
     /// Continues with another catalogue, and with another `replica` if the log does not lead to it.
     pub(super) async fn activate(&mut self, updated: Updated, replica: Option<Replica>) {
-        let Updated { catalogue, in_force, transaction } = updated;
+        let Updated { catalogue, in_force, transaction, texts } = updated;
         let now = self.context.now();
-        self.context.consensus.set_catalogue(Arc::clone(&catalogue), replica, transaction, now);
+        self.context.consensus.set_catalogue(Arc::clone(&catalogue), replica, transaction, texts, now);
         share_erasures(&self.context, &catalogue);
         let before = std::mem::replace(&mut self.catalogue, catalogue);
         self.replaced.push(before);

@@ -80,6 +80,9 @@ impl Driver {
             HistoryCall::Request { request, is_forwarded, reply } => {
                 self.requests.respond(request, is_forwarded, reply, &self.documents, catch_up).await;
             }
+            HistoryCall::Pages { since, reply } => {
+                let _ = reply.send(self.requests.pages(since, self.documents.catalogue()));
+            }
             HistoryCall::Found { documents, reply } => {
                 let log = founding::found(&self.context, &self.documents, catch_up, documents).await;
                 let _ = reply.send(self.begin_log(log).await);

@@ -12,7 +12,7 @@ use graticule_node_storage::history::{StoreCopy, Transaction};
 use tokio::time::sleep;
 
 use super::context::Context;
-use crate::history::file::HistoryFile;
+use crate::history::file::{HistoryFile, merge_copied};
 use crate::history::saved;
 
 /// Never returns.
@@ -46,6 +46,7 @@ async fn discard_entries(context: &Context, last: u64) -> Result<(), String> {
                     catalogue,
                     Some(replica),
                     Transaction::default(),
+                    Vec::new(),
                     context.now(),
                 );
                 return Ok(());
@@ -61,10 +62,10 @@ async fn replace_file(context: &Context, thread: &Background) -> Result<(), Stri
         let log = consensus.replica().whole_log();
         let catalogue = Arc::clone(consensus.catalogue());
         move |file: &mut HistoryFile| {
-            file.begin_copy().map(move |(disk, path)| {
+            file.begin_copy().map(move |(disk, base)| {
                 move || {
                     let first = saved::save_without_records(&node, id, log, &catalogue);
-                    StoreCopy::write(disk, &path, first, catalogue.encode_each())
+                    StoreCopy::write(disk, &base, first, catalogue.encode_each(), &mut merge_copied)
                 }
             })
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::{
-    Adoption, Catalogue, ChangeRecord, Conflict, Progress, Reconciled, RejectedDocument, Response,
+    Adoption, Catalogue, ChangeRecord, Conflict, PageError, Pages, Progress, Reconciled, RejectedDocument,
 };
 use graticule_node_consensus::raft::{Replica, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_consensus::replication::{CatchUp, Transfer};
@@ -77,7 +77,7 @@ impl Fetcher {
     pub(super) async fn verify(
         &mut self,
         transfer: &Transfer,
-        response: Result<Bytes, String>,
+        response: Result<Vec<Bytes>, String>,
         documents: &Documents,
     ) -> Option<Verified> {
         self.catch_up.end_transfer(transfer);
@@ -89,17 +89,19 @@ impl Fetcher {
         let keys = Arc::clone(&self.context.keys);
         let in_force = Arc::clone(documents.in_force());
         let is_leader = self.context.is_leader();
-        let verifying = self.context.background.run(move || -> Result<Verified, String> {
-            let Response::Update { update, snapshot } = Response::decode(&response)? else {
-                return Err("unexpected response".to_owned());
+        let verifying = self.context.background.run(move || -> Result<Option<Verified>, String> {
+            let (update, snapshot) = match Pages::decode(response) {
+                Err(PageError::Interrupted) => return Ok(None),
+                decoded => decoded.map_err(|error| error.to_string())?,
             };
             let snapshot = snapshot.map(|snapshot| saved::decode_snapshot(&snapshot)).transpose()?;
             let (catalogue, reconciled) =
                 catalogue.with_records(update, since, keys.root_signers(), &in_force, is_leader)?;
-            Ok(Verified { catalogue, reconciled, snapshot })
+            Ok(Some(Verified { catalogue, reconciled, snapshot }))
         });
         match verifying.await? {
-            Ok(verified) => return Some(verified),
+            Ok(Some(verified)) => return Some(verified),
+            Ok(None) => tracing::debug!(%from, "a transfer of the history was interrupted"),
             Err(problem) if since > 0 => {
                 tracing::debug!(%from, problem, "cannot continue the history with the records of another node");
                 if let Some(comparison) = self.catch_up.compare_instead(transfer) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::{
-    Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Progress, Request, Response,
+    Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Pages, Progress, Request, Response,
     SubmitError, VoterChange, check_change_with, check_fallbacks_readable, check_readable, check_size_for,
     summary,
 };
@@ -100,7 +100,10 @@ impl Requests {
             return send(reply, Response::rejected(&problem));
         }
         let response = match request {
-            Request::Since(index) => self.records_since(index, catalogue),
+            Request::Since { index, .. } => {
+                Response::Update { update: catalogue.since(index), snapshot: self.snapshot(catalogue) }
+            }
+            Request::Texts(_) => Response::rejected("only other nodes ask for earlier texts"),
             Request::Report(change) => {
                 Response::Report(rollouts::report(&self.context, documents, catch_up, change))
             }
@@ -124,11 +127,15 @@ impl Requests {
         send(reply, response);
     }
 
-    fn records_since(&self, index: u64, catalogue: &Catalogue) -> Response {
-        let update = catalogue.since(index);
-        let snapshot = self.context.consensus.read(|consensus| consensus.replica().snapshot_at(update.index));
-        let snapshot = snapshot.map(|snapshot| Contents(saved::encode_snapshot(&snapshot).into()));
-        Response::Update { update, snapshot }
+    /// Returns the records that were modified after the entry at `since`.
+    pub(super) fn pages(&self, since: u64, catalogue: &Arc<Catalogue>) -> Pages {
+        Pages::new(Arc::clone(catalogue), since, self.snapshot(catalogue))
+    }
+
+    fn snapshot(&self, catalogue: &Catalogue) -> Option<Contents> {
+        let snapshot =
+            self.context.consensus.read(|consensus| consensus.replica().snapshot_at(catalogue.index()))?;
+        Some(Contents(saved::encode_snapshot(&snapshot).into()))
     }
 
     /// Forwards a request to the leader, or to a voter if the leader is unknown.
@@ -341,7 +348,8 @@ async fn call_leader(mesh: &Mesh, mut candidates: VecDeque<NodeName>, request: &
 
 /// Asks a leader of release 0.2.0 for its last index, which is as close as it gets to a confirmation.
 async fn progress_of_earlier_release(mesh: &Mesh, leader: &NodeName) -> Response {
-    let Ok(Response::Update { update, .. }) = mesh.call_history(leader, &Request::Since(u64::MAX)).await
+    let Ok(Response::Update { update, .. }) =
+        mesh.call_history(leader, &Request::Since { index: u64::MAX, is_paged: None }).await
     else {
         return Response::ask_again();
     };

@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use graticule_node_base::BodyError;
 use graticule_node_config::config::NodeConfig;
-use graticule_node_consensus::history::{CatalogueUpdate, Request, Response};
+use graticule_node_consensus::history::{CatalogueUpdate, Pages};
 use graticule_node_link::tunnel::{self, Dial, TunnelPurpose};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
@@ -32,7 +33,7 @@ pub(super) struct Seeds<'a> {
     listener: Option<Listener>,
 }
 
-/// Asks each node that dials this one for its records. The first node of a fleet often has no seeds.
+/// Asks the nodes that dial this one for their records, one at a time. The first node of a fleet often has no seeds.
 struct Listener {
     endpoint: Endpoint,
     updates: mpsc::Receiver<CatalogueUpdate>,
@@ -54,19 +55,26 @@ impl<'a> Seeds<'a> {
         })
     }
 
-    /// Returns all records of the fastest seed that has any.
+    /// Returns all records of the fastest seed that has any. Another one is asked only if that transfer fails.
     pub(super) async fn all_records(&self) -> Result<CatalogueUpdate, String> {
-        if self.names.is_empty() {
-            return Err("there is no seed".to_owned());
+        let mut result = Err("there is no seed".to_owned());
+        let mut candidates: Vec<_> = self.names.iter().map(|seed| Box::pin(self.candidate(seed))).collect();
+        while result.is_err() && !candidates.is_empty() {
+            let ((seed, connection), others) = select_ok(candidates).await?;
+            candidates = others;
+            result = records(&connection, 0).await.map_err(|error| format!("{seed}: {error}"));
         }
-        let copying = self.names.iter().map(|seed| Box::pin(self.records_of(seed)));
-        select_ok(copying).await.map(|(update, _)| update)
+        result
     }
 
-    async fn records_of(&self, seed: &str) -> Result<CatalogueUpdate, String> {
+    /// Connects to a seed. If there is a choice, it also waits until that seed shows that it has a history.
+    async fn candidate<'s>(&self, seed: &'s str) -> Result<(&'s str, Connection), String> {
         let connected = timeout(CONNECT_TIMEOUT, self.connect(seed)).await;
         let connection = connected.map_err(|_| format!("{seed} has not responded in time"))??;
-        records(&connection).await.map_err(|error| format!("{seed}: {error}"))
+        if self.names.len() > 1 {
+            records(&connection, u64::MAX).await.map_err(|error| format!("{seed}: {error}"))?;
+        }
+        Ok((seed, connection))
     }
 
     /// Returns the records of a node that has dialled this one, or `None` after `time`.
@@ -118,9 +126,16 @@ impl Listener {
             async move {
                 // The other node may be waiting for documents too, and must not wait for an answer.
                 let refusing = async { while connection.accept_bi().await.is_ok() {} };
+                let copying = async {
+                    records(&connection, u64::MAX).await?;
+                    sender.reserve().await?.send(records(&connection, 0).await?);
+                    Ok::<_, BodyError>(())
+                };
                 tokio::select! {
                     biased;
-                    update = records(&connection) => drop(update.map(|update| sender.try_send(update))),
+                    copied = copying => if let Err(error) = copied {
+                        tracing::debug!(%error, "cannot copy the history from a node that has dialled this one");
+                    },
                     () = refusing => {}
                 }
                 connection.close(0u32.into(), CLOSE_REASON);
@@ -138,13 +153,12 @@ fn bind(world: &World, identity: &Identity, address: SocketAddr) -> Result<Endpo
         .map_err(|error| error.to_string())
 }
 
-async fn records(connection: &Connection) -> Result<CatalogueUpdate, String> {
-    let response =
-        peers::call_history(connection, &Request::Since(0)).await.map_err(|error| error.to_string())?;
-    match Response::decode(&response) {
-        Ok(Response::Update { update, .. }) if update.index > 0 => Ok(update),
-        _ => Err("it has no history".to_owned()),
-    }
+/// Returns the records that were modified after the entry at `since`.
+async fn records(connection: &Connection, since: u64) -> Result<CatalogueUpdate, BodyError> {
+    let stream = peers::copy_records(connection, since).await?;
+    // A node without `[history]` does not respond.
+    let decoded = (!stream.is_empty()).then(|| Pages::decode(stream)).transpose()?;
+    Ok(decoded.map(|(update, _)| update).filter(|update| update.index > 0).ok_or("it has no history")?)
 }
 
 const CLOSE_REASON: &[u8] = b"waiting for documents";

@@ -179,6 +179,7 @@ impl DriverParts {
             let replica = Replica::new(VoterId(random), &SavedLog::default(), random, self.world.clock.now());
             self.replica = replica.map_err(|error| error.to_string())?;
         }
+        self.file.archive.add(catalogue.archive_texts());
         catalogue.forget_unsaved();
         self.catalogue = Arc::new(catalogue);
         self.saves.rewrite();

@@ -1,9 +1,12 @@
 //! Stores the history on disk, in a small transactional database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use redb::{Database, ReadableDatabase, ReadableTable, StorageError, TableDefinition, WriteTransaction};
+use redb::{
+    AccessGuard, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, StorageError, TableDefinition,
+    WriteTransaction,
+};
 
 use crate::database;
 use graticule_node_runtime::world::Disk;
@@ -37,6 +40,27 @@ pub struct Contents {
 /// The keys and values of the records, sorted by key.
 pub type Records<'r> = dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'r;
 
+/// Returns the value to store for a record, given its new value and the stored one.
+pub type Merge<'m> = dyn FnMut(Vec<u8>, Option<&[u8]>) -> Vec<u8> + 'm;
+
+/// The records of a store at one moment. Any thread can read them while the store is open.
+#[derive(Debug)]
+pub struct StoredRecords {
+    path: PathBuf,
+    table: ReadOnlyTable<&'static [u8], &'static [u8]>,
+}
+
+impl StoredRecords {
+    /// Returns the value of a record.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        let value = self
+            .table
+            .get(key)
+            .map_err(|error| StoreError { path: self.path.clone(), problem: error.into() })?;
+        Ok(value.map(|value| value.value().to_vec()))
+    }
+}
+
 /// Changes that are written in one transaction, all or none, in the order of the fields.
 #[derive(Debug, Default, Clone)]
 pub struct Transaction {
@@ -67,12 +91,13 @@ impl Contents {
     }
 
     /// Returns the transaction that turns these contents into those that `whole` writes to an empty store. It leaves
-    /// out what is equal, so that it needs little room on a disk that is nearly full.
+    /// out what is equal, so that it needs little room on a disk that is nearly full. The store skips equal records itself.
     pub fn changes_to(&self, mut whole: Transaction) -> Transaction {
         whole.meta.retain(|(key, value)| self.meta.get(*key) != Some(value));
-        let mut records: BTreeMap<_, _> = self.records.iter().map(|(key, value)| (key, value)).collect();
-        whole.records.retain(|(key, value)| records.remove(key) != value.as_ref());
-        whole.records.extend(records.into_keys().map(|key| (key.clone(), None)));
+        let wanted: BTreeSet<_> = whole.records.iter().map(|(key, _)| key).collect();
+        let obsolete = self.records.iter().filter(|(key, _)| !wanted.contains(key));
+        let obsolete: Vec<_> = obsolete.map(|(key, _)| (key.clone(), None)).collect();
+        whole.records.extend(obsolete);
         let first = whole.log.first().map_or(0, |(index, _)| *index);
         let retained = self.log.iter().filter(|(index, _)| *index >= first);
         let equal = retained.zip(&whole.log).take_while(|(old, new)| old == new).count();
@@ -88,8 +113,13 @@ impl Store {
         Self::open_with(disk, path, |contents, records| Ok(contents.with(records)))
     }
 
+    /// Like [`open`](Self::open), but leaves the values of the records empty.
+    pub fn open_keys(disk: &dyn Disk, path: &Path) -> Result<(Self, Contents), StoreError> {
+        Self::open_with(disk, path, |contents, _| Ok(contents))
+    }
+
     /// Like [`open`](Self::open), and holds only one record in memory at a time. `decode` gets the records apart from
-    /// the other contents. If it fails, the store counts as damaged.
+    /// the other contents, which have only their keys. If it fails, the store counts as damaged.
     pub fn open_with<T>(
         disk: &dyn Disk,
         path: &Path,
@@ -111,16 +141,26 @@ impl Store {
     /// Writes a transaction, which is durable when this returns. After an error, the file contains either
     /// all of its changes or none.
     pub fn write(&mut self, transaction: Transaction) -> Result<(), StoreError> {
-        self.write_all([transaction])
+        self.write_all([transaction], None, &mut |value, _| value)
     }
 
-    /// Like [`write`](Self::write), for several transactions in order, which become durable together.
+    /// Like [`write`](Self::write), for several transactions in order, which become durable together. Each
+    /// record is merged with that in `base`, or else with the one that it replaces.
     pub fn write_all(
         &mut self,
         transactions: impl IntoIterator<Item = Transaction>,
+        base: Option<&StoredRecords>,
+        merge: &mut Merge<'_>,
     ) -> Result<(), StoreError> {
-        let written = write(&self.database, transactions);
+        let written = write(&self.database, transactions, base, merge);
         written.map_err(|problem| StoreError { path: self.path.clone(), problem })
+    }
+
+    /// Returns the records as they are now.
+    pub fn records(&self) -> Result<StoredRecords, StoreError> {
+        let open = || -> Result<_, StoreProblem> { Ok(self.database.begin_read()?.open_table(RECORDS)?) };
+        let table = open().map_err(|problem| StoreError { path: self.path.clone(), problem })?;
+        Ok(StoredRecords { path: self.path.clone(), table })
     }
 }
 
@@ -147,10 +187,11 @@ fn read<T>(
     let records = reading.open_table(RECORDS)?;
     let meta = meta.iter()?.map(|entry| entry.map(|(key, value)| (key.value().into(), value.value().into())));
     let log = log.iter()?.map(|entry| entry.map(|(index, value)| (index.value(), value.value().into())));
+    let keys = records.iter()?.map(|entry| entry.map(|(key, _)| (key.value().into(), Vec::new())));
     let contents = Contents {
         meta: meta.collect::<Result<_, StorageError>>()?,
         log: log.collect::<Result<_, StorageError>>()?,
-        records: Vec::new(),
+        records: keys.collect::<Result<_, StorageError>>()?,
     };
     let mut outcome = Ok(());
     let decoded = decode(
@@ -168,13 +209,20 @@ fn read<T>(
 fn write(
     database: &Database,
     transactions: impl IntoIterator<Item = Transaction>,
+    base: Option<&StoredRecords>,
+    merge: &mut Merge<'_>,
 ) -> Result<(), StoreProblem> {
     let writing = database::begin_write(database)?;
-    transactions.into_iter().try_for_each(|transaction| change_tables(&writing, transaction))?;
+    transactions.into_iter().try_for_each(|transaction| change_tables(&writing, transaction, base, merge))?;
     Ok(writing.commit()?)
 }
 
-fn change_tables(writing: &WriteTransaction, transaction: Transaction) -> Result<(), StoreProblem> {
+fn change_tables(
+    writing: &WriteTransaction,
+    transaction: Transaction,
+    base: Option<&StoredRecords>,
+    merge: &mut Merge<'_>,
+) -> Result<(), StoreProblem> {
     let mut meta = writing.open_table(META)?;
     for (key, value) in transaction.meta {
         meta.insert(key, value.as_slice())?;
@@ -191,10 +239,18 @@ fn change_tables(writing: &WriteTransaction, transaction: Transaction) -> Result
     }
     let mut records = writing.open_table(RECORDS)?;
     for (key, value) in transaction.records {
-        match value {
-            Some(value) => records.insert(key.as_slice(), value.as_slice())?,
-            None => records.remove(key.as_slice())?,
+        let Some(value) = value else {
+            records.remove(key.as_slice())?;
+            continue;
         };
+        let in_base = base.map(|base| base.table.get(key.as_slice())).transpose()?.flatten();
+        let replaced = records.get(key.as_slice())?;
+        let stored = replaced.as_ref().map(AccessGuard::value);
+        let value = merge(value, in_base.as_ref().map(AccessGuard::value).or(stored));
+        if stored != Some(value.as_slice()) {
+            drop(replaced);
+            records.insert(key.as_slice(), value.as_slice())?;
+        }
     }
     Ok(())
 }

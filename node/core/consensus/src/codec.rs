@@ -12,6 +12,31 @@ pub(crate) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
     out
 }
 
+/// Like [`encode`], for a large value: a growing buffer would take several times its size.
+pub(crate) fn encode_exactly<T: Encode<()>>(value: &T) -> Vec<u8> {
+    let mut out = Vec::with_capacity(encoded_bytes(value));
+    let _ = minicbor::encode(value, &mut out);
+    out
+}
+
+/// Returns the size of an encoded value.
+pub(crate) fn encoded_bytes<T: Encode<()>>(value: &T) -> usize {
+    let mut counter = ByteCounter(0);
+    let _ = minicbor::encode(value, &mut counter);
+    counter.0
+}
+
+struct ByteCounter(usize);
+
+impl Write for ByteCounter {
+    type Error = std::convert::Infallible;
+
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Self::Error> {
+        self.0 += bytes.len();
+        Ok(())
+    }
+}
+
 /// Decodes a value from exactly `bytes`.
 pub(crate) fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, String> {
     let mut decoder = Decoder::new(bytes);

@@ -19,6 +19,7 @@ mod long_votes;
 mod memo;
 mod messages;
 mod outcome;
+mod pages;
 mod peer_histories;
 mod permission;
 mod recovery_order;
@@ -38,9 +39,10 @@ pub use acceptance::{
     ChangeRefusal, check_change, check_change_with, check_fallbacks_readable, check_founding, check_readable,
 };
 pub use catalogue::{
-    Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
-    ConflictKind, DocumentVersions, Epoch, Failure, FailureOutcome, KeptText, Lineage, PartialVersion,
-    Reconciled, RecoveryId, RecoveryProof, Rejection, Relation, TextOrigin, VoterRecord,
+    Adoption, ArchivedTexts, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState,
+    ChangedDocument, Completeness, Conflict, ConflictKind, DocumentVersions, Epoch, Failure, FailureOutcome,
+    KeptText, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof, Rejection, Relation,
+    TextArchive, TextOrigin, TextQuery, VoterRecord,
 };
 pub use claim_index::ClaimIndex;
 pub use contents::Contents;
@@ -51,6 +53,7 @@ pub use file_limits::{ALL_FILES_BYTES_MAX, FILE_BYTES_MAX, check_size_for};
 pub use in_force::DocumentsInForce;
 pub use memo::{CallRecord, Memo};
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
+pub use pages::{PageError, Pages};
 pub use peer_histories::{Offer, PeerHistories};
 pub use permission::{
     is_move, is_restriction, is_routine, is_routine_after, permits_more, rollback_permits_more,

@@ -1,8 +1,7 @@
 //! Finds the result of a call that is repeated with its `Idempotency-Key`.
 
-use graticule_node_consensus::history::{CallRecord, DocumentPath};
+use graticule_node_consensus::history::CallRecord;
 use graticule_node_editing::{Action, Target};
-use graticule_node_policy::policy::TenantId;
 
 use super::{Draft, DraftKind, Proposal};
 use crate::refusal::Refusal;
@@ -10,14 +9,8 @@ use crate::resources::Latest;
 
 impl Proposal<'_> {
     /// Returns the result of the `first` call with the same `Idempotency-Key`, from its text if that is still kept.
-    pub(super) fn repeated(
-        &self,
-        tenant: &TenantId,
-        latest: Latest,
-        first: CallRecord,
-    ) -> Result<Draft, Refusal> {
-        let texts = self.history.catalogue.texts(&DocumentPath::tenant(tenant));
-        let latest = match texts.into_iter().find(|text| text.version == first.version) {
+    pub(super) fn repeated(&self, latest: Latest, first: CallRecord) -> Result<Draft, Refusal> {
+        let latest = match self.first_text.clone() {
             Some(text) => Latest { version: text.version, contents: text.contents, ..Latest::default() },
             None => latest,
         };

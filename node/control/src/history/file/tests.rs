@@ -4,7 +4,7 @@ use std::fs;
 
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
-    Catalogue, Contents as Text, Entry, Signature, SignedDocument, VoterChange,
+    Catalogue, Change, Contents as Text, Entry, Revision, Signature, SignedDocument, VoterChange,
 };
 use graticule_node_consensus::raft::{Ballot, LogEntry, VoterId};
 use graticule_node_runtime::world::World;
@@ -112,8 +112,8 @@ fn copy_has_later_writes_and_nothing_that_was_deleted() {
     fs::write(data.path().join("history.redb.damaged"), "gone").unwrap();
     let (mut file, _) = open(&data, "eu-1");
     let copy_of = |file: &mut HistoryFile| {
-        let (disk, path) = file.begin_copy().unwrap();
-        StoreCopy::write(disk, &path, whole(&["fleet.toml"], &[1]), std::iter::empty())
+        let (disk, base) = file.begin_copy().unwrap();
+        StoreCopy::write(disk, &base, whole(&["fleet.toml"], &[1]), std::iter::empty(), &mut merge_copied)
     };
     let outdated = copy_of(&mut file);
     file.rewrite(whole(&["fleet.toml"], &[1])).unwrap();
@@ -131,4 +131,58 @@ fn copy_has_later_writes_and_nothing_that_was_deleted() {
     assert_eq!(open(&data, "eu-1").1.log, log(&[1, 2, 3]));
     assert_eq!(fs::read_dir(data.path()).unwrap().count(), 1);
     assert!(!String::from_utf8_lossy(&fs::read(data.path().join(saved::FILE)).unwrap()).contains("gone"));
+}
+
+/// Changes the fleet document so many times, and saves the result.
+fn change_fleet(file: &mut HistoryFile, catalogue: &mut Catalogue, changes: usize) -> Result<(), StoreError> {
+    let path = DocumentPath::fleet();
+    for _ in 0..changes {
+        let [document, fallback] = [1, 2].map(|step| SignedDocument {
+            version: catalogue.latest_version(&path) + step,
+            ..catalogue.active(&path).unwrap().clone()
+        });
+        let revisions = vec![Revision { document, fallback }];
+        let change = Change {
+            accepted_ms: 0,
+            note: String::new(),
+            revisions,
+            immediate: true,
+            summary: None,
+            memos: None,
+        };
+        catalogue.apply(catalogue.index() + 1, &Entry::Change(change)).unwrap();
+    }
+    file.archive.add(catalogue.archive_texts());
+    let mut transaction = Transaction::default();
+    saved::save_catalogue(&mut transaction, catalogue);
+    file.write(vec![transaction])
+}
+
+#[test]
+fn earlier_texts_survive_a_deleted_file_failed_writes_a_copy_and_a_restart() {
+    let data = written(whole(BOTH, &[1]));
+    let (mut file, SavedHistory { mut catalogue, .. }) = open(&data, "eu-1");
+    let node = "eu-1".parse().unwrap();
+    change_fleet(&mut file, &mut catalogue, 3).unwrap();
+
+    fs::remove_dir_all(data.path()).unwrap();
+    for _ in 0..2 {
+        change_fleet(&mut file, &mut catalogue, 3).unwrap_err();
+    }
+    file.rewrite(saved::save_whole(&node, VoterId(5), log(&[1]), &catalogue)).unwrap();
+
+    let (disk, base) = file.begin_copy().unwrap();
+    let first = saved::save_without_records(&node, VoterId(5), log(&[1]), &catalogue);
+    let copy = StoreCopy::write(disk, &base, first, catalogue.encode_each(), &mut merge_copied);
+    change_fleet(&mut file, &mut catalogue, 3).unwrap();
+    file.finish_copy(copy).unwrap();
+    drop(file);
+
+    let (file, SavedHistory { catalogue, .. }) = open(&data, "eu-1");
+    let path = DocumentPath::fleet();
+    let archived = file.texts(catalogue.archived(&path).as_slice()).unwrap();
+    assert_eq!(
+        (catalogue.texts(&path).len(), catalogue.texts_with(&path, &archived[0].texts).len()),
+        (2, 13)
+    );
 }

@@ -1,11 +1,12 @@
 //! Writes the history to a new file while the store is in use.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use graticule_node_runtime::world::Disk;
+use redb::{AccessGuard, ReadableTable};
 
-use super::{Store, StoreError, StoreProblem, Transaction, create, write};
+use super::{Merge, Store, StoreError, StoreProblem, StoredRecords, Transaction, create, write};
 use crate::database::Replacement;
 
 /// A file with nothing but the given contents, which is to replace a store.
@@ -17,35 +18,49 @@ pub struct StoreCopy {
 }
 
 impl StoreCopy {
-    /// Writes `first` and then `records` to a file beside the store at `path`.
+    /// Writes `first` and then `records` to a file beside the store that has `base`, merged with the records there.
     pub fn write(
         disk: Arc<dyn Disk>,
-        path: &Path,
+        base: &StoredRecords,
         first: Transaction,
         records: impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
+        merge: &mut Merge<'_>,
     ) -> Result<Self, StoreError> {
+        let path = base.path.as_path();
         let writing = || -> Result<_, StoreProblem> {
             let replacement = Replacement::create(disk, path, create)?;
             let mut transaction = first;
             let mut bytes = 0;
             for (key, value) in records {
+                let stored = base.table.get(key.as_slice())?;
+                let value = value.map(|value| merge(value, stored.as_ref().map(AccessGuard::value)));
                 bytes += key.len() + value.as_ref().map_or(0, Vec::len);
                 transaction.records.push((key, value));
                 if bytes >= TRANSACTION_BYTES_MAX {
-                    write(&replacement.database, [std::mem::take(&mut transaction)])?;
+                    write(
+                        &replacement.database,
+                        [std::mem::take(&mut transaction)],
+                        None,
+                        &mut |value, _| value,
+                    )?;
                     bytes = 0;
                 }
             }
-            write(&replacement.database, [transaction])?;
+            write(&replacement.database, [transaction], None, &mut |value, _| value)?;
             Ok(replacement)
         };
         let replacement = writing().map_err(|problem| StoreError { path: path.to_owned(), problem })?;
         Ok(Self { path: path.to_owned(), replacement })
     }
 
-    /// Adds what the store has got in the meantime.
-    pub fn catch_up(&mut self, transactions: Vec<Transaction>) -> Result<(), StoreError> {
-        let written = write(&self.replacement.database, transactions);
+    /// Adds what the store has got in the meantime. `base` are its records by now.
+    pub fn catch_up(
+        &mut self,
+        transactions: Vec<Transaction>,
+        base: &StoredRecords,
+        merge: &mut Merge<'_>,
+    ) -> Result<(), StoreError> {
+        let written = write(&self.replacement.database, transactions, Some(base), merge);
         written.map_err(|problem| StoreError { path: self.path.clone(), problem })
     }
 

@@ -16,6 +16,7 @@ use super::signature::SignedDocument;
 use crate::codec;
 
 mod amendments;
+mod archive;
 mod change_record;
 mod counts;
 mod document_record;
@@ -29,10 +30,12 @@ mod memos;
 mod reconciliation;
 mod record;
 mod recovery;
+mod text_index;
 mod texts;
 mod update;
 mod uploads;
 
+pub use archive::{ArchivedTexts, Completeness, TextArchive, TextQuery};
 pub use change_record::{ChangeRecord, ChangeState, ChangedDocument};
 pub(super) use document_record::DocumentRecord;
 pub use document_record::{DocumentVersions, PartialVersion};
@@ -45,6 +48,7 @@ pub use record::VoterRecord;
 use record::{Record, RecordKey};
 pub use recovery::RecoveryProof;
 pub use update::CatalogueUpdate;
+pub(super) use update::PageCursor;
 
 /// The documents of a fleet in all versions that matter, the latest changes, and the voters.
 #[derive(Debug, Clone, Default)]
@@ -228,7 +232,7 @@ impl Catalogue {
     }
 
     fn put(&mut self, mut record: Record) {
-        self.share_paths(&mut record);
+        self.deduplicate(&mut record);
         let key = record.key();
         if self.records.get(&key).is_some_and(|known| **known == record) {
             return;
@@ -237,12 +241,10 @@ impl Catalogue {
         self.insert(key, record);
     }
 
-    /// Replaces the copies of paths that a decoded record has by pointers to one.
-    fn share_paths(&self, record: &mut Record) {
+    /// Replaces the copies of paths and texts that a decoded record has by pointers to one.
+    fn deduplicate(&self, record: &mut Record) {
         match record {
-            Record::Document(DocumentRecord { path, active: Some(active), .. }) if active.path == *path => {
-                *path = active.path.clone();
-            }
+            Record::Document(document) => document.deduplicate(),
             Record::Change(change) => {
                 change.documents.shrink_to_fit();
                 for changed in &mut change.documents {
@@ -279,10 +281,11 @@ impl Catalogue {
     /// without a value was removed.
     pub fn take_unsaved(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let changed = std::mem::take(&mut self.unsaved);
-        let saved = |key: RecordKey| {
-            (codec::encode(&key), self.records.get(&key).map(|record| codec::encode(&**record)))
-        };
-        changed.into_iter().map(saved).collect()
+        changed.iter().map(|key| self.encode_record(key)).collect()
+    }
+
+    fn encode_record(&self, key: &RecordKey) -> (Vec<u8>, Option<Vec<u8>>) {
+        (codec::encode(key), self.records.get(key).map(|record| codec::encode(&**record)))
     }
 
     /// Forgets which records have changed, because all of them will be stored.
@@ -290,24 +293,40 @@ impl Catalogue {
         self.unsaved.clear();
     }
 
-    /// Restores a catalogue from stored records. `complete_until` is that of the stored catalogue.
+    /// Restores a catalogue from stored records, with all their texts. `complete_until` is that of the stored catalogue.
     pub fn restore(
         history: u64,
         index: u64,
         complete_until: u64,
         stored: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<Self, String> {
+        Self::restore_with(history, index, complete_until, stored, |_| ())
+    }
+
+    fn restore_with(
+        history: u64,
+        index: u64,
+        complete_until: u64,
+        stored: impl IntoIterator<Item = impl AsRef<[u8]>>,
+        mut prepare: impl FnMut(&mut DocumentRecord),
+    ) -> Result<Self, String> {
         let rejected_after = (complete_until < index).then_some(complete_until);
         let mut catalogue = Self { history, index, rejected_after, ..Self::default() };
         for record in stored {
             let mut record: Record = codec::decode(record.as_ref())?;
-            catalogue.share_paths(&mut record);
+            if let Record::Document(document) = &mut record {
+                prepare(document);
+            }
+            catalogue.deduplicate(&mut record);
             catalogue.insert(record.key(), record);
         }
         catalogue.erase_in_copies(Erasures::default().digest());
         Ok(catalogue)
     }
 }
+
+/// A page of records or texts ends with the document that brings it to this size.
+const PAGE_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests;

@@ -155,7 +155,8 @@ impl Entry {
     pub const BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 
     pub fn encode(&self) -> Vec<u8> {
-        codec::encode(self)
+        // The log keeps the buffer.
+        codec::encode_exactly(self)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {

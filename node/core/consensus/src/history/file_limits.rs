@@ -13,7 +13,7 @@ use super::signature::SignedDocument;
 /// The maximum size of a file that documents name.
 pub const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// The maximum size of all kept versions of all files. Every node has them in memory, and a new one copies them at once.
+/// The maximum size of all kept versions of all files. Every node stores them.
 pub const ALL_FILES_BYTES_MAX: usize = 512 << 20;
 
 /// Checks that `node`, which reads documents up to `format`, can receive a change. This takes no time.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
-use super::catalogue::{Catalogue, CatalogueUpdate, ConflictKind, Epoch, Lineage};
+use super::catalogue::{ArchivedTexts, Catalogue, CatalogueUpdate, ConflictKind, Epoch, Lineage, TextQuery};
 use super::contents::Contents;
 use super::entry::Entry;
 use super::rollout::ChangeReport;
@@ -114,9 +114,18 @@ impl Progress {
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Request {
-    /// Returns the records that were modified after the entry at this index.
+    /// Returns the records that were modified after the entry at `index`.
     #[n(0)]
-    Since(#[n(0)] u64),
+    Since {
+        #[n(0)]
+        index: u64,
+        /// Asks for [`Pages`](super::Pages) without archived texts. Releases up to 0.4.0 ignore it.
+        #[n(1)]
+        is_paged: Option<bool>,
+    },
+    /// Returns archived texts. Releases up to 0.4.0 do not respond.
+    #[n(6)]
+    Texts(#[n(0)] Vec<TextQuery>),
     /// Appends an entry, if the recipient is the leader.
     #[n(1)]
     Submit(#[n(0)] Entry),
@@ -164,6 +173,9 @@ pub enum Response {
     /// The progress of the leader.
     #[n(5)]
     Confirmed(#[n(0)] Progress),
+    /// What the node has of the texts of the first queries, in their order.
+    #[n(6)]
+    Texts(#[n(0)] Vec<ArchivedTexts>),
     #[n(3)]
     Refused(#[n(0)] SubmitError),
 }
@@ -244,8 +256,13 @@ mod tests {
 
     #[test]
     fn requests_keep_their_wire_form() {
-        let requests: [(Request, &[u8]); 6] = [
-            (Request::Since(7), b"\x82\x00\x81\x07"),
+        let requests: [(Request, &[u8]); 8] = [
+            (Request::Since { index: 7, is_paged: Some(true) }, b"\x82\x00\x82\x07\xf5"),
+            (
+                Request::Texts(vec![TextQuery { path: "a".parse().unwrap(), versions: vec![7] }]),
+                b"\x82\x06\x81\x81\x82\x61a\x81\x07",
+            ),
+            (Request::Since { index: 7, is_paged: None }, b"\x82\x00\x81\x07"),
             (Request::Submit(Entry::Holders(Vec::new())), b"\x82\x01\x81\x82\x04\x81\x80"),
             (Request::Identify, b"\x82\x02\x80"),
             (Request::SetVoter { node: node("eu-1"), is_voter: false }, b"\x82\x03\x82\x64eu-1\xf4"),

@@ -26,8 +26,8 @@ pub struct Consensus<L> {
     attendance: Attendance,
     verdict: Verdict,
     steward: Steward<L>,
-    /// When the save in progress began.
-    saving_since: Option<Moment>,
+    /// When the save or read in progress began.
+    disk_busy_since: Option<Moment>,
     has_save_failed: bool,
     /// The state at the last timeout.
     leadership: Option<Leadership>,
@@ -106,7 +106,7 @@ impl<L> Consensus<L> {
             attendance: Attendance::default(),
             verdict: Verdict::default(),
             steward: Steward::default(),
-            saving_since: None,
+            disk_busy_since: None,
             has_save_failed: false,
             leadership: None,
             next_announcement: Moment::default(),
@@ -238,17 +238,22 @@ impl<L> Consensus<L> {
 
     /// Returns what has changed in the log since the last save.
     pub fn begin_save(&mut self, now: Moment) -> Save {
-        self.saving_since = Some(now);
+        self.disk_busy_since = Some(now);
         self.replica.begin_save(now)
     }
 
     /// Ends the save in progress. After a failure, the next one has to write the whole log.
     pub fn finish_save(&mut self, is_saved: bool, now: Moment) {
-        self.saving_since = None;
+        self.disk_busy_since = None;
         self.has_save_failed = !is_saved;
         if is_saved {
             self.replica.finish_save(now);
         }
+    }
+
+    /// Records since when a read between two saves has been waiting for the disk, or that it has ended.
+    pub fn set_reading_since(&mut self, since: Option<Moment>) {
+        self.disk_busy_since = since;
     }
 
     /// Returns whether the last save that has ended was a failure.
@@ -258,7 +263,7 @@ impl<L> Consensus<L> {
 
     /// Returns whether the disk reports errors, or does not respond.
     pub(super) fn is_disk_failing(&self, now: Moment) -> bool {
-        self.has_save_failed || self.saving_since.is_some_and(|since| now.since(since) >= SAVE_TIME_MAX)
+        self.has_save_failed || self.disk_busy_since.is_some_and(|since| now.since(since) >= SAVE_TIME_MAX)
     }
 
     pub fn node(&self) -> &NodeName {

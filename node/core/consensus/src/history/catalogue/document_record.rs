@@ -5,6 +5,7 @@ use minicbor::{Decode, Encode};
 
 use super::failure::Failure;
 use super::kept_text::Texts;
+use super::text_index::TextIndex;
 use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
@@ -187,6 +188,25 @@ impl DocumentRecord {
             Ending::Kept => self.kept.push(KeptVersion { nodes: nodes.to_vec(), document }),
         }
         self
+    }
+
+    /// Lets equal paths and texts share their memory.
+    pub(super) fn deduplicate(&mut self) {
+        if let Some(active) = self.active.as_ref().filter(|active| active.path == self.path) {
+            self.path = active.path.clone();
+        }
+        let Some(texts) = &mut self.texts else { return };
+        texts.earlier.shrink_to_fit();
+        if let (Some(last), Some(previous)) = (texts.earlier.last_mut(), &self.previous)
+            && last.contents == previous.contents
+        {
+            last.contents.clone_from(&previous.contents);
+        }
+    }
+
+    /// Returns the index of the earlier texts that this record does not contain.
+    pub(super) fn text_index(&self) -> Option<&TextIndex> {
+        self.texts.as_ref()?.index.as_deref()
     }
 
     /// Returns the version that a halted change has left in force on `node`.

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_policy::document::{check_tenant, written_life};
-use graticule_node_reader::source::Source;
+use graticule_node_policy::document::written_life;
 
 use super::Catalogue;
 use super::change_record::{ChangeRecord, ChangeState};
 use super::document_record::DocumentRecord;
-use super::kept_text::{KeptText, TextOrigin};
+use super::kept_text::Texts;
 use super::record::{Record, RecordKey};
+use super::text_index::named_files;
 use crate::history::document_path::{DocumentKind, DocumentPath};
 use crate::history::erasures::{Erasure, Erasures};
 
@@ -36,12 +36,7 @@ impl Catalogue {
     }
 
     /// Records the erasure of a tenant whose `texts` are about to be dropped, and erases the files that only they name.
-    pub(super) fn erase_tenant(
-        &mut self,
-        record: &mut DocumentRecord,
-        texts: &[KeptText],
-        origin: &TextOrigin,
-    ) {
+    pub(super) fn erase_tenant(&mut self, record: &mut DocumentRecord, texts: &Texts) {
         if record.path.is_tenant() {
             let mut files = self.own_files(record, texts);
             files.retain(|file| !self.erase_earlier_texts(file));
@@ -50,7 +45,7 @@ impl Catalogue {
             let erasure = Erasure {
                 files,
                 last_entry: self.index,
-                ..erasure(origin.change, origin.accepted_ms, version)
+                ..erasure(texts.origin.change, texts.origin.accepted_ms, version)
             };
             record.erasure = Some(Box::new(erasure));
         }
@@ -66,7 +61,9 @@ impl Catalogue {
             candidates.into_iter().flatten().max_by_key(|erasure| (erasure.change, erasure.last_entry));
         let Some(last) = last else { return self.erasures.remove(id) };
         let later = contents(record).filter(|(version, _)| *version > last.version);
-        let lives = later.map(|(_, text)| written_life(&String::from_utf8_lossy(text))).collect();
+        let lives = later.map(|(_, text)| written_life(&String::from_utf8_lossy(text)));
+        let archived = record.text_index().into_iter().flat_map(|index| index.lives_after(last.version));
+        let lives = lives.chain(archived).collect();
         self.erasures.set(id, last.clone(), lives);
         record.erasure = Some(Box::new(last));
     }
@@ -151,7 +148,7 @@ impl Catalogue {
             let known = self.erasures.get(changed.path.tenant_id()?);
             let record = self.document(&changed.path)?;
             let is_unknown = known.is_none_or(|known| known.change < change.index)
-                && contents(record).all(|(version, _)| version > changed.version);
+                && text_versions(record).all(|version| version > changed.version);
             is_unknown.then(|| {
                 let mut record = record.clone();
                 record.erasure = Some(Box::new(erasure(change.index, change.accepted_ms, changed.version)));
@@ -161,22 +158,24 @@ impl Catalogue {
     }
 
     /// Returns the files that these texts of a tenant or its last erasure name, and no text of another document does.
-    fn own_files(&self, tenant: &DocumentRecord, texts: &[KeptText]) -> BTreeSet<DocumentPath> {
-        let sources = texts.iter().filter_map(|text| text.contents.as_deref());
-        let sources = sources.map(|text| Source::new(tenant.path.as_str(), text.to_vec()));
-        let named =
-            sources.filter_map(|source| check_tenant(&source, None).0).flat_map(|read| read.named_files());
+    fn own_files(&self, tenant: &DocumentRecord, texts: &Texts) -> BTreeSet<DocumentPath> {
+        let resident = texts.earlier.iter().filter_map(|text| text.contents.as_deref());
+        let archived = texts.index.iter().flat_map(|index| index.named_files()).map(str::to_owned);
+        let named = resident.flat_map(|text| named_files(&tenant.path, text)).chain(archived);
         let named = named.chain(tenant.erasure.iter().flat_map(|erasure| erasure.files.clone()));
         let mut files: BTreeSet<_> =
             named.filter_map(|file| file.parse().ok()).filter(DocumentPath::is_file).collect();
         // Searching is much faster than reading all documents, and errs on the side of keeping a file.
         let others = self.documents().filter(|other| other.path != tenant.path && !other.path.is_file());
-        for (_, text) in others.flat_map(contents) {
+        for other in others {
             if files.is_empty() {
                 break;
             }
-            let text = String::from_utf8_lossy(text);
-            files.retain(|file| !text.contains(file.as_str()));
+            for (_, text) in contents(other) {
+                let text = String::from_utf8_lossy(text);
+                files.retain(|file| !text.contains(file.as_str()));
+            }
+            files.retain(|file| other.text_index().is_none_or(|index| !index.mentions(file)));
         }
         // Its uploads are its own, whichever texts are kept, and whoever else mentions them.
         if let DocumentKind::Tenant(id) = tenant.path.kind() {
@@ -191,7 +190,7 @@ impl Catalogue {
         record.previous = None;
         record.modified = self.index;
         if let Some(texts) = &mut record.texts {
-            texts.earlier.clear();
+            texts.clear();
             texts.origin.note.clear();
         }
         let is_gone = contents(&record).next().is_none();
@@ -207,12 +206,19 @@ fn erasure(change: u64, accepted_ms: u64, version: u64) -> Erasure {
 /// Returns the last change of a document that has reached all nodes, if it was an erasure.
 fn last_change_as_erasure(record: &DocumentRecord) -> Option<Erasure> {
     let origin = &record.texts.as_deref()?.origin;
-    let is_erasure = origin.note.starts_with(Catalogue::ERASURE_NOTE) && contents(record).next().is_none();
+    let is_erasure =
+        origin.note.starts_with(Catalogue::ERASURE_NOTE) && text_versions(record).next().is_none();
     let version = record.active.as_ref()?.version;
     is_erasure.then(|| erasure(origin.change, origin.accepted_ms, version))
 }
 
-/// Returns all texts in a record, with their versions.
+/// Returns the versions of which a record has a text, in memory or on disk.
+fn text_versions(record: &DocumentRecord) -> impl Iterator<Item = u64> {
+    let indexed = record.texts.iter().flat_map(|texts| texts.indexed()).filter(|text| text.bytes.is_some());
+    contents(record).map(|(version, _)| version).chain(indexed.map(|text| text.version))
+}
+
+/// Returns the texts of a record that are in memory, with their versions.
 fn contents(record: &DocumentRecord) -> impl Iterator<Item = (u64, &[u8])> {
     let signed = record.versions().map(|signed| (signed.version, signed.contents.as_deref()));
     let earlier = record.texts.iter().flat_map(|texts| &texts.earlier);

@@ -54,7 +54,8 @@ impl Catalogue {
             .earlier
             .iter()
             .find(|kept| kept.origin.as_ref().is_some_and(|origin| origin.change == change));
-        kept.map(|kept| kept.version)
+        let indexed = texts.indexed().iter().find(|text| change > 0 && text.change == change);
+        indexed.map(|text| text.version).or(kept.map(|kept| kept.version))
     }
 
     /// Returns the change that has published exactly this document, also as one of several.

@@ -20,18 +20,29 @@ impl Catalogue {
     /// new kind of entry, such a change is signed, and earlier releases can apply it.
     pub const ERASURE_NOTE: &str = "erasure of texts";
 
-    /// Returns the texts of a document, the oldest first. The last one is active.
+    /// Returns the texts of a document that are in memory, the oldest first. The last one is active. They include the last
+    /// one that is no removal.
     pub fn texts(&self, path: &DocumentPath) -> Vec<KeptText> {
+        self.texts_with(path, &[])
+    }
+
+    /// Like [`texts`](Self::texts), and begins with the [archived](Self::archived) ones among `available`.
+    pub fn texts_with(&self, path: &DocumentPath, available: &[KeptText]) -> Vec<KeptText> {
         let Some(record) = self.document(path) else { return Vec::new() };
         let Some(active) = &record.active else { return Vec::new() };
-        let mut texts = if let Some(Texts { origin, earlier }) = record.texts.as_deref() {
-            earlier.iter().cloned().chain([KeptText::of(active, Some(origin.clone()))]).collect()
+        let texts: Vec<_> = if let Some(mut texts) = record.texts.clone() {
+            texts.fill(available);
+            // A text before a missing one would seem to have been in force for longer.
+            let missing = texts.indexed().last().map(|text| text.version);
+            texts.earlier.retain(|text| Some(text.version) > missing);
+            texts.earlier.push(KeptText::of(active, Some(texts.origin)));
+            texts.earlier
         } else {
             let kept = |signed| KeptText::of(signed, self.origins([signed]).remove(path));
             record.previous.as_deref().into_iter().chain([&**active]).map(kept).collect()
         };
-        trim(&mut texts, Self::TEXTS_MAX, usize::MAX);
-        texts
+        let surplus = texts.len().saturating_sub(Self::TEXTS_MAX);
+        texts.into_iter().skip(surplus).skip_while(|text| text.contents.is_none()).collect()
     }
 
     /// Keeps the texts that a change has replaced, if it has just reached all nodes.
@@ -47,31 +58,32 @@ impl Catalogue {
         let records: Vec<DocumentRecord> = records.into_iter().cloned().collect();
         let digest = self.erasures.digest();
         for mut record in records {
-            let (replaced_origin, mut earlier) = match record.texts.take() {
-                Some(texts) => (Some(texts.origin), texts.earlier),
-                None => (origins.remove(&record.path), Vec::new()),
+            let (replaced_origin, earlier, index) = match record.texts.take() {
+                Some(texts) => (Some(texts.origin), texts.earlier, texts.index),
+                None => (origins.remove(&record.path), Vec::new(), None),
             };
-            earlier.extend(
+            let mut texts = Texts { origin: origin.clone(), earlier, index };
+            texts.earlier.extend(
                 record.previous.iter().map(|replaced| KeptText::of(replaced, replaced_origin.clone())),
             );
             let is_removed_again =
                 record.active.iter().chain(&record.previous).all(|signed| signed.contents.is_none());
             if is_removed_again && origin.note.starts_with(Self::ERASURE_NOTE) {
-                self.erase_tenant(&mut record, &earlier, &origin);
-                earlier.clear();
+                self.erase_tenant(&mut record, &texts);
+                texts.clear();
                 record.memory = None;
                 record.failure = None;
                 self.erase_summaries(&record.path);
             }
             if record.path.uploader().is_some() {
                 // A tenant chooses their number and sizes.
-                earlier.clear();
+                texts.clear();
                 if self.is_withdrawn_upload(&record) {
                     record.previous = None;
                 }
             }
-            trim(&mut earlier, Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
-            record.texts = Some(Box::new(Texts { origin: origin.clone(), earlier }));
+            texts.trim(Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
+            record.texts = Some(Box::new(texts));
             self.put_document(record);
         }
         if self.erasures.digest() != digest {
@@ -126,18 +138,6 @@ impl TextOrigin {
         let note = change.note.chars().take(NOTE_CHARS_MAX).collect();
         Self { change: change.index, accepted_ms: change.accepted_ms, note }
     }
-}
-
-/// Drops the oldest texts until the others are within the limits, and removals that follow no text.
-fn trim(texts: &mut Vec<KeptText>, texts_max: usize, bytes_max: usize) {
-    let mut bytes = 0;
-    let fitting = texts.iter().rev().take(texts_max).take_while(|text| {
-        bytes += text.contents.as_deref().map_or(0, <[u8]>::len);
-        bytes <= bytes_max
-    });
-    let surplus = texts.len() - fitting.count();
-    let removals = texts[surplus..].iter().take_while(|text| text.contents.is_none()).count();
-    texts.drain(..surplus + removals);
 }
 
 const NOTE_CHARS_MAX: usize = 200;

@@ -1,13 +1,15 @@
 //! Copies the records that one node lacks from another, without trusting the sender.
 
 use std::cmp::Ordering;
+use std::ops::Bound;
 
 use graticule_node_policy::policy::Fleet;
 use minicbor::{Decode, Encode};
 
-use super::Catalogue;
 use super::lineage::{Epoch, RecoveryId};
 use super::record::{Record, RecordKey};
+use super::{Catalogue, PAGE_BYTES};
+use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::signer_rights::{RejectedDocument, RootSigners, SignerRights};
 
@@ -32,6 +34,10 @@ pub struct CatalogueUpdate {
     pub(super) recovery: Option<RecoveryId>,
 }
 
+/// The record with which a page begins; the first one by default.
+#[derive(Debug, Default)]
+pub(in crate::history) struct PageCursor(Option<RecordKey>);
+
 /// The records of an update, after the signatures of its documents were checked.
 #[derive(Default)]
 struct VerifiedRecords {
@@ -43,7 +49,30 @@ impl Catalogue {
     /// Returns the records that were modified after the entry at `index`.
     pub fn since(&self, index: u64) -> CatalogueUpdate {
         let records = self.records.values().filter(|record| record.modified() > index);
-        let records = records.map(|record| Record::clone(record)).collect();
+        self.update(records.map(|record| Record::clone(record)).collect())
+    }
+
+    /// Returns one page of the records [`since`](Self::since) an entry, and where the next one begins.
+    pub(in crate::history) fn page(
+        &self,
+        since: u64,
+        cursor: &PageCursor,
+    ) -> (CatalogueUpdate, Option<PageCursor>) {
+        let start = cursor.0.as_ref().map_or(Bound::Unbounded, Bound::Included);
+        let mut rest =
+            self.records.range((start, Bound::Unbounded)).filter(|(_, record)| record.modified() > since);
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        while bytes < PAGE_BYTES
+            && let Some((_, record)) = rest.next()
+        {
+            bytes += codec::encoded_bytes(&**record);
+            records.push(Record::clone(record));
+        }
+        (self.update(records), rest.next().map(|(key, _)| PageCursor(Some(key.clone()))))
+    }
+
+    fn update(&self, records: Vec<Record>) -> CatalogueUpdate {
         let Epoch { history, recoveries, recovery } = self.epoch();
         let checksum = self.checksum();
         CatalogueUpdate {
@@ -125,6 +154,14 @@ impl CatalogueUpdate {
     /// Returns whether the update ends after the last entry that `catalogue` has completely.
     pub fn is_newer_than(&self, catalogue: &Catalogue) -> bool {
         self.index > catalogue.complete_until() && self.index >= catalogue.index()
+    }
+
+    /// Adds the records of the next page, unless it comes from another catalogue.
+    pub(in crate::history) fn followed_by(mut self, page: Self) -> Option<Self> {
+        let is_same =
+            self.epoch() == page.epoch() && self.index == page.index && self.checksum == page.checksum;
+        self.records.extend(page.records);
+        is_same.then_some(self)
     }
 
     pub(super) fn check_end(&self) -> Result<(), String> {

@@ -55,9 +55,9 @@ impl Catalogue {
     pub(in crate::history) fn file_bytes(&self) -> usize {
         let files = self.shared_records().filter(|record| record.path.is_file());
         let bytes = files.map(|record| {
-            let earlier = record.texts.iter().flat_map(|texts| &texts.earlier).map(|text| &text.contents);
-            let all = record.versions().map(|signed| &signed.contents).chain(earlier);
-            all.flatten().map(|contents| contents.len()).sum::<usize>()
+            let earlier = record.texts.iter().flat_map(|texts| texts.sizes()).filter_map(|(_, bytes)| bytes);
+            let signed = record.versions().filter_map(|signed| signed.contents.as_deref());
+            signed.map(<[u8]>::len).chain(earlier).sum::<usize>()
         });
         bytes.sum()
     }
