@@ -226,10 +226,7 @@ impl HistoryHandle {
     pub async fn respond(&self, request: Request) -> Bytes {
         let is_whole = matches!(request, Request::Since { index: 0, .. });
         let mut response = match request {
-            Request::Texts(queries) => match self.reader.page(queries).await {
-                Ok(page) => Response::Texts(page),
-                Err(error) => Response::unavailable(&error.to_string()),
-            },
+            Request::Texts(queries) => return self.reader.respond(queries).await.into(),
             request => self.call(|reply| HistoryCall::Request { request, is_forwarded: true, reply }).await,
         };
         // Nodes of earlier releases cannot ask for texts later.

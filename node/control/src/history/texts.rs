@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use graticule_node_consensus::history::{
-    ArchivedTexts, CatalogueUpdate, Completeness, KeptText, TextArchive, TextQuery,
+    ArchivedTexts, CatalogueUpdate, Completeness, KeptText, Response, TextArchive, TextQuery,
 };
 use graticule_node_runtime::task::Background;
 use graticule_node_storage::history::StoreError;
@@ -54,8 +54,14 @@ impl FileReader {
         Err(TextsError::Copying)
     }
 
+    /// Returns the encoded response with a page. It is encoded where it is read, so only one exists in both forms.
+    pub(super) async fn respond(&self, queries: Vec<TextQuery>) -> Vec<u8> {
+        let encoded = self.read(move |file| Ok(Response::Texts(file.texts(&queries)?).encode())).await;
+        encoded.unwrap_or_else(|error| Response::unavailable(&error.to_string()).encode())
+    }
+
     /// Answers the first queries, as many as fill a page.
-    pub(super) async fn page(&self, queries: Vec<TextQuery>) -> Result<Vec<ArchivedTexts>, TextsError> {
+    async fn page(&self, queries: Vec<TextQuery>) -> Result<Vec<ArchivedTexts>, TextsError> {
         self.read(move |file| file.texts(&queries)).await
     }
 
@@ -102,10 +108,10 @@ impl FileReader {
         result.await.map_err(|_| TextsError::Stopped)
     }
 
-    async fn read(
+    async fn read<T: Send + 'static>(
         &self,
-        job: impl FnOnce(&mut HistoryFile) -> Result<Vec<ArchivedTexts>, StoreError> + Send + 'static,
-    ) -> Result<Vec<ArchivedTexts>, TextsError> {
+        job: impl FnOnce(&mut HistoryFile) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, TextsError> {
         let read = timeout(READ_TIME_MAX, self.run(job)).await.map_err(|_| TextsError::TimedOut)??;
         Ok(read.inspect_err(|error| tracing::debug!(%error, "cannot read earlier texts"))?)
     }

@@ -50,14 +50,29 @@ pub struct StoredRecords {
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
 }
 
+/// The value of a record, which can have megabytes, without a copy.
+pub struct StoredValue<'s>(AccessGuard<'s, &'static [u8]>);
+
+impl AsRef<[u8]> for StoredValue<'_> {
+    fn as_ref(&self) -> &[u8] {
+        self.0.value()
+    }
+}
+
+impl std::fmt::Debug for StoredValue<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StoredValue").finish_non_exhaustive()
+    }
+}
+
 impl StoredRecords {
     /// Returns the value of a record.
-    pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+    pub fn get(&self, key: &[u8]) -> Result<Option<StoredValue<'_>>, StoreError> {
         let value = self
             .table
             .get(key)
             .map_err(|error| StoreError { path: self.path.clone(), problem: error.into() })?;
-        Ok(value.map(|value| value.value().to_vec()))
+        Ok(value.map(StoredValue))
     }
 }
 

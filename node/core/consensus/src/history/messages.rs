@@ -234,7 +234,7 @@ macro_rules! encoded {
     ($($message:ty),+) => {$(
         impl $message {
             pub fn encode(&self) -> Vec<u8> {
-                codec::encode(self)
+                codec::encode_exactly(self)
             }
 
             pub fn decode(bytes: &[u8]) -> Result<Self, String> {

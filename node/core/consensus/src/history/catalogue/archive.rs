@@ -115,21 +115,22 @@ impl TextArchive {
     }
 
     /// Answers the first queries, as many as fill a page. `read` returns the stored record with a key.
-    pub fn page<E>(
+    pub fn page<S: AsRef<[u8]>, E>(
         &self,
         queries: &[TextQuery],
-        mut read: impl FnMut(&[u8]) -> Result<Option<Vec<u8>>, E>,
+        mut read: impl FnMut(&[u8]) -> Result<Option<S>, E>,
     ) -> Result<Vec<ArchivedTexts>, E> {
         let mut page = Vec::new();
         let mut bytes = 0;
         for TextQuery { path, versions } in queries.iter().take(Self::QUERIES_MAX) {
             let stored = read(&codec::encode(&RecordKey::Document(path.clone())))?;
-            let mut texts = self.available(path, stored.as_deref());
+            let stored: Option<&[u8]> = stored.as_ref().map(AsRef::as_ref);
+            let mut texts = self.available(path, stored);
             texts.retain(|text| {
                 versions.iter().take(Catalogue::TEXTS_MAX).any(|version| *version == text.version)
             });
             page.push(ArchivedTexts { path: path.clone(), texts });
-            bytes += stored.map_or(0, |stored| stored.len());
+            bytes += stored.map_or(0, <[u8]>::len);
             if bytes >= PAGE_BYTES {
                 break;
             }
