@@ -210,7 +210,7 @@ impl Store {
             let Some(day) = &log.open else { continue };
             rows += day.totals.row_count() + OPEN_DAY_COST_ROWS;
             let is_idle = context.now.since(day.used_at) >= IDLE_TIME && day.unsaved_since.is_none();
-            if rows > OPEN_ROWS_MAX || is_idle && closed < SAVES_PER_WRITE_MAX {
+            if rows > OPEN_ROWS_MAX || (is_idle || log.is_absent()) && closed < SAVES_PER_WRITE_MAX {
                 log.close(&mut self.directory, context);
                 closed += 1;
             }

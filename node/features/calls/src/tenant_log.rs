@@ -28,7 +28,7 @@ pub(crate) struct TenantLog {
     /// `None` until the files have been checked against the rules.
     catalogue: Option<Catalogue>,
     /// Only with a catalogue.
-    pub(crate) open: Option<OpenDay>,
+    pub(crate) open: Option<Box<OpenDay>>,
 }
 
 impl TenantLog {
@@ -58,6 +58,11 @@ impl TenantLog {
         self.rules = rules;
     }
 
+    /// Returns whether the tenant or its portal is gone, so that no further call is recorded.
+    pub(crate) fn is_absent(&self) -> bool {
+        self.absent_since.is_some()
+    }
+
     pub(crate) fn needs_loading(&self) -> bool {
         self.catalogue.is_none() && self.rules.is_some()
     }
@@ -72,7 +77,7 @@ impl TenantLog {
             let files = &mut Files { directory, catalogue: &mut catalogue, context };
             let mut day = load_day(names, &rules, files)?;
             if !day.save(directory, context.now) {
-                unsaved = Some(day);
+                unsaved = Some(Box::new(day));
             }
         }
         self.catalogue = Some(catalogue);
@@ -244,7 +249,7 @@ impl TenantLog {
             self.catalogue.iter().flat_map(|known| known.segments.range((day, 0)..=(day, u32::MAX)));
         open.totals.until_us =
             segments.map(|(_, times_us)| *times_us.end()).fold(open.totals.until_us, u64::max);
-        self.open = Some(open);
+        self.open = Some(Box::new(open));
         Ok(day)
     }
 

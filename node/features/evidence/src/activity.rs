@@ -1,7 +1,7 @@
 //! Turns the tallies of workers into the rows of records.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use graticule_node_config::config::OtlpConfig;
 use graticule_node_evidence_core::{Activity, Clients, Destination, Event, Provider, Rule, Rules};
@@ -12,16 +12,19 @@ use graticule_node_state::{AppliedRule, ClientRule, Handling, Tally};
 #[derive(Default)]
 pub(crate) struct RuleTexts {
     /// By the address of the settings, which each value keeps in use. Another fleet document results in other settings.
-    known: BTreeMap<usize, (Arc<TenantSettings>, Rules)>,
+    known: BTreeMap<usize, (Weak<TenantSettings>, Rules)>,
+    /// The number of texts that the last sweep has left.
+    in_use: usize,
 }
 
 impl RuleTexts {
     pub(crate) fn of(&mut self, policy: &Policy, tenant: &Tenant) -> Rules {
-        if self.known.len() >= TEXTS_MAX {
-            self.known.clear();
+        if self.known.len() >= 2 * self.in_use.max(SWEPT_TEXTS_MIN) {
+            self.known.retain(|_, (settings, _)| settings.strong_count() > 0);
+            self.in_use = self.known.len();
         }
         let known = self.known.entry(Arc::as_ptr(&tenant.settings).addr());
-        known.or_insert_with(|| (Arc::clone(&tenant.settings), Rules::of(policy, tenant))).1.clone()
+        known.or_insert_with(|| (Arc::downgrade(&tenant.settings), Rules::of(policy, tenant))).1.clone()
     }
 }
 
@@ -99,5 +102,22 @@ fn provider(fleet: &Fleet, target: &ModelTarget) -> Provider {
     }
 }
 
-/// The maximum number of texts that are remembered.
-const TEXTS_MAX: usize = 200_000;
+/// Keeps sweeps rare while few texts are in use.
+const SWEPT_TEXTS_MIN: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::document::testing::{loaded, tenant};
+
+    use super::*;
+
+    #[test]
+    fn texts_of_replaced_rules_are_forgotten() {
+        let mut texts = RuleTexts::default();
+        for _ in 0..3 * SWEPT_TEXTS_MIN {
+            let policy = loaded(&[tenant("acme", "allow = ['any']")]).policy;
+            texts.of(&policy, &policy.tenants[0]);
+            assert!(texts.known.len() <= 2 * SWEPT_TEXTS_MIN);
+        }
+    }
+}

@@ -219,6 +219,17 @@ impl Node {
 }
 
 #[test]
+fn day_of_a_removed_tenant_is_closed_and_still_there_when_it_returns() {
+    let mut node = Node::new();
+    node.call("a", &["1"]);
+    let before = std::mem::replace(&mut node.context.policy, Arc::new(loaded(&[]).policy));
+    node.pass(WRITE_INTERVAL);
+    assert!(node.store.tenants.values().all(|log| log.open.is_none()));
+    node.context.policy = before;
+    assert_eq!(node.requests("a"), 1);
+}
+
+#[test]
 fn calls_of_all_workers_are_ordered_by_their_end_and_kept_apart_by_tenant() {
     let mut node = Node::new();
     for (worker, id, request_id) in [(1, "a", "1"), (0, "a", "2"), (1, "b", "other"), (1, "a", "3")] {
