@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{Announcement, Generation, MeshName, View};
+use graticule_node_base::backoff::Backoff;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
@@ -57,7 +58,7 @@ impl Driver {
 
     /// Runs until `stop` is sent or dropped.
     pub(crate) async fn run(mut self, mut session: Session, mut stop: oneshot::Receiver<()>) {
-        let mut pause = RESTART_PAUSE_MIN;
+        let mut backoff = RESTART_BACKOFF;
         loop {
             let since = Instant::now();
             let failure = tokio::select! {
@@ -67,13 +68,13 @@ impl Driver {
             };
             drop(session);
             if since.elapsed() >= HEALTHY_AFTER {
-                pause = RESTART_PAUSE_MIN;
+                backoff.reset();
             }
-            tracing::error!(?failure, ?pause, "gossip stopped; restarting with the last known view");
+            tracing::error!(?failure, "gossip stopped; restarting with the last known view");
             session = tokio::select! {
                 biased;
                 _ = &mut stop => return,
-                session = self.restart(&mut pause) => session,
+                session = self.restart(&mut backoff) => session,
             };
         }
     }
@@ -176,10 +177,9 @@ impl Driver {
     }
 
     /// Restarts chitchat, with exponential backoff if it keeps failing.
-    async fn restart(&mut self, pause: &mut Duration) -> Session {
+    async fn restart(&mut self, backoff: &mut Backoff) -> Session {
         loop {
-            sleep(*pause).await;
-            *pause = (*pause * 2).min(RESTART_PAUSE_MAX);
+            sleep(backoff.next_delay()).await;
             self.counters.restarts.one();
             let generation = (self.next_generation)();
             // Peers ignore announcements of older generations, so it must increase even if
@@ -200,7 +200,6 @@ impl Driver {
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of known nodes to contact after a restart. One that responds is enough.
 const KNOWN_NODES_CONTACTED_MAX: usize = 16;
-const RESTART_PAUSE_MIN: Duration = Duration::from_millis(250);
-const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 /// After a session of this length, the backoff is reset.
 const HEALTHY_AFTER: Duration = Duration::from_mins(1);

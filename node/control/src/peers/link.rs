@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_node_link::tunnel::{self, Dial, PeeringError, Renewal, ShutdownReason};
-use graticule_node_mesh::mesh::Backoff;
+use graticule_node_mesh::mesh::DialBackoff;
 use graticule_node_runtime::task;
 use graticule_node_state::PeerTarget;
 use graticule_node_tls::identity::{ExpectedPeer, PeerIdentity};
@@ -30,7 +30,7 @@ pub(super) struct ClosedTunnel {
 impl Mesh {
     /// Maintains and probes a control tunnel to `target` until its task is dropped.
     pub(super) async fn keep_link(self: Rc<Self>, target: PeerTarget) {
-        let mut backoff = Backoff::default();
+        let mut backoff = DialBackoff::default();
         let mut random = self.world.random.generator();
         let mut last_error = None;
         loop {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_node_link::tunnel::{self, Dial, PeeringError, Renewal};
-use graticule_node_mesh::mesh::Backoff;
+use graticule_node_mesh::mesh::DialBackoff;
 use graticule_node_runtime::task;
 use graticule_node_tls::identity::{ExpectedPeer, PeerIdentity};
 use quinn::Connection;
@@ -30,7 +30,7 @@ impl Mesh {
     }
 
     async fn keep_seed(self: Rc<Self>, seed: Seed) {
-        let mut backoff = Backoff::default();
+        let mut backoff = DialBackoff::default();
         let mut random = self.world.random.generator();
         let mut logged_error = None;
         loop {

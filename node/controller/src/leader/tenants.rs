@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use graticule_controller_core::model::Source;
 use graticule_controller_core::{Failure, Key, Ledger, Served, Tenant, Translation};
+use graticule_node_base::backoff::Backoff;
 use tokio::time::Instant;
 
 use crate::admin::AdminError;
@@ -202,7 +203,7 @@ impl<'a> Tenants<'a> {
         if failures.is_power_of_two() {
             tracing::warn!(tenant = id, %error, failures = *failures, "cannot change a tenant; retrying");
         }
-        let pause = RETRY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(*failures - 1)).min(RETRY_PAUSE_MAX);
+        let pause = BACKOFF.delay(*failures - 1);
         self.rechecks.push_at(id.to_owned(), Instant::now() + pause);
         *failures
     }
@@ -217,8 +218,7 @@ impl<'a> Tenants<'a> {
 /// A token may have 48 calls in progress at a node.
 const CALLS_MAX: usize = 40;
 const LIST_PAUSE: Duration = Duration::from_secs(10);
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 const PENDING_PAUSE: Duration = Duration::from_secs(1);
 /// No watch shows when another owner gives up a host, or an operator mends a plan.
 const FOREIGN_PAUSE: Duration = Duration::from_secs(3);

@@ -1,5 +1,6 @@
 //! What all crates of a node share: regions, refusal reasons and small types of the network.
 
+pub mod backoff;
 pub mod cache_outcome;
 pub mod calendar;
 pub mod client_key;

@@ -29,7 +29,7 @@ mod timeouts;
 mod tracker;
 mod traffic;
 
-pub use backoff::Backoff;
+pub use backoff::DialBackoff;
 pub use cost::{Cost, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT, rtt_by_distance};
 pub use exceptions::{ExceptionSet, Exceptions, ExceptionsDigest, TenantLookup};
 pub use load::Load;

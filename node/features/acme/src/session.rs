@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_acme_core::{Agreement, ErrorCode, Failure, Throttle, Trouble};
+use graticule_node_base::backoff::Backoff;
 use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::Mesh;
 use instant_acme::Error;
@@ -62,7 +63,7 @@ pub(super) struct Session<'o> {
 
 /// The pauses between the repetitions of a request.
 pub(super) struct Retries {
-    next: Duration,
+    backoff: Backoff,
     left: Duration,
 }
 
@@ -178,7 +179,7 @@ impl Session<'_> {
 
     pub(super) fn retries(&self) -> Retries {
         let is_brief = self.has_fallback.get() && !self.has_order.get();
-        Retries { next: RETRY_PAUSE_MIN, left: if is_brief { BRIEF_RETRIES_MAX } else { RETRIES_MAX } }
+        Retries { backoff: BACKOFF, left: if is_brief { BRIEF_RETRIES_MAX } else { RETRIES_MAX } }
     }
 
     /// Returns the error of a CA that has asked for no requests at all.
@@ -205,19 +206,18 @@ impl Session<'_> {
 impl Retries {
     /// Returns the pause before the next request, or the error if there is to be none.
     pub(super) fn after(&mut self, error: CaError) -> Result<Duration, CaError> {
-        let pause = error.retry_after_s.map_or(self.next, Duration::from_secs).max(self.next);
+        let pause = self.backoff.next_delay().max(Duration::from_secs(error.retry_after_s.unwrap_or(0)));
         if error.recovery != Recovery::Repeat || pause > self.left {
             return Err(error);
         }
         self.left -= pause;
-        self.next *= 2;
         Ok(pause)
     }
 }
 
 /// The library makes three requests in each.
 const NONCE_ROUNDS_MAX: u32 = 5;
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), RETRIES_MAX);
 /// The sum of the pauses.
 const RETRIES_MAX: Duration = Duration::from_secs(8);
 const BRIEF_RETRIES_MAX: Duration = Duration::from_secs(2);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use graticule_node_acme_core::{Certificate, ErrorCode, Failure, KeptOrder, Record, Secret};
+use graticule_node_base::backoff::Backoff;
 use graticule_node_base::text::Hex;
 use graticule_node_tls::certificates::IssuedChain;
 use instant_acme::{Account, Order, OrderStatus};
@@ -72,20 +73,20 @@ impl<'t> Turn<'t> {
             session.repeat(async || account.order(self.kept.url.clone()).await).await?
         };
         let mut retries = session.retries();
-        let mut interval = POLL_INTERVAL_MIN;
+        let mut backoff = POLL_BACKOFF;
         loop {
             let before = order.state().status;
             let pause = match Box::pin(self.step(&mut order)).await {
                 Ok(Some(certificate)) => return Ok(certificate),
                 Ok(None) => {
                     if order.state().status != before {
-                        interval = POLL_INTERVAL_MIN;
+                        backoff.reset();
                     }
                     // Some CAs ask for a day, and are done in seconds.
                     let requested =
                         session.transport.last_response().retry_after_s.filter(|s| *s <= PAUSE_MAX_S);
+                    let interval = backoff.next_delay();
                     let pause = requested.map_or(interval, Duration::from_secs);
-                    interval = (interval * 2).min(POLL_INTERVAL_MAX);
                     if Instant::now() + pause > end {
                         let error = self.unfinished(order.state().status).await;
                         return Err(CaError { retry_after_s: requested, ..error });
@@ -223,8 +224,7 @@ impl<'t> Turn<'t> {
 
 /// After this time, the other hosts of the tenant get the permit.
 const TURN: Duration = Duration::from_secs(25);
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(250);
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
 /// The pause between turns.
 const PAUSE_MIN_S: u64 = 4;
 const PAUSE_MAX_S: u64 = 600;

@@ -1,10 +1,12 @@
 //! What all tasks of discovery share: settings, limits, and the queue of reports.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_base::shares::{Lane, ShareLimits};
 use graticule_node_config::config::DiscoveryConfig;
-use graticule_node_discovery_core::{Backoff, ResponseError};
+use graticule_node_discovery_core::ResponseError;
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, ServiceReport, SourceReport};
 use graticule_node_runtime::task::Background;
@@ -79,10 +81,12 @@ impl Discovery {
     }
 
     pub(super) async fn pause(&self, backoff: &mut Backoff) {
-        tokio::time::sleep(backoff.pause(self.world.random.generator().next_u32())).await;
+        tokio::time::sleep(jitter(backoff.next_delay(), self.world.random.generator().next_u32())).await;
     }
 }
 
+/// Short, because pods come and go as soon as their registry is back.
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 pub(super) const NAMESPACES_MAX: usize = 1_000;
 /// The queries to a registry of the operator. One tenant alone gets 16.
 const QUERIES: ShareLimits = ShareLimits { permits: 32, reserved: 0 };

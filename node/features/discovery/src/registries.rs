@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use graticule_node_base::resolved::Instance;
 use graticule_node_base::shares::Lane;
-use graticule_node_discovery_core::Backoff;
 use graticule_node_discovery_core::registries::eureka::Memory;
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, SourceReport};
@@ -14,7 +13,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::client::{QUERY_TIMEOUT, QueryError, WATCH_GRACE};
-use super::context::Discovery;
+use super::context::{BACKOFF, Discovery};
 use super::instances::{InstanceResolver, has_names};
 
 mod consul;
@@ -33,7 +32,7 @@ pub(super) async fn follow(discovery: Rc<Discovery>, service: Arc<Service>, paye
         memory: Memory::default(),
     };
     let mut resolver = InstanceResolver::default();
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     let mut last = SourceReport::default();
     loop {
         let started_at = Instant::now();
@@ -64,7 +63,7 @@ pub(super) async fn follow(discovery: Rc<Discovery>, service: Arc<Service>, paye
             query.index = None;
             discovery.pause(&mut backoff).await;
         } else {
-            backoff = Backoff::default();
+            backoff.reset();
             sleep_until(started_at + interval).await;
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use graticule_node_base::backoff::Backoff;
 use graticule_node_shared::Moment;
 
 /// A target that rests is tried last, except by its probes.
@@ -127,7 +128,7 @@ impl Rest {
         self.probes = self.probes.wrapping_add(1);
         self.probe_at = now + PROBE_INTERVAL;
         self.request_bytes = request_bytes;
-        let patience = PATIENCE_MIN * (1u32 << self.probes.trailing_zeros().min(PATIENCE_DOUBLINGS_MAX));
+        let patience = PATIENCE.delay(self.probes.trailing_zeros());
         match self.impatience {
             _ if !self.cause.is_hang() => None,
             None => Some(patience),
@@ -156,8 +157,7 @@ impl Impatience {
 const STRIKES_MIN: u32 = 3;
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
-const PATIENCE_MIN: Duration = Duration::from_secs(2);
-const PATIENCE_DOUBLINGS_MAX: u32 = 10;
+const PATIENCE: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(2_048));
 const WAITS_PER_TRIAL: u32 = 60;
 const ERROR_REST: Duration = Duration::from_mins(1);
 const HANG_REST: Duration = Duration::from_mins(10);

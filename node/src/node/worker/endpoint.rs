@@ -10,7 +10,7 @@ use graticule_node_link::tunnel::{
     self, Backlog, DetourSocket, Dial, PathGuard, PeeringError, Renewal, RequestAcceptor, Session,
     TunnelPurpose,
 };
-use graticule_node_mesh::mesh::{Backoff, PortChoice};
+use graticule_node_mesh::mesh::{DialBackoff, PortChoice};
 use graticule_node_mesh::packet_size::searched_bytes_max;
 use graticule_node_proxy::gateway::Gateway;
 use graticule_node_proxy::relay::{Tunnel, Tunnels, serve_connection};
@@ -69,7 +69,7 @@ impl WorkerEndpoint {
     /// Maintains the tunnel to one peer: dials it, with exponential backoff after failures, until the
     /// task is dropped. If the peer answers probes but not this worker, other ports are tried.
     async fn keep(self: Rc<Self>, tunnel: Rc<Tunnel>) {
-        let mut backoff = Backoff::default();
+        let mut backoff = DialBackoff::default();
         let mut random = self.world.random.generator();
         let mut ports = PortChoice::default();
         loop {

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_base::backoff::Backoff;
 use graticule_node_shared::Moment;
 
 use super::path_record::{OUTAGE_MIN, Quality};
@@ -256,8 +257,7 @@ impl PathSelector {
             path.is_some() && !self.avoided.contains_key(path) && record.has_answered_for(time, since, now)
         });
         if let Some(detour) = detour {
-            self.direct_avoidance =
-                if is_relapse { (self.direct_avoidance * 2).min(AVOIDANCE_MAX) } else { AVOIDANCE_MIN };
+            self.direct_avoidance = AVOIDANCE.after(is_relapse.then_some(self.direct_avoidance));
             self.avoided.insert(None, now + self.direct_avoidance);
             self.replace(detour, now);
         }
@@ -337,7 +337,7 @@ impl PathSelector {
         if path.is_none() {
             self.returned_at = Some(now);
         } else if self.detour.is_none() {
-            self.hold = if self.is_relapse(now) { (self.hold * 2).min(HOLD_MAX) } else { HOLD_MIN };
+            self.hold = HOLD.after(self.is_relapse(now).then_some(self.hold));
         }
         let answered = |records: &Records| records.get(&path)?.answered;
         let answered = answered(&self.records).max(answered(&self.checks.records));
@@ -431,7 +431,7 @@ const RETURN_SLACK: Duration = Duration::from_millis(5);
 /// How long a working path must be clearly worse than another to be replaced.
 const STEADY_TIME: Duration = Duration::from_secs(5);
 const HOLD_MIN: Duration = Duration::from_secs(5);
-const HOLD_MAX: Duration = Duration::from_secs(80);
+const HOLD: Backoff = Backoff::new(HOLD_MIN, Duration::from_secs(80));
 /// A detour that begins this soon after the last one is a relapse.
 const RELAPSE_TIME: Duration = Duration::from_mins(1);
 /// The interval of the first three pings after a failure.
@@ -442,7 +442,7 @@ const FAILING_DETOUR_MAX: Duration = Duration::from_secs(8);
 const FILTERED_TIME: Duration = Duration::from_secs(3);
 const FILTERED_AGAIN_TIME: Duration = Duration::from_millis(300);
 const AVOIDANCE_MIN: Duration = Duration::from_secs(30);
-const AVOIDANCE_MAX: Duration = Duration::from_mins(16);
+const AVOIDANCE: Backoff = Backoff::new(AVOIDANCE_MIN, Duration::from_mins(16));
 /// A direct path that is fast this soon after the tunnels have left it was slow because of their queue.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
 const SELF_INFLICTED_MEMORY: Duration = Duration::from_mins(30);

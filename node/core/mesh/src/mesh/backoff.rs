@@ -2,23 +2,26 @@
 
 use std::time::Duration;
 
+use graticule_node_base::backoff::{Backoff, jitter};
+
 /// The delays between attempts to dial a peer. They start at 100 ms and double up to 10 s.
 ///
 /// Each delay is drawn from the upper half of its range, so that peers that failed together are not
 /// dialled together.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Backoff {
-    failures: u32,
+#[derive(Debug, Clone, Copy)]
+pub struct DialBackoff(Backoff);
+
+impl Default for DialBackoff {
+    fn default() -> Self {
+        Self(Backoff::new(Duration::from_millis(200), Duration::from_secs(10)))
+    }
 }
 
-impl Backoff {
+impl DialBackoff {
     /// Returns the delay after a failed attempt or a lost connection. `random` is uniform over all
     /// values.
     pub fn next(&mut self, random: u32) -> Duration {
-        let ceiling = DELAY_MIN.saturating_mul(2 << self.failures.min(DOUBLINGS_MAX)).min(DELAY_MAX);
-        self.failures = self.failures.saturating_add(1);
-        let half = ceiling / 2;
-        half + half.mul_f64(f64::from(random) / f64::from(u32::MAX))
+        jitter(self.0.next_delay(), random)
     }
 
     /// Handles the end of a connection that lasted for `lifetime`. Only a long connection resets the delay.
@@ -26,14 +29,11 @@ impl Backoff {
     /// would be dialled in a tight loop.
     pub fn ended(&mut self, lifetime: Duration) {
         if lifetime >= STABLE_CONNECTION_MIN {
-            self.failures = 0;
+            self.0.reset();
         }
     }
 }
 
-const DELAY_MIN: Duration = Duration::from_millis(100);
-const DELAY_MAX: Duration = Duration::from_secs(10);
-const DOUBLINGS_MAX: u32 = 16;
 /// Longer than a rejected handshake, and than a dead connection takes to reach its idle timeout.
 const STABLE_CONNECTION_MIN: Duration = Duration::from_secs(10);
 
@@ -51,28 +51,28 @@ mod tests {
     }
 
     fn delays(random: u32) -> Vec<Duration> {
-        let mut backoff = Backoff::default();
+        let mut backoff = DialBackoff::default();
         (0..8).map(|_| backoff.next(random)).collect()
     }
 
     proptest! {
         #[test]
         fn delays_stay_within_limits(failures in 0u32..10_000, random: u32) {
-            let delay = Backoff { failures }.next(random);
-            prop_assert!((DELAY_MIN..=DELAY_MAX).contains(&delay), "{delay:?}");
+            let delay = jitter(DialBackoff::default().0.delay(failures), random);
+            prop_assert!((Duration::from_millis(100)..=Duration::from_secs(10)).contains(&delay), "{delay:?}");
         }
 
         #[test]
         fn only_long_connection_resets_delay(
             chances in proptest::collection::vec(any::<u32>(), 1..40), stood_ms in 0u64..20_000
         ) {
-            let mut backoff = Backoff::default();
+            let mut backoff = DialBackoff::default();
             for random in &chances {
                 backoff.next(*random);
             }
-            let before = backoff.failures;
+            let before = backoff.0;
             backoff.ended(Duration::from_millis(stood_ms));
-            prop_assert_eq!(backoff.failures, if stood_ms >= 10_000 { 0 } else { before });
+            prop_assert_eq!(backoff.0, if stood_ms >= 10_000 { DialBackoff::default().0 } else { before });
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use graticule_node_base::backoff::Backoff;
 use graticule_node_policy::policy::EjectionRule;
 use graticule_node_shared::Moment;
 
@@ -21,8 +22,7 @@ impl Ejection {
     /// ejection that is as long as the last one.
     pub(super) fn eject(&mut self, rule: &EjectionRule, now: Moment) {
         let again = !self.last.is_zero() && now.since(self.back) < self.last;
-        let out = if again { self.last.saturating_mul(2) } else { rule.base };
-        self.last = out.min(rule.max);
+        self.last = Backoff::new(rule.base, rule.max).after(again.then_some(self.last));
         self.until = Some(now + self.last);
     }
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use graticule_node_base::RegionIndex;
+use graticule_node_base::backoff::Backoff;
 use graticule_node_base::resolved::{Family, Resolved};
 use graticule_node_base::shares::{Lane, ShareLimits, payers};
 use graticule_node_base::turns::Turns;
@@ -213,9 +214,9 @@ impl Name {
 
 /// Counts one more failure and returns the delay before the next lookup.
 fn pause(failures: &mut u32) -> Duration {
-    let pause = Names::TTL_MIN.saturating_mul(1 << (*failures).min(10));
+    let pause = Backoff::new(Names::TTL_MIN, Names::PAUSE_MAX).delay(*failures);
     *failures = failures.saturating_add(1);
-    pause.min(Names::PAUSE_MAX)
+    pause
 }
 
 #[cfg(test)]

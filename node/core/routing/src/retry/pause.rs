@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use graticule_node_base::backoff::Backoff;
 use graticule_node_policy::policy::RetryRule;
 
 use crate::pool::scale;
@@ -16,8 +17,7 @@ impl Pause {
     /// Returns the pause before the retry that follows `retries` others. The longest pause is that of
     /// the rule, doubled with each retry up to ten times that of the rule.
     pub(super) fn before_retry(rule: &RetryRule, retries: u8) -> Self {
-        let longest = rule.backoff.saturating_mul(1 << retries.min(4)).min(rule.backoff.saturating_mul(10));
-        Self { longest }
+        Self { longest: Backoff::new(rule.backoff, rule.backoff.saturating_mul(10)).delay(retries.into()) }
     }
 
     /// Returns how long to wait. `random` is uniform over all values.

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use graticule_node_base::RegionIndex;
+use graticule_node_base::backoff::Backoff;
 use graticule_node_shared::Moment;
 
 use super::baseline::Baseline;
@@ -314,7 +315,7 @@ impl RegionHealth {
         let failed_elsewhere = others.map(|trial| trial.results.share(trial.results.failed)).reduce(f32::max);
         let is_futile = failed_elsewhere.is_none() && !self.trials.is_empty();
         let fresh = self.without_usual_failures(fresh, 0.04 + 2.0 * failed_elsewhere.unwrap_or(0.0));
-        let hold = HOLD_MIN * (1 << self.collapses.saturating_sub(1).min(HOLD_DOUBLINGS_MAX));
+        let hold = HOLD.delay(self.collapses.saturating_sub(1));
         let may_rise = !spill.is_collapsed || now.since(self.bad_at) >= hold && self.good_streak >= 3.0;
         spill.throttle.update(fresh, self.floor(), may_rise, now);
 
@@ -492,8 +493,7 @@ const FLOOR_MIN: f32 = 0.02;
 const FLOOR_MAX: f32 = 0.08;
 const COLLAPSED_LEVEL: f32 = 0.1;
 /// How long a collapsed region must serve well before its share rises. It doubles with each collapse.
-const HOLD_MIN: Duration = Duration::from_secs(4);
-const HOLD_DOUBLINGS_MAX: u32 = 6;
+const HOLD: Backoff = Backoff::new(Duration::from_secs(4), Duration::from_secs(256));
 /// A region is reported as recovering after this time and this many results without a bad one.
 const RECOVERY_TIME: Duration = Duration::from_secs(15);
 const RECOVERY_RESULTS: f32 = 20.0;

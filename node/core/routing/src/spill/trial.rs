@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use graticule_node_base::RegionIndex;
+use graticule_node_base::backoff::Backoff;
 use graticule_node_shared::Moment;
 
 use super::sample::Progress;
@@ -96,8 +97,8 @@ impl Trial {
                 self.standing = Standing::Better;
             }
         } else if self.standing == Standing::Open || now.since(self.supported_at) >= GRACE {
-            self.standing = Standing::NoBetter(now + PAUSE_MIN * (1 << self.defeats));
-            self.defeats = (self.defeats + 1).min(PAUSE_DOUBLINGS_MAX);
+            self.standing = Standing::NoBetter(now + BACKOFF.delay(self.defeats));
+            self.defeats = self.defeats.saturating_add(1);
             self.pending = Vec::new();
         }
     }
@@ -116,8 +117,7 @@ const PROOF_LOG_ODDS: f32 = 7.0;
 const DEFEAT_LOG_ODDS: f32 = -3.5;
 /// The time that a region needs to find out how many spilled requests it can take.
 pub(super) const GRACE: Duration = Duration::from_secs(8);
-const PAUSE_MIN: Duration = Duration::from_secs(10);
-const PAUSE_DOUBLINGS_MAX: u32 = 4;
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(160));
 const REJECTED_SHARE_MARGIN: f32 = 0.25;
 const SURPLUS_REJECTIONS_MAX: f32 = 3.0;
 const PENDING_MAX: usize = 1_024;

@@ -2,7 +2,9 @@
 //! unless a CA admits only one account for the fleet.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
+use graticule_node_base::backoff::Backoff;
 use serde::{Deserialize, Serialize};
 
 use crate::cause::Trouble;
@@ -75,7 +77,7 @@ pub enum AccountRenewal {
 impl Registration {
     pub fn handle_refusal(&mut self, trouble: Trouble, now: u64) {
         self.refusal = Some(trouble);
-        self.next_attempt = now + (PAUSE_MIN_S << self.refusals.min(10)).min(HOUR_S);
+        self.next_attempt = now + BACKOFF.delay(self.refusals).as_secs();
         self.refusals += 1;
     }
 
@@ -99,6 +101,6 @@ impl Registration {
     }
 }
 
-const PAUSE_MIN_S: u64 = 30;
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_hours(1));
 const HOUR_S: u64 = 3_600;
 const REPLACEMENTS_PER_HOUR_MAX: usize = 3;

@@ -1,5 +1,9 @@
 //! What a failed or unfinished attempt leaves in a host's record: its orders, and a pause for each CA.
 
+use std::time::Duration;
+
+use graticule_node_base::backoff::Backoff;
+
 use crate::cause::{Cause, ErrorCode};
 use crate::hosts::Host;
 use crate::record::{Hold, KeptOrder, Record};
@@ -98,8 +102,7 @@ impl Record {
             progress.challenge = progress.challenge.other();
         }
         // Often only one of the two ports is open, so the second attempt follows at once.
-        let backoff =
-            progress.failures.checked_sub(2).map_or(0, |doublings| BACKOFF_MIN_S << doublings.min(10));
+        let backoff = progress.failures.checked_sub(2).map_or(0, |earlier| BACKOFF.delay(earlier).as_secs());
         let holds = &mut progress.attempts.holds;
         holds.retain(|_, hold| now < hold.until);
         for Setback { directory, failure, cause, message } in setbacks {
@@ -156,7 +159,7 @@ impl Record {
 }
 
 const DAY_S: u64 = 86_400;
-const BACKOFF_MIN_S: u64 = 120;
+const BACKOFF: Backoff = Backoff::new(Duration::from_mins(2), Duration::from_hours(24));
 const UNAVAILABLE_PAUSE_S: u64 = 30;
 /// A new account ends this pause.
 const NO_ACCOUNT_PAUSE_S: u64 = 3_600;

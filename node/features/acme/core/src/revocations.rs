@@ -1,5 +1,9 @@
 //! The replaced certificates of a host that are still to be revoked.
 
+use std::time::Duration;
+
+use graticule_node_base::backoff::Backoff;
+
 use crate::cause::Trouble;
 use crate::record::{Certificate, Record, Request, Revocations};
 
@@ -54,7 +58,7 @@ impl Record {
             *revocations = Revocations::default();
         } else {
             revocations.failed.rotate_left(1);
-            let backoff = (PAUSE_MIN_S << revocations.failures.min(10)).min(PAUSE_MAX_S);
+            let backoff = BACKOFF.delay(revocations.failures).as_secs();
             revocations.next_attempt = now + backoff.max(retry_after_s);
             revocations.failures = revocations.failures.saturating_add(1);
         }
@@ -77,7 +81,6 @@ impl Record {
 
 /// The time in which the new certificate reaches all nodes.
 const SPREAD_S: u64 = 5;
-const PAUSE_MIN_S: u64 = 30;
-const PAUSE_MAX_S: u64 = 3_600;
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_hours(1));
 const FAILED_MAX: usize = 16;
 const END_OF_LEAF: &str = "-----END CERTIFICATE-----";

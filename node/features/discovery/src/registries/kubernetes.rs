@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_base::backoff::Backoff;
 use graticule_node_base::shares::Lane;
-use graticule_node_discovery_core::Backoff;
 use graticule_node_discovery_core::registries::kubernetes::{
     Event, EventLines, Mirror, Slices, list_target, watch_target,
 };
@@ -20,7 +20,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::client::{Client, QUERY_TIMEOUT, QueryError, WATCH_GRACE, read_body};
-use crate::context::{Discovery, NAMESPACES_MAX};
+use crate::context::{BACKOFF, Discovery, NAMESPACES_MAX};
 
 /// A running watch, which ends when this is dropped.
 pub(crate) struct Watch {
@@ -63,7 +63,7 @@ impl Scope {
             self.fail(&format!("a node watches at most {NAMESPACES_MAX} namespaces; set `discovery.kubernetes.all_namespaces`"));
         }
         let _watching = self.discovery.namespace_watches.acquire().await;
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             // Every error leads to a new list: a restored API server accepts a version from its future, and sends nothing.
             let Err(error) = Box::pin(self.list_and_watch(client, &mut backoff)).await;
@@ -133,7 +133,7 @@ impl Scope {
                     consume_budget().await;
                 }
             }
-            *backoff = Backoff::default();
+            backoff.reset();
             if self.update(|mirror| mirror.set_error(None)) {
                 tracing::info!(namespace = self.namespace.as_deref(), "watching endpoint slices again");
             }
