@@ -8,10 +8,12 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_policy::policy::{Feed, FeedError, FeedName, NetworkList, parse_feed};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_state::{FeedStatus, FeedStatuses, NodeState};
+use rand::Rng;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
@@ -112,7 +114,8 @@ impl Feeds {
         // Providers ban addresses that fetch too often, so a restart causes no early fetch.
         let mut pause =
             origin.map_or(Duration::ZERO, |origin| origin.time_left(&feed, self.world.clock.wall_s()));
-        let mut retry_pause = RETRY_PAUSE_MIN;
+        // Jitter can halve a delay, and a lasting failure must not cause more fetches than success.
+        let mut backoff = Backoff::new(RETRY_PAUSE_MIN, feed.refresh.saturating_mul(2));
         let mut entity_tag = None;
         loop {
             sleep(pause).await;
@@ -120,11 +123,11 @@ impl Feeds {
                 self.refresh(&feed, &dialer, &mut entity_tag).await.err().map(|error| error.to_string());
             if let Some(error) = &error {
                 tracing::warn!(feed = %feed.name, url = %feed.url, %error, "cannot refresh a feed");
-                pause = retry_pause.min(feed.refresh);
-                retry_pause = pause.saturating_mul(2);
+                let random = self.world.random.generator().next_u32();
+                pause = jitter(backoff.next_delay(), random).min(feed.refresh);
             } else {
                 pause = feed.refresh;
-                retry_pause = RETRY_PAUSE_MIN;
+                backoff.reset();
             }
             self.change_status(&feed.name, |status| status.error = error);
         }
@@ -223,5 +226,5 @@ impl Feeds {
     }
 }
 
-/// The pause after a first failure. It doubles with each further one, up to the feed's `refresh`.
+/// The longest pause after a first failure. It doubles with each further one, up to the feed's `refresh`.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);

@@ -13,6 +13,7 @@ use graticule_node_routing::pool::Payer;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::turn_queue::{Turn, TurnQueue};
 use graticule_node_state::{Issuer, IssuerTable, NodeState};
+use rand::Rng;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -117,15 +118,14 @@ impl Fetcher {
             let turn = self.turn(&mut payer, last_error.is_some()).await;
             let keys = self.fetch(&source, &mut last_error).await;
             drop(turn);
-            if let Some(keys) = &keys {
-                log_unusable_keys(&source, state.keys().map(|before| &**before), keys);
-            }
-            let has_failed = keys.is_none();
-            state.end_fetch(&missing_keys, keys, clock.now());
-            if !has_failed {
+            if let Some(keys) = keys {
+                log_unusable_keys(&source, state.keys().map(|before| &**before), &keys);
+                state.end_fetch(&missing_keys, keys, clock.now());
                 // Requests have gone on naming the keys that this fetch was about.
                 let requested = std::mem::take(&mut missing_keys);
                 missing_keys.extend(issuer.take_missing().filter(|id| !requested.contains(id)));
+            } else {
+                state.fail_fetch(self.dialer.world().random.generator().next_u32(), clock.now());
             }
             issuers.publish(&issuer, &state);
         }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName, View};
 use graticule_node_acme_core::{Agreement, Host, Job, Leaders, Surroundings, regional_leaders, stable_hash};
+use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_runtime::task::{self, Task};
+use rand::Rng;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::copying::{Copier, Sources};
@@ -192,12 +194,17 @@ fn accounts_of_leaders(acme: &Acme, state: &State) -> Vec<(String, RegionName)> 
 
 /// Finds out whether a CA is reachable.
 pub(super) async fn offer(orderer: &Orderer) {
-    let mut pause = STEP_INTERVAL;
+    let mut backoff = PROBE_BACKOFF;
     loop {
+        let mut pause = STEP_INTERVAL;
         if orderer.needs_probe.take() || !orderer.reaches_authority.get() {
             let problem = Box::pin(orderer.probe()).await.err();
             orderer.reaches_authority.set(problem.is_none());
-            pause = if problem.is_some() { (pause * 2).min(PROBE_INTERVAL_MAX) } else { STEP_INTERVAL };
+            if problem.is_some() {
+                pause = jitter(backoff.next_delay(), orderer.acme.world.random.generator().next_u32());
+            } else {
+                backoff.reset();
+            }
             let noting = orderer.acme.with(move |state, _| {
                 if let (Some(trouble), None) = (&problem, &state.problem) {
                     tracing::warn!(error = trouble.message, "cannot reach a certificate authority; retrying");
@@ -216,4 +223,4 @@ const STEP_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const HANDOVER_TIME: Duration = Duration::from_secs(3);
 /// How long a node waits for the certificates of its peers before it orders without them.
 const ISOLATION_TIMEOUT: Duration = Duration::from_mins(5);
-const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
+const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1_400), Duration::from_secs(30));

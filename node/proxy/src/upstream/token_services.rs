@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::BodyError;
+use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_models::credentials::{Exchange, Recipe, Renewal, RenewalError, Secret, TokenRequest};
 use graticule_node_policy::policy::{BackendAuthorities, BackendTls, Protocol};
@@ -14,6 +15,7 @@ use graticule_node_runtime::world::{Net, Stream, World};
 use graticule_node_state::NodeState;
 use graticule_node_tls::http_client::{self, connect_to_any};
 use http::{Request, StatusCode};
+use rand::Rng;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -167,8 +169,9 @@ impl Renewer {
             if renewal.fail(&error) {
                 tracing::warn!(file = %renewal.file, %error, "cannot renew the token for a provider; retrying");
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(if error.is_rejection() { REJECTED_PAUSE_MAX } else { OUTAGE_PAUSE_MAX });
+            sleep(jitter(pause, self.services.world.random.generator().next_u32())).await;
+            let pause_max = if error.is_rejection() { REJECTED_PAUSE_MAX } else { OUTAGE_PAUSE_MAX };
+            pause = Backoff::new(PAUSE_MIN, pause_max).after(Some(pause));
         }
     }
 

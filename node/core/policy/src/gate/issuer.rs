@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_shared::Moment;
 use serde::Deserialize;
@@ -22,8 +23,7 @@ pub struct IssuerState {
     is_fetching: bool,
     /// When the next fetch is due if no token asks for one.
     due: Moment,
-    /// The pause after the next failure.
-    backoff: Duration,
+    backoff: Backoff,
     /// When a key that has not been asked for may cause the next fetch.
     new_key_from: Moment,
     /// When an absent key may cause the next fetch. It has its own limit, so that a client which repeats a
@@ -57,7 +57,7 @@ impl IssuerState {
             absent: Arc::default(),
             is_fetching: true,
             due: now,
-            backoff: BACKOFF_MIN,
+            backoff: BACKOFF,
             new_key_from: now,
             absent_key_from: now,
             replacement_from: now,
@@ -88,7 +88,7 @@ impl IssuerState {
 
     /// Returns whether the last fetch has failed.
     pub fn is_failing(&self) -> bool {
-        self.backoff > BACKOFF_MIN
+        !self.backoff.is_reset()
     }
 
     /// Returns whether a wrong signature may cause a fetch now.
@@ -124,20 +124,22 @@ impl IssuerState {
         self.absent_key_from = now + ABSENT_KEY_INTERVAL_MIN;
     }
 
-    /// Records the result of a fetch, before whose beginning tokens had asked for the keys `key_ids`.
-    pub fn end_fetch(&mut self, key_ids: &[KeyId], keys: Option<KeySet>, now: Moment) {
+    /// Records that a fetch has failed. `random` keeps the nodes from retrying all at once.
+    pub fn fail_fetch(&mut self, random: u32, now: Moment) {
         self.is_fetching = false;
-        let Some(keys) = keys else {
-            (self.due, self.backoff) = (now + self.backoff, (self.backoff * 2).min(BACKOFF_MAX));
-            self.keys.take_if(|_| now.since(self.fetched) >= KEYS_AGE_MAX);
-            return;
-        };
+        self.due = now + jitter(self.backoff.next_delay(), random);
+        self.keys.take_if(|_| now.since(self.fetched) >= KEYS_AGE_MAX);
+    }
+
+    /// Records the result of a fetch, before whose beginning tokens had asked for the keys `key_ids`.
+    pub fn end_fetch(&mut self, key_ids: &[KeyId], keys: KeySet, now: Moment) {
+        self.is_fetching = false;
         let earlier = self.absent.iter().filter(|id| !key_ids.contains(id)).chain(key_ids).copied();
         let withdrawn = self.keys.iter().flat_map(|before| before.ids());
         let absent: Vec<_> = earlier.chain(withdrawn).filter(|id| !keys.has_key(*id)).collect();
         self.absent = absent[absent.len().saturating_sub(ABSENT_KEYS_MAX)..].into();
         (self.keys, self.fetched) = (Some(Arc::new(keys)), now);
-        (self.due, self.backoff) = (now + REFRESH_INTERVAL, BACKOFF_MIN);
+        (self.due, self.backoff) = (now + REFRESH_INTERVAL, BACKOFF);
     }
 }
 
@@ -170,8 +172,7 @@ pub fn key_set_url(issuer: &str, discovery: &[u8]) -> Result<IssuerUrl, String> 
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_mins(10);
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_mins(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 const NEW_KEY_INTERVAL_MIN: Duration = Duration::from_secs(30);
 const ABSENT_KEY_INTERVAL_MIN: Duration = Duration::from_mins(1);
 /// How long keys are trusted while they cannot be fetched.

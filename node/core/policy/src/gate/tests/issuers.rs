@@ -14,7 +14,10 @@ fn at(seconds: u64) -> Moment {
 fn fetch(state: &mut IssuerState, key_ids: &[KeyId], signer: Option<u8>) -> u64 {
     let now = state.next_fetch(key_ids);
     state.begin_fetch(key_ids, now);
-    state.end_fetch(key_ids, signer.map(|seed| Signer(seed).key_set()), now);
+    match signer {
+        Some(seed) => state.end_fetch(key_ids, Signer(seed).key_set(), now),
+        None => state.fail_fetch(u32::MAX, now),
+    }
     now.as_micros() / 1_000_000
 }
 
@@ -71,7 +74,7 @@ fn retired_key_does_not_delay_a_rotation_and_can_return() {
 fn set_without_a_usable_key_withdraws_the_last_one() {
     let mut state = IssuerState::new(at(0));
     fetch(&mut state, &[], Some(1));
-    state.end_fetch(&[], KeySet::parse(br#"{"keys": []}"#).ok(), at(1));
+    state.end_fetch(&[], KeySet::parse(br#"{"keys": []}"#).unwrap(), at(1));
     assert_eq!(state.missing_key(WantedKey::Named(KeyId::of("1")), at(1)), MissingKeyOutcome::Absent);
     assert!(state.keys().unwrap().is_empty() && !state.is_failing());
 }
@@ -124,4 +127,14 @@ fn discovery_must_name_the_issuer_and_https() {
     {
         assert!(found(ISSUER, keys).is_err(), "{keys}");
     }
+}
+
+#[test]
+fn nodes_that_fail_together_retry_at_different_times() {
+    let delays_ms = [0, u32::MAX].map(|random| {
+        let mut state = IssuerState::new(at(0));
+        state.fail_fetch(random, at(0));
+        state.next_fetch(&[]).since(at(0)).as_millis()
+    });
+    assert_eq!(delays_ms, [500, 1_000]);
 }
