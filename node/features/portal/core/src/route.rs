@@ -175,20 +175,6 @@ impl Route {
         fixed.to_owned()
     }
 
-    /// Returns whether only somebody who is signed in may use it.
-    pub fn needs_session(&self) -> bool {
-        !matches!(
-            self,
-            Self::Asset(_)
-                | Self::Logo
-                | Self::SignIn
-                | Self::SignInStart
-                | Self::SignInCallback
-                | Self::SignInLink
-                | Self::SignedOut
-        )
-    }
-
     /// Returns whether only admins may use it.
     pub fn needs_admin(&self) -> bool {
         matches!(
