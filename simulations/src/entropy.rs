@@ -47,6 +47,7 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
     let prototype = prototype()?;
     // SAFETY: the prototype is never used or dropped, so what it owns stays valid. The copy is not dropped
     // either, and `build` changes only the generator, which is stored inline; it clones all else.
+    // That depends on the version of tokio, which Cargo.toml therefore pins.
     let mut copy = ManuallyDrop::new(unsafe { std::ptr::read(prototype) });
     copy.build()
 }
