@@ -1,23 +1,18 @@
 //! Rows of CSV (RFC 4180) in which no text is a formula for a spreadsheet.
 
+use graticule_node_base::csv::guard_formulas;
+
 /// Returns a row with its line end. Empty texts are empty fields.
-///
-/// A text that a spreadsheet could evaluate gets a leading apostrophe; quotes alone do not prevent that. So does a
-/// text that begins with an apostrophe, so that removing one leading apostrophe always restores the text.
 pub(super) fn row(texts: &[&str]) -> String {
     let fields: Vec<_> = texts.iter().copied().map(field).collect();
     fields.join(",") + LINE_END
 }
 
 fn field(text: &str) -> String {
-    // Some spreadsheets skip white space before a formula.
-    let is_marked = text.starts_with(|first: char| first.is_whitespace() || MARKED.contains(&first));
-    let mark = if is_marked { "'" } else { "" };
-    if text.contains([',', '"', '\r', '\n']) {
-        format!("\"{mark}{}\"", text.replace('"', "\"\""))
-    } else {
-        format!("{mark}{text}")
-    }
+    // With this mark, removing one leading apostrophe always restores the beginning of a text.
+    let is_marked = text.starts_with(|first: char| first.is_whitespace() || matches!(first, '\'' | '"'));
+    let text = guard_formulas(&[if is_marked { "'" } else { "" }, text].concat());
+    if text.contains([',', '"', '\r', '\n']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
 }
 
 /// Splits a row without its line end into fields as they are written, with their quotes and apostrophes.
@@ -30,8 +25,6 @@ pub(super) fn fields(row: &str) -> impl Iterator<Item = &str> {
 }
 
 pub(super) const LINE_END: &str = "\r\n";
-/// The apostrophe, the characters that begin a formula, and their full-width forms.
-const MARKED: [char; 9] = ['\'', '=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
 
 #[cfg(test)]
 mod tests {
@@ -42,6 +35,7 @@ mod tests {
         for text in ["=1+1", "+1", "-2-3", "-a1", "@a1", "\t=1", " =1", "\u{ff1d}1", "'a"] {
             assert_eq!(row(&[text, text]), format!("'{text},'{text}\r\n"));
         }
+        assert_eq!(row(&["a;=1", "a;b"]), "a;'=1,a;b\r\n");
         assert_eq!(row(&["\r=1", "=sum(1,2)"]), "\"'\r=1\",\"'=sum(1,2)\"\r\n");
     }
 

@@ -5,6 +5,7 @@ pub mod cache_outcome;
 pub mod calendar;
 pub mod client_key;
 pub mod cost;
+pub mod csv;
 pub mod envelope;
 pub mod model;
 pub mod network_set;

@@ -1,6 +1,7 @@
 //! Usage as CSV (RFC 4180), in which no text can become a formula of a spreadsheet.
 
 use graticule_node_api::tenants::UsageRow;
+use graticule_node_base::csv::guard_formulas;
 
 use crate::view::Names;
 
@@ -25,24 +26,9 @@ pub fn usage(rows: &[UsageRow], names: &Names) -> String {
     csv
 }
 
-/// Quotes a text, and puts an apostrophe before whatever could begin a formula.
-///
-/// In many locales, spreadsheets split lines at `;` and disregard these quotes, so a cell can also begin there.
+/// Quotes a text, on one line.
 fn cell(text: &str) -> String {
-    let mut cell = String::from('"');
-    let mut is_at_start = true;
-    for found in text.chars().map(|found| if found.is_control() { ' ' } else { found }) {
-        if is_at_start && matches!(found, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
-            cell.push('\'');
-        }
-        if found == '"' {
-            cell.push('"');
-        }
-        cell.push(found);
-        is_at_start = found == ';' || (is_at_start && (found.is_whitespace() || found == '"'));
-    }
-    cell.push('"');
-    cell
+    format!("\"{}\"", guard_formulas(&text.replace(char::is_control, " ")).replace('"', "\"\""))
 }
 
 /// Without the byte order mark, Excel does not read the file as UTF-8.
