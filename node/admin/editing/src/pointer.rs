@@ -3,6 +3,7 @@
 use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value, parse};
+use jsonptr::Token;
 
 /// Returns a function that gives the pointer for a diagnostic about the TOML document `text`. For a missing key,
 /// that is where the key belongs.
@@ -32,7 +33,7 @@ fn find(node: &Node, location: Location) -> Option<String> {
 
 /// Returns the pointer to a member of the object at `pointer`.
 pub(crate) fn child(pointer: &str, key: &str) -> String {
-    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
+    format!("{pointer}/{}", Token::new(key).encoded())
 }
 
 #[cfg(test)]

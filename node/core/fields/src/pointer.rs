@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use jsonptr::Token;
+
 /// The values that a rule selects. The empty pointer selects the whole text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pointer {
@@ -63,11 +65,10 @@ impl Segment {
             "" => Err(PointerError::EmptySegment),
             "*" => Ok(Self::Any),
             _ if text.contains('*') => Err(PointerError::PartialWildcard),
-            _ if text.split('~').skip(1).any(|rest| !rest.starts_with(['0', '1'])) => {
-                Err(PointerError::Escape)
-            }
+            // The library would accept `~~0`.
+            _ if text.contains("~~") => Err(PointerError::Escape),
             _ => Ok(Self::Named {
-                name: text.replace("~1", "/").replace("~0", "~").into(),
+                name: Token::from_encoded(text).map_err(|_| PointerError::Escape)?.decoded().into(),
                 index: text.parse().ok().filter(|index: &u32| index.to_string() == text),
             }),
         }

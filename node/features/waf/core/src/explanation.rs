@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use graticule_node_base::waf_outcome::RuleMatch;
 use graticule_node_policy::policy::{FieldKind, WafField};
+use jsonptr::Token;
 
 use crate::RequestCopy;
 use crate::protocol::Report;
@@ -80,9 +81,11 @@ fn json_field(name: &str, fields: &BTreeSet<WafField>) -> Option<WafField> {
         .collect();
     let dotted = format!(".{}.", steps.join("."));
     let is_match = |pointer: &str| {
-        let own = format!("{}.", pointer.replace('/', ".").replace("~1", "/").replace("~0", "~"));
+        let escaped = pointer.replace('/', ".") + ".";
+        let Ok(token) = Token::from_encoded(&escaped) else { return false };
+        let own = token.decoded();
         // Deeper values are named by the container that a pointer can reach.
-        own == dotted || dotted.starts_with(&own) && pointer.matches('/').count() == WafField::LEVELS_MAX
+        own == dotted || dotted.starts_with(&*own) && pointer.matches('/').count() == WafField::LEVELS_MAX
     };
     fields.iter().find(|field| field.kind == FieldKind::Json && is_match(&field.name)).cloned()
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use graticule_node_policy::policy::WafField;
+use jsonptr::Token;
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -157,7 +158,10 @@ impl<'t> Visitor<'t> for Members {
         while members.len() < MEMBERS_MAX
             && let Some((key, value)) = object.next_entry::<String, _>()?
         {
-            members.push((key.replace('~', "~0").replace('/', "~1"), value));
+            members.push((
+                if key.contains(['~', '/']) { Token::new(key).encoded().to_owned() } else { key },
+                value,
+            ));
         }
         Ok(members)
     }
