@@ -13,11 +13,10 @@ use graticule_node_policy::policy::{Feed, FeedError, FeedName, NetworkList, pars
 use graticule_node_runtime::task::{self, Background, Task, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_state::{FeedStatus, FeedStatuses, NodeState};
+use graticule_node_tls::http_client::HttpClient;
 use rand::Rng;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
-
-use crate::issuers::Dialer;
 
 mod fetch;
 mod saved;
@@ -79,8 +78,8 @@ impl Feeds {
     }
 
     /// Runs one task for each feed of the active fleet document.
-    pub async fn run(self, dialer: Dialer) {
-        let (feeds, dialer) = (Rc::new(self), Rc::new(dialer));
+    pub async fn run(self, http_client: HttpClient) {
+        let (feeds, http_client) = (Rc::new(self), Rc::new(http_client));
         let mut published = feeds.shared.published();
         let mut tasks = BTreeMap::<FeedName, (Feed, Task)>::new();
         loop {
@@ -94,7 +93,7 @@ impl Feeds {
             }
             for feed in declared {
                 tasks.entry(feed.name.clone()).or_insert_with(|| {
-                    let following = Rc::clone(&feeds).follow(feed.clone(), Rc::clone(&dialer));
+                    let following = Rc::clone(&feeds).follow(feed.clone(), Rc::clone(&http_client));
                     (feed.clone(), task::spawn("feed", Box::pin(following)))
                 });
             }
@@ -103,7 +102,7 @@ impl Feeds {
     }
 
     /// Fetches one feed whenever that is due.
-    async fn follow(self: Rc<Self>, feed: Feed, dialer: Rc<Dialer>) {
+    async fn follow(self: Rc<Self>, feed: Feed, http_client: Rc<HttpClient>) {
         // Its `except` may be new. The list of an earlier URL stays until this one has sent a good one.
         let known = self.shared.snapshot().feeds.get(&feed.name).cloned();
         match known {
@@ -120,7 +119,7 @@ impl Feeds {
         loop {
             sleep(pause).await;
             let error =
-                self.refresh(&feed, &dialer, &mut entity_tag).await.err().map(|error| error.to_string());
+                self.refresh(&feed, &http_client, &mut entity_tag).await.err().map(|error| error.to_string());
             if let Some(error) = &error {
                 tracing::warn!(feed = %feed.name, url = %feed.url, %error, "cannot refresh a feed");
                 let random = self.world.random.generator().next_u32();
@@ -136,11 +135,12 @@ impl Feeds {
     async fn refresh(
         &self,
         feed: &Feed,
-        dialer: &Dialer,
+        http_client: &HttpClient,
         entity_tag: &mut Option<http::HeaderValue>,
     ) -> Result<(), RefreshError> {
         let authorities = self.authorities(feed).await?;
-        let download = fetch::get(dialer, &feed.url, &authorities, entity_tag.as_ref()).await?;
+        let download =
+            fetch::get(&self.world, http_client, &feed.url, &authorities, entity_tag.as_ref()).await?;
         let origin = Origin::new(feed, self.world.clock.wall_s());
         let Some(Download { chunks, entity_tag: new_tag }) = download else {
             self.record(feed, origin).await;

@@ -12,27 +12,27 @@ use graticule_node_policy::policy::{KeyId, KeySet, KeySource, Policy, SkippedKey
 use graticule_node_routing::pool::Payer;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::turn_queue::{Turn, TurnQueue};
+use graticule_node_runtime::world::World;
 use graticule_node_state::{Issuer, IssuerTable, NodeState};
+use graticule_node_tls::http_client::HttpClient;
 use rand::Rng;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-mod dial;
 mod fetch;
-
-pub use dial::Dialer;
 
 /// What the tasks of all issuers share.
 struct Fetcher {
     shared: Arc<NodeState>,
-    dialer: Dialer,
+    world: World,
+    http_client: HttpClient,
     fetches: TurnQueue<Payer>,
 }
 
 /// Runs one task for each source of keys in the active policy.
-pub async fn run(shared: Arc<NodeState>, dialer: Dialer) {
+pub async fn run(shared: Arc<NodeState>, world: World, http_client: HttpClient) {
     let mut published = shared.published();
-    let fetcher = Rc::new(Fetcher { shared, dialer, fetches: TurnQueue::new(FETCHES) });
+    let fetcher = Rc::new(Fetcher { shared, world, http_client, fetches: TurnQueue::new(FETCHES) });
     let mut followed = Weak::new();
     let mut tasks = BTreeMap::new();
     loop {
@@ -72,7 +72,7 @@ impl Fetcher {
             let (issuer, refresher) =
                 known.get(source).cloned().zip(before.remove(source)).unwrap_or_else(|| {
                     has_new = true;
-                    let issuer = Arc::new(Issuer::new(self.dialer.world().clock.now()));
+                    let issuer = Arc::new(Issuer::new(self.world.clock.now()));
                     let (payer, payers) = watch::channel(payer.clone());
                     let refresh = Rc::clone(self).refresh(Arc::clone(source), Arc::clone(&issuer), payers);
                     (issuer, Refresher { _task: task::spawn("issuer keys", refresh), payer })
@@ -96,7 +96,7 @@ impl Fetcher {
         issuer: Arc<Issuer>,
         mut payer: watch::Receiver<Payer>,
     ) {
-        let clock = &self.dialer.world().clock;
+        let clock = &self.world.clock;
         let issuers = &self.shared.issuers;
         let mut state = IssuerState::clone(&issuer.state());
         let mut missing_keys = Vec::new();
@@ -125,7 +125,7 @@ impl Fetcher {
                 let requested = std::mem::take(&mut missing_keys);
                 missing_keys.extend(issuer.take_missing().filter(|id| !requested.contains(id)));
             } else {
-                state.fail_fetch(self.dialer.world().random.generator().next_u32(), clock.now());
+                state.fail_fetch(self.world.random.generator().next_u32(), clock.now());
             }
             issuers.publish(&issuer, &state);
         }
@@ -145,7 +145,9 @@ impl Fetcher {
 
     /// Fetches keys, and logs each change of the result.
     async fn fetch(&self, source: &KeySource, last_error: &mut Option<String>) -> Option<KeySet> {
-        let fetched = Box::pin(fetch::keys(&self.dialer, source)).await;
+        let fetched = Box::pin(fetch::keys(&self.world, &self.http_client, source))
+            .await
+            .map_err(|error| error.to_string());
         let issuers = &self.shared.issuers;
         let issuer = source.location.url();
         if fetched.is_ok() { &issuers.successes } else { &issuers.failures }.fetch_add(1, Ordering::Relaxed);

@@ -13,6 +13,7 @@ pub mod outcome;
 pub mod refusal;
 mod region_set;
 pub mod resolved;
+pub mod retry_after;
 mod revocation;
 pub mod shares;
 pub mod signer_key;

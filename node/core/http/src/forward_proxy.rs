@@ -1,4 +1,4 @@
-//! The forward proxy through which keys are fetched, as `HTTPS_PROXY` and `NO_PROXY` describe it.
+//! The forward proxy through which outside servers are reached, as `HTTPS_PROXY` and `NO_PROXY` describe it.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::uri::Authority;
 use ipnet::IpNet;
 
-use crate::url::IssuerUrl;
+use crate::url::HttpUrl;
 
 /// An HTTP proxy that supports `CONNECT`.
 #[derive(Clone)]
@@ -48,8 +48,8 @@ impl ForwardProxy {
         &self.host_and_port
     }
 
-    /// Returns whether `url` is fetched through the proxy. A cleartext URL never is, because it means this machine.
-    pub fn is_used_for(&self, url: &IssuerUrl) -> bool {
+    /// Returns whether `url` is fetched through the proxy. A cleartext URL never is.
+    pub fn is_used_for(&self, url: &HttpUrl) -> bool {
         let host = url.server_name().trim_end_matches('.').to_ascii_lowercase();
         !url.is_cleartext && !self.exceptions.iter().any(|entry| is_excepted(entry, &host, url.port()))
     }
@@ -169,7 +169,7 @@ mod tests {
             ("[::1]:8443", "https://[::1]:8443", false),
         ] {
             let proxy = ForwardProxy::parse("proxy.example", exceptions).unwrap();
-            assert_eq!(proxy.is_used_for(&IssuerUrl::parse(url).unwrap()), is_used, "{exceptions}: {url}");
+            assert_eq!(proxy.is_used_for(&HttpUrl::parse(url).unwrap()), is_used, "{exceptions}: {url}");
         }
     }
 

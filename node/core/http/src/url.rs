@@ -57,7 +57,7 @@ impl HttpUrl {
         self.authority.host().trim_matches(['[', ']'])
     }
 
-    fn scheme(&self) -> &'static str {
+    pub fn scheme(&self) -> &'static str {
         if self.is_cleartext { "http" } else { "https" }
     }
 
@@ -69,11 +69,6 @@ impl HttpUrl {
 }
 
 impl IssuerUrl {
-    /// Returns `None` for a URL without TLS.
-    pub fn secure(url: &HttpUrl) -> Option<Self> {
-        (!url.is_cleartext).then(|| Self(url.clone()))
-    }
-
     pub fn parse(text: &str) -> Option<Self> {
         HttpUrl::parse(text).filter(|url| !url.is_cleartext || url.is_loopback()).map(Self)
     }

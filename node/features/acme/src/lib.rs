@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_acme_core::regional_leaders;
-use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::Mesh;
+use graticule_node_tls::http_client::HttpClient;
 
 mod accounts;
 mod authority;
@@ -52,11 +52,11 @@ pub use uploads::{Saved, UploadError, Uploads, UploadsSetup};
 pub fn run(
     acme: Arc<Acme>,
     mesh: Rc<Mesh>,
-    dialer: Dialer,
+    http_client: HttpClient,
     zone: Box<dyn ChallengeZone>,
 ) -> impl Future<Output = ()> {
     let copier = Rc::new(copying::Copier::new(Arc::clone(&acme), Rc::clone(&mesh)));
-    let orderer = Rc::new(session::Orderer::new(acme, mesh, dialer, zone));
+    let orderer = Rc::new(session::Orderer::new(acme, mesh, http_client, zone));
     async move {
         tokio::join!(
             leadership::run(&orderer, &copier),

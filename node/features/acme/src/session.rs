@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use graticule_node_acme_core::{Agreement, ErrorCode, Failure, Throttle, Trouble};
 use graticule_node_base::backoff::Backoff;
-use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::Mesh;
+use graticule_node_tls::http_client::HttpClient;
 use instant_acme::Error;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::sync::{Mutex, Notify};
@@ -35,7 +35,7 @@ pub(super) struct Orderer {
     pub(super) has_whole_survey: Cell<bool>,
     pub(super) agreement: RefCell<Agreement>,
     pub(super) job_ended: Notify,
-    dialer: Arc<Dialer>,
+    http_client: Arc<HttpClient>,
     /// In the order of the configured CAs.
     cas: Vec<CaState>,
 }
@@ -68,7 +68,12 @@ pub(super) struct Retries {
 }
 
 impl Orderer {
-    pub(super) fn new(acme: Arc<Acme>, mesh: Rc<Mesh>, dialer: Dialer, zone: Box<dyn ChallengeZone>) -> Self {
+    pub(super) fn new(
+        acme: Arc<Acme>,
+        mesh: Rc<Mesh>,
+        http_client: HttpClient,
+        zone: Box<dyn ChallengeZone>,
+    ) -> Self {
         Self {
             cas: acme.authorities.iter().map(|_| CaState::default()).collect(),
             acme,
@@ -82,7 +87,7 @@ impl Orderer {
             has_whole_survey: Cell::new(false),
             agreement: RefCell::default(),
             job_ended: Notify::new(),
-            dialer: Arc::new(dialer),
+            http_client: Arc::new(http_client),
         }
     }
 
@@ -117,7 +122,7 @@ impl Orderer {
             authority,
             ca,
             transport: Transport::new(
-                Arc::clone(&self.dialer),
+                Arc::clone(&self.http_client),
                 Arc::clone(&self.acme.world.clock),
                 authority,
             ),

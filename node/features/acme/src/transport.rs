@@ -5,28 +5,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_base::BodyError;
-use graticule_node_control::issuers::Dialer;
-use graticule_node_http::headers::gateway_mark;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::Clock;
-use graticule_node_tls::http_client::{self, HttpError};
+use graticule_node_tls::http_client::{HttpClient, HttpError, Limits, Server, retry_after};
 use http::{Method, Request, Response, StatusCode, header};
-use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use instant_acme::{BodyWrapper, BytesResponse, Error};
 use rustls::ClientConfig;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 use super::authority::Authority;
 
 /// Sends the requests of one job, one at a time.
 #[derive(Clone)]
 pub(super) struct Transport {
-    dialer: Arc<Dialer>,
+    http_client: Arc<HttpClient>,
     clock: Arc<dyn Clock>,
     tls: Arc<ClientConfig>,
     directory: String,
@@ -52,6 +48,18 @@ pub(super) enum Fault {
     NoDirectory,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("the CA names a URL without `https`")]
+    Url,
+    #[error("{0}; name the roots of a private CA in `ca`")]
+    Untrusted(HttpError),
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error("the response is no ACME directory")]
+    NoDirectory,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Directory {
@@ -62,9 +70,9 @@ pub(super) struct Directory {
 }
 
 impl Transport {
-    pub(super) fn new(dialer: Arc<Dialer>, clock: Arc<dyn Clock>, authority: &Authority) -> Self {
+    pub(super) fn new(http_client: Arc<HttpClient>, clock: Arc<dyn Clock>, authority: &Authority) -> Self {
         Self {
-            dialer,
+            http_client,
             clock,
             tls: Arc::clone(&authority.tls),
             directory: authority.directory.clone(),
@@ -87,16 +95,16 @@ impl Transport {
     async fn send(&self, method: Method, url: &str, body: Bytes) -> Result<Response<Bytes>, Error> {
         let is_directory =
             method == Method::GET && url.trim_end_matches('/') == self.directory.trim_end_matches('/');
-        let exchanging = timeout(REQUEST_TIMEOUT, Box::pin(self.exchange(method, url, body)));
         let failed = |fault| LastResponse { fault, ..LastResponse::default() };
-        let (result, last) = match exchanging.await {
-            Err(_) => (Err("no response in time".into()), failed(Some(Fault::Timeout))),
-            Ok(Err(error)) if matches!(error.downcast_ref(), Some(HttpError::Certificate(_))) => (
-                Err(format!("{error}; name the roots of a private CA in `ca`").into()),
-                failed(Some(Fault::Untrusted)),
-            ),
-            Ok(Err(error)) => (Err(error), failed(None)),
-            Ok(Ok(mut response)) => {
+        let (result, last) = match self.exchange(method, url, body).await {
+            Err(error @ RequestError::Http(HttpError::TimedOut(_))) => {
+                (Err(error), failed(Some(Fault::Timeout)))
+            }
+            Err(RequestError::Http(error @ HttpError::Certificate(_))) => {
+                (Err(RequestError::Untrusted(error)), failed(Some(Fault::Untrusted)))
+            }
+            Err(error) => (Err(error), failed(None)),
+            Ok(mut response) => {
                 adapt(&mut response);
                 // The library panics if the URL for nonces is invalid.
                 let is_valid = |directory: Directory| IssuerUrl::parse(&directory.new_nonce).is_some();
@@ -107,46 +115,39 @@ impl Transport {
                     body: response.body().clone(),
                     fault: is_wrong.then_some(Fault::NoDirectory),
                 };
-                (if is_wrong { Err("the response is no ACME directory".into()) } else { Ok(response) }, last)
+                (if is_wrong { Err(RequestError::NoDirectory) } else { Ok(response) }, last)
             }
         };
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last;
-        result.map_err(Error::Other)
+        result.map_err(|error| Error::Other(error.into()))
     }
 
-    async fn exchange(&self, method: Method, url: &str, body: Bytes) -> Result<Response<Bytes>, BodyError> {
+    async fn exchange(
+        &self,
+        method: Method,
+        url: &str,
+        body: Bytes,
+    ) -> Result<Response<Bytes>, RequestError> {
         let url =
             IssuerUrl::parse(url).filter(|url| !url.is_cleartext || self.directory.starts_with("http:"));
-        let url = url.ok_or("the CA names a URL without `https`")?;
-        let mut stream = self.dialer.connect(&url, None).await?;
-        if !url.is_cleartext {
-            stream = http_client::secure(stream, Arc::clone(&self.tls), url.server_name()).await?;
-        }
-        let mut head = Request::builder()
-            .method(method)
-            .uri(url.target.as_str())
-            .header(header::HOST, url.authority.as_str())
-            .header(gateway_mark::NAME, gateway_mark::VALUE)
-            .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
+        let url = url.ok_or(RequestError::Url)?;
+        let mut head = Request::builder().method(method).uri(url.target.as_str());
         if !body.is_empty() {
             head = head.header(header::CONTENT_TYPE, "application/jose+json");
         }
-        let (parts, body) =
-            http_client::send(stream, head, body).await?.collect(RESPONSE_BYTES_MAX).await?.into_parts();
-        Ok(Response::from_parts(parts, body.to_bytes()))
+        let server = Server { url: &url, tls: Some(&self.tls), networks: None };
+        Ok(self.http_client.fetch(server, head, body, LIMITS).await?)
     }
 
     /// Removes the header, because the library would add it to the machine's clock.
     fn take_retry_after(&self, response: &mut Response<Bytes>) -> Option<u64> {
-        let value = response.headers_mut().remove(header::RETRY_AFTER)?;
-        let text = value.to_str().ok()?.trim();
-        let until =
-            || Some(httpdate::parse_http_date(text).ok()?.duration_since(self.clock.wall()).ok()?.as_secs());
-        Some(text.parse().ok().or_else(until)?.clamp(1, RETRY_AFTER_MAX_S))
+        let delay = retry_after(response.headers(), self.clock.wall());
+        response.headers_mut().remove(header::RETRY_AFTER);
+        Some(delay?.as_secs().clamp(1, RETRY_AFTER_MAX_S))
     }
 }
 
-impl HttpClient for Transport {
+impl instant_acme::HttpClient for Transport {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
@@ -184,6 +185,5 @@ fn adapt(response: &mut Response<Bytes>) {
     }
 }
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+const LIMITS: Limits = Limits { time_max: Duration::from_secs(20), body_bytes_max: 256 << 10 };
 const RETRY_AFTER_MAX_S: u64 = 7 * 24 * 3_600;

@@ -6,14 +6,15 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use graticule_node_base::BodyError;
 use graticule_node_config::config::{NodeConfig, RegistryConfig};
 use graticule_node_discovery_core::ResponseError;
 use graticule_node_http::url::BaseUrl;
 use graticule_node_policy::policy::Registry;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
-use graticule_node_tls::http_client::{self, HttpError, HttpResponse, connect_to_any, tls_config};
+use graticule_node_tls::http_client::{
+    Destinations, HttpClient, HttpError, HttpResponse, ProxyUse, Server, tls_config,
+};
 use graticule_node_tls::identity::parse_listed;
 use http::{HeaderValue, Request, StatusCode, header};
 use tokio::time::error::Elapsed;
@@ -35,7 +36,9 @@ pub(super) enum QueryError {
     #[error("{0}")]
     Settings(String),
     #[error("cannot connect to {0}: {1}")]
-    Connect(String, BodyError),
+    Connect(String, HttpError),
+    #[error("cannot connect to {0}: {1}; check `discovery.{2}.ca`")]
+    Untrusted(String, HttpError, &'static str),
     #[error(transparent)]
     Http(#[from] HttpError),
     #[error(transparent)]
@@ -75,32 +78,26 @@ impl Client<'_> {
     pub(super) async fn get(&self, target: &str) -> Result<HttpResponse, QueryError> {
         let url = self.url()?;
         let mut head = Request::get(format!("{}{target}", url.prefix()))
-            .header(header::HOST, url.authority.as_str())
             // Eureka sends XML by default.
-            .header(header::ACCEPT, "application/json")
-            .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
+            .header(header::ACCEPT, "application/json");
         if let Some((name, value)) = self.credentials()? {
             head = head.header(name, value);
         }
-        let tls = (!url.is_cleartext).then(|| self.authorities()).transpose()?;
-        let connecting = async {
-            let addresses = self.world.names.resolve(&url.host_and_port()).await?;
-            let stream = connect_to_any(&*self.world.net, &addresses).await?;
-            let Some(authorities) = tls else { return Ok(stream) };
-            let name = url.server_name();
-            http_client::secure(stream, tls_config(self.world, &authorities)?, name).await.map_err(|error| {
-                match error {
-                    HttpError::Certificate(_) => {
-                        format!("{error}; check `discovery.{}.ca`", self.registry.label()).into()
-                    }
-                    error => BodyError::from(error),
+        let authorities = (!url.is_cleartext).then(|| self.authorities()).transpose()?;
+        let tls =
+            authorities.map(|listed| tls_config(self.world, &listed)).transpose().map_err(HttpError::from)?;
+        let server = Server { url: &url, tls: tls.as_ref(), networks: None };
+        // A registry is in the network of its backends, which are reached directly too.
+        let http_client = HttpClient::new(self.world.clone(), Destinations::Any, ProxyUse::Never);
+        let connected = timeout(CONNECT_TIMEOUT, Box::pin(http_client.connect(server))).await;
+        let stream =
+            connected.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| match error {
+                HttpError::Certificate(_) => {
+                    QueryError::Untrusted(url.to_string(), error, self.registry.label())
                 }
-            })
-        };
-        let connected =
-            timeout(CONNECT_TIMEOUT, Box::pin(connecting)).await.unwrap_or_else(|_| Err("timed out".into()));
-        let stream = connected.map_err(|error| QueryError::Connect(url.to_string(), error))?;
-        let response = http_client::send(stream, head, Bytes::new()).await?;
+                _ => QueryError::Connect(url.to_string(), error),
+            })?;
+        let response = server.send_on(stream, head, Bytes::new()).await?;
         let status = response.status();
         if status == StatusCode::OK {
             return Ok(response);

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::network_set::NetworkSet;
-use graticule_node_control::issuers::Dialer;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_policy::gate::issuer::discovery_url;
 use graticule_node_policy::policy::{KeyId, KeySet};
 use graticule_node_portal_core::oidc::{Attempt, Claims, Metadata, ProviderError, TokenError, Tokens};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
+use graticule_node_tls::http_client::HttpClient;
 use http::StatusCode;
 use serde_json::{Map, Value};
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ use client::Client;
 /// The providers of all tenants of a node.
 pub(crate) struct Providers {
     world: World,
-    dialer: Dialer,
+    http_client: HttpClient,
     /// Anyone can begin to sign in, which must not cause a request to the provider each time.
     discoveries: RefCell<BTreeMap<Issuer, Discovery>>,
 }
@@ -87,8 +87,8 @@ struct Endpoints {
 }
 
 impl Providers {
-    pub(crate) fn new(world: World, dialer: Dialer) -> Self {
-        Self { world, dialer, discoveries: RefCell::default() }
+    pub(crate) fn new(world: World, http_client: HttpClient) -> Self {
+        Self { world, http_client, discoveries: RefCell::default() }
     }
 
     /// Returns where to send the browser for an attempt.
@@ -112,7 +112,7 @@ impl Providers {
         background: &Background,
     ) -> Result<Identity, SignInError> {
         let endpoints = self.endpoints(issuer).await?;
-        let client = Client::new(&self.world, &self.dialer, issuer)?;
+        let client = Client::new(&self.world, &self.http_client, issuer)?;
         let request = attempt.token_request(&endpoints.metadata, code, secret);
         let body = client.post(&endpoints.token, request).await?;
         let tokens: Tokens = serde_json::from_slice(&body)
@@ -161,7 +161,7 @@ impl Providers {
 
     async fn discover(&self, issuer: &Issuer) -> Result<Endpoints, SignInError> {
         let url = discovery_url(&issuer.name).ok_or(SignInError::Endpoint("issuer"))?;
-        let body = Client::new(&self.world, &self.dialer, issuer)?.get(&url, None).await?;
+        let body = Client::new(&self.world, &self.http_client, issuer)?.get(&url, None).await?;
         let metadata = serde_json::from_slice(&body).map_err(|_| unexpected(&url, "a discovery document"))?;
         Endpoints::check(metadata, &issuer.name, url.is_cleartext)
     }

@@ -1,193 +1,269 @@
-//! Sends the requests that a node or a command makes itself, each on a connection of its own.
-//!
-//! Callers open the connection, because each has its own rules for where it may lead. They also set the deadline.
+//! The client for the requests that a node or a command makes itself, each on a connection of its own.
 
-use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_base::BodyError;
+use graticule_node_base::network_set::NetworkSet;
 use graticule_node_http::forward_proxy::ForwardProxy;
-use graticule_node_runtime::executor::LocalExecutor;
-use graticule_node_runtime::task::{self, Task};
+use graticule_node_http::headers::gateway_mark;
+use graticule_node_http::url::HttpUrl;
+use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
 use graticule_node_runtime::world::{Net, Stream, World};
-use http::{HeaderMap, Response, StatusCode, Version, request};
-use http_body_util::{BodyExt, Collected, Full, LengthLimitError, Limited};
-use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::TokioIo;
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header, request};
+use http_body_util::Collected;
 use rustls::ClientConfig;
-use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::{InvalidDnsNameError, ServerName};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
+use url::Url;
 
-use crate::identity::{CertificateVerifier, Roots, WallClock};
+mod dial;
+mod error;
+mod exchange;
 
-/// Why a request got no complete response.
-#[derive(Debug, thiserror::Error)]
-pub enum HttpError {
-    #[error(transparent)]
-    Connect(io::Error),
-    #[error(transparent)]
-    ServerName(#[from] InvalidDnsNameError),
-    /// The handshake failed because the server's certificate is not trusted.
-    #[error(transparent)]
-    Certificate(io::Error),
-    #[error(transparent)]
-    Handshake(io::Error),
-    #[error(transparent)]
-    InvalidRequest(#[from] http::Error),
-    /// The connection broke, or the server violated HTTP.
-    #[error(transparent)]
-    Exchange(#[from] hyper::Error),
-    #[error(transparent)]
-    BodyTooLong(Box<LengthLimitError>),
-    #[error(transparent)]
-    Body(BodyError),
+pub use dial::connect_through;
+pub use error::{HttpError, ProxyError};
+pub use exchange::{HttpResponse, retry_after, secure, send, tls_config};
+
+/// Reaches servers through a [`World`]. It never repeats a request.
+#[derive(Debug, Clone)]
+pub struct HttpClient {
+    world: World,
+    destinations: Destinations,
+    proxy: Option<ForwardProxy>,
 }
 
-/// The head of a response. Its connection closes when this is dropped.
-#[derive(Debug)]
-pub struct HttpResponse {
-    response: Response<Incoming>,
-    _connection: Task,
+/// Where a client may connect.
+#[derive(Debug, Clone)]
+pub enum Destinations {
+    /// For URLs that only the machine's operator can name.
+    Any,
+    /// For URLs from documents: what the guard permits, and without TLS only this machine.
+    Guarded(Arc<dyn Guard>),
 }
 
-/// Performs a TLS handshake with the server `host`, which is a name or an address.
-pub async fn secure(stream: Stream, config: Arc<ClientConfig>, host: &str) -> Result<Stream, HttpError> {
-    let name = ServerName::try_from(host.to_owned())?;
-    match TlsConnector::from(config).connect(name, stream).await {
-        Ok(stream) => Ok(Box::new(stream)),
-        Err(error) => Err(match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-            Some(rustls::Error::InvalidCertificate(_)) => HttpError::Certificate(error),
-            _ => HttpError::Handshake(error),
-        }),
-    }
+/// A network that refuses some destinations, and can say so in advance.
+pub trait Guard: Net + DestinationCheck {}
+
+impl<T: Net + DestinationCheck> Guard for T {}
+
+/// Whether a client uses a forward proxy.
+#[derive(Debug, Clone, Copy)]
+pub enum ProxyUse {
+    Never,
+    /// For `https` URLs, as `HTTPS_PROXY` and `NO_PROXY` say. If the proxy fails, the request fails.
+    FromEnvironment,
 }
 
-/// Sends a request with the HTTP version of its head. Redirects are not followed.
-pub async fn send(stream: Stream, head: request::Builder, body: Bytes) -> Result<HttpResponse, HttpError> {
-    let request = head.body(Full::new(body))?;
-    let io = TokioIo::new(stream);
-    // An error of the connection also fails the request.
-    if request.version() == Version::HTTP_2 {
-        let (mut sender, connection) = http2::handshake(LocalExecutor, io).await?;
-        let connection = task::spawn("client connection", async move { drop(connection.await) });
-        Ok(HttpResponse { response: sender.send_request(request).await?, _connection: connection })
-    } else {
-        let (mut sender, connection) = http1::handshake(io).await?;
-        let connection = task::spawn("client connection", async move { drop(connection.await) });
-        Ok(HttpResponse { response: sender.send_request(request).await?, _connection: connection })
-    }
+/// The server of a request.
+#[derive(Clone, Copy)]
+pub struct Server<'a> {
+    pub url: &'a HttpUrl,
+    /// The settings for an `https` URL. `None` trusts the public authorities.
+    pub tls: Option<&'a Arc<ClientConfig>>,
+    /// The networks to which the signer of the document with the URL is limited.
+    pub networks: Option<&'a NetworkSet>,
 }
 
-impl HttpResponse {
-    pub fn status(&self) -> StatusCode {
-        self.response.status()
+/// The limits of a request, from the lookup of the name to the end of the response's body.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    pub time_max: Duration,
+    pub body_bytes_max: usize,
+}
+
+impl HttpClient {
+    /// The network of `world` must have no guard, because it names and reaches the operator's proxy.
+    pub fn new(world: World, destinations: Destinations, proxy_use: ProxyUse) -> Self {
+        let proxy = match proxy_use {
+            ProxyUse::Never => None,
+            ProxyUse::FromEnvironment => world.net.forward_proxy().transpose().unwrap_or_else(|error| {
+                tracing::warn!(%error, "ignoring HTTPS_PROXY; connecting directly");
+                None
+            }),
+        };
+        Self { world, destinations, proxy }
     }
 
-    pub fn headers(&self) -> &HeaderMap {
-        self.response.headers()
+    /// Sends a request whose `head` has the path and query, and returns the whole response. Follows no redirect.
+    pub async fn fetch(
+        &self,
+        server: Server<'_>,
+        head: request::Builder,
+        body: Bytes,
+        limits: Limits,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let fetching =
+            async { self.exchange(server, head, body).await?.collect(limits.body_bytes_max).await };
+        Ok(server.within(limits.time_max, Box::pin(fetching)).await?.map(Collected::to_bytes))
     }
 
-    /// Returns the next part of the body; `None` at its end.
-    pub async fn chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
-        Ok(self.response.body_mut().frame().await.transpose()?.and_then(|frame| frame.into_data().ok()))
+    /// Like [`fetch`](Self::fetch), but returns when the head of the response has arrived.
+    pub async fn send(
+        &self,
+        server: Server<'_>,
+        head: request::Builder,
+        body: Bytes,
+        time_max: Duration,
+    ) -> Result<HttpResponse, HttpError> {
+        server.within(time_max, Box::pin(self.exchange(server, head, body))).await
     }
 
-    /// Reads the body and its trailers.
-    pub async fn collect(self, bytes_max: usize) -> Result<Response<Collected<Bytes>>, HttpError> {
-        let (parts, body) = self.response.into_parts();
-        match Limited::new(body, bytes_max).collect().await {
-            Ok(body) => Ok(Response::from_parts(parts, body)),
-            Err(error) => Err(error.downcast().map_or_else(HttpError::Body, HttpError::BodyTooLong)),
+    /// Gets the server's URL. Each server on the way has `time_max`, and gets `headers`, which must have no secret.
+    pub async fn follow_redirects(
+        &self,
+        server: Server<'_>,
+        headers: &HeaderMap,
+        time_max: Duration,
+    ) -> Result<HttpResponse, HttpError> {
+        let mut url = server.url.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let head = Request::get(url.target.as_str());
+            let head = headers.iter().fold(head, |head, (name, value)| head.header(name, value));
+            let response = self.send(Server { url: &url, ..server }, head, Bytes::new(), time_max).await?;
+            let status = response.status();
+            match response.headers().get(header::LOCATION) {
+                Some(location) if status.is_redirection() && status != StatusCode::NOT_MODIFIED => {
+                    url = self.redirected(&url, location).ok_or(HttpError::Redirect)?;
+                }
+                _ => return Ok(response),
+            }
         }
+        Err(HttpError::TooManyRedirects(REDIRECTS_MAX))
     }
-}
 
-/// Connects to the first address that accepts a connection.
-pub async fn connect_to_any(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Stream, BodyError> {
-    let (last, others) = addresses.split_last().ok_or(NO_ADDRESS)?;
-    for address in others.iter().take(OTHER_ADDRESSES_MAX) {
-        if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, net.connect(*address)).await {
+    /// Opens a connection, with TLS if the URL has it. The caller must set a deadline.
+    pub async fn connect(&self, server: Server<'_>) -> Result<Stream, HttpError> {
+        let Some(proxy) = self.proxy_for(server.url) else {
+            return self
+                .connect_directly(server, &mut self.resolve(server.url).await?, dial::ATTEMPT_TIMEOUT)
+                .await;
+        };
+        let target = self.target_for_proxy(server).await?;
+        self.secure(server, connect_through(&self.world, proxy, &target).await?).await
+    }
+
+    /// Like [`connect`](Self::connect) without a proxy, for a caller that keeps the server's addresses. Each but the
+    /// last gets `attempt_timeout`, and the one that accepts moves to the front.
+    pub async fn connect_directly(
+        &self,
+        server: Server<'_>,
+        addresses: &mut Vec<SocketAddr>,
+        attempt_timeout: Duration,
+    ) -> Result<Stream, HttpError> {
+        self.confine(server, addresses)?;
+        let net: &dyn Net = match &self.destinations {
+            Destinations::Any => &*self.world.net,
+            Destinations::Guarded(guard) => &**guard,
+        };
+        self.secure(server, dial::connect_to_any(net, addresses, attempt_timeout).await?).await
+    }
+
+    /// Returns the proxy through which `url` is reached, if any.
+    pub fn proxy_for(&self, url: &HttpUrl) -> Option<&ForwardProxy> {
+        self.proxy.as_ref().filter(|proxy| proxy.is_used_for(url))
+    }
+
+    async fn exchange(
+        &self,
+        server: Server<'_>,
+        head: request::Builder,
+        body: Bytes,
+    ) -> Result<HttpResponse, HttpError> {
+        server.send_on(self.connect(server).await?, head, body).await
+    }
+
+    async fn secure(&self, server: Server<'_>, stream: Stream) -> Result<Stream, HttpError> {
+        if server.url.is_cleartext {
             return Ok(stream);
         }
+        let config = server.tls.cloned().map_or_else(|| tls_config(&self.world, &[]), Ok)?;
+        secure(stream, config, server.url.server_name()).await
     }
-    Ok(net.connect(*last).await?)
-}
 
-/// Opens a tunnel to `HOST:PORT` through a forward proxy, for a TLS handshake. The error names the proxy.
-pub async fn connect_through(world: &World, proxy: &ForwardProxy, server: &str) -> Result<Stream, BodyError> {
-    let tunnel = open_tunnel(world, proxy, server).await;
-    tunnel.map_err(|error| format!("proxy {}: {error}", proxy.host_and_port()).into())
-}
+    async fn resolve(&self, url: &HttpUrl) -> Result<Vec<SocketAddr>, HttpError> {
+        self.world.names.resolve(&url.host_and_port()).await.map_err(HttpError::Resolve)
+    }
 
-async fn open_tunnel(world: &World, proxy: &ForwardProxy, server: &str) -> Result<Stream, BodyError> {
-    let addresses = world.names.resolve(proxy.host_and_port()).await?;
-    let mut stream = connect_to_any(&*world.net, &addresses).await?;
-    stream.write_all(proxy.connect_request(server).as_bytes()).await?;
-    stream.flush().await?;
-    // No data of the tunnel follows the head, because the client begins a TLS handshake.
-    let mut head = Vec::new();
-    loop {
-        if head.len() > TUNNEL_HEAD_BYTES_MAX || stream.read_buf(&mut head).await? == 0 {
-            return Err("its response to CONNECT is incomplete or too long".into());
+    /// Removes the addresses that the server must not have, and returns the first of the others.
+    fn confine(&self, server: Server<'_>, addresses: &mut Vec<SocketAddr>) -> Result<SocketAddr, HttpError> {
+        if self.is_guarded() && server.url.is_cleartext {
+            // DNS may answer for `localhost` too.
+            addresses.retain(|address| address.ip().is_loopback());
         }
-        match ForwardProxy::response_status(&head)? {
-            Some(200..300) => return Ok(stream),
-            Some(status) => return Err(format!("its response to CONNECT has status {status}").into()),
-            None => {}
+        let first = *addresses.first().ok_or(HttpError::NoAddress)?;
+        addresses.retain(|address| server.networks.is_none_or(|networks| networks.contains(address.ip())));
+        addresses.first().copied().ok_or(HttpError::Refused(first, DestinationRefusal::OutsideSignerNetworks))
+    }
+
+    /// Returns the `HOST:PORT` that the proxy is asked for.
+    async fn target_for_proxy(&self, server: Server<'_>) -> Result<String, HttpError> {
+        if server.networks.is_some() || server.url.server_name().parse::<IpAddr>().is_ok() {
+            // The proxy gets an address that was checked, because it might resolve the name to another one.
+            let address = self.confine(server, &mut self.resolve(server.url).await?)?;
+            self.check(address)?;
+            return Ok(address.to_string());
         }
+        // Proxies permit servers by name, and machines behind them often cannot resolve public names.
+        if self.is_guarded()
+            && let Ok(Ok(addresses)) = timeout(OPTIONAL_LOOKUP_TIMEOUT, self.resolve(server.url)).await
+        {
+            addresses.into_iter().try_for_each(|address| self.check(address))?;
+        }
+        Ok(server.url.host_and_port())
+    }
+
+    fn check(&self, address: SocketAddr) -> Result<(), HttpError> {
+        let Destinations::Guarded(guard) = &self.destinations else { return Ok(()) };
+        guard.refusal(address).map_or(Ok(()), |refusal| Err(HttpError::Refused(address, refusal)))
+    }
+
+    /// Returns the target of a redirect, if it is valid and permitted.
+    fn redirected(&self, url: &HttpUrl, location: &HeaderValue) -> Option<HttpUrl> {
+        let base = Url::parse(&format!("{}://{}{}", url.scheme(), url.authority, url.target)).ok()?;
+        let mut next = base.join(location.to_str().ok()?).ok()?;
+        next.set_fragment(None);
+        let next = HttpUrl::parse(next.as_str())?;
+        // A remote server must not direct requests to the cleartext services of this machine.
+        let stays_local = url.is_cleartext && next.is_loopback();
+        (!self.is_guarded() || !next.is_cleartext || stays_local).then_some(next)
+    }
+
+    fn is_guarded(&self) -> bool {
+        matches!(self.destinations, Destinations::Guarded(_))
     }
 }
 
-/// Returns the settings of a client that trusts the `listed` certificates, or the public authorities if there are none.
-pub fn tls_config(world: &World, listed: &[Vec<u8>]) -> Result<Arc<ClientConfig>, rustls::Error> {
-    let roots = if listed.is_empty() { Roots::public() } else { Roots::of_listed(listed) };
-    let clock = WallClock(Arc::clone(&world.clock));
-    let config = ClientConfig::builder_with_details(Arc::new(aws_lc_rs::default_provider()), Arc::new(clock))
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(CertificateVerifier::new(roots)))
-        .with_no_client_auth();
-    Ok(Arc::new(config))
+impl Server<'_> {
+    /// Sends a request on a connection from [`HttpClient::connect`]. The caller must set a deadline.
+    pub async fn send_on(
+        self,
+        stream: Stream,
+        head: request::Builder,
+        body: Bytes,
+    ) -> Result<HttpResponse, HttpError> {
+        let mut head = head.header(header::HOST, self.url.authority.as_str());
+        if let Some(headers) = head.headers_mut() {
+            headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
+            gateway_mark::add(headers);
+        }
+        send(stream, head, body).await
+    }
+
+    async fn within<T>(
+        self,
+        time_max: Duration,
+        request: impl Future<Output = Result<T, HttpError>>,
+    ) -> Result<T, HttpError> {
+        let result = timeout(time_max, request).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        result.inspect_err(|error| tracing::debug!(server = %self.url.authority, %error, "request failed"))
+    }
 }
 
-/// The error for a name that resolves to nothing.
-pub const NO_ADDRESS: &str = "its name has no address";
-/// How long connecting to an address may take if there is another one to try.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const OTHER_ADDRESSES_MAX: usize = 6;
-const TUNNEL_HEAD_BYTES_MAX: usize = 16 << 10;
+pub const USER_AGENT: &str = concat!("graticule/", env!("CARGO_PKG_VERSION"));
+const REDIRECTS_MAX: usize = 5;
+/// Short enough that a request which waits for an issuer's keys does not run out of time.
+const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[cfg(test)]
-mod tests {
-    use http::Request;
-
-    use super::*;
-
-    /// Returns the body of `response`, if it has at most five bytes.
-    async fn body_of(response: &str) -> Result<Bytes, HttpError> {
-        let (client, mut server) = tokio::io::duplex(1_024);
-        let serving = async move {
-            server.read_buf(&mut Vec::new()).await.unwrap();
-            server.write_all(response.as_bytes()).await.unwrap();
-        };
-        let calling =
-            async { send(Box::new(client), Request::get("/"), Bytes::new()).await?.collect(5).await };
-        Ok(tokio::join!(calling, serving).0?.into_body().to_bytes())
-    }
-
-    #[tokio::test(flavor = "local")]
-    async fn only_a_complete_body_within_the_limit_is_returned() {
-        let with = |length, body| format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}");
-        assert_eq!(body_of(&with(5, "hello")).await.unwrap(), "hello");
-        assert!(matches!(body_of(&with(6, "hello!")).await, Err(HttpError::BodyTooLong(_))));
-        assert!(matches!(body_of(&with(5, "hel")).await, Err(HttpError::Body(_))));
-        assert!(matches!(body_of("SSH-2.0-OpenSSH\r\n").await, Err(HttpError::Exchange(_))));
-    }
-}
+mod tests;

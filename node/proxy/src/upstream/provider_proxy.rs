@@ -1,14 +1,13 @@
-//! The forward proxy through which a node calls providers and their token services.
+//! The forward proxy through which a node calls providers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use graticule_node_base::BodyError;
 use graticule_node_http::forward_proxy::ForwardProxy;
-use graticule_node_http::url::IssuerUrl;
+use graticule_node_http::url::HttpUrl;
 use graticule_node_policy::policy::{Backend, BackendHost, Policy, Pool, Provider};
 use graticule_node_runtime::world::{Stream, World};
-use graticule_node_tls::http_client::connect_through;
+use graticule_node_tls::http_client::{HttpError, connect_through};
 
 /// The proxy of `HTTPS_PROXY`.
 #[derive(Debug)]
@@ -26,11 +25,11 @@ impl ProviderProxy {
 
     /// Returns whether connections with TLS to `HOST:PORT` go through it.
     pub(super) fn is_used_for(&self, server: &str) -> bool {
-        IssuerUrl::parse(&format!("https://{server}")).is_some_and(|url| self.proxy.is_used_for(&url))
+        HttpUrl::parse(&format!("https://{server}")).is_some_and(|url| self.proxy.is_used_for(&url))
     }
 
     /// Opens a tunnel to `HOST:PORT`. The caller must set a deadline.
-    pub(super) async fn connect(&self, server: &str) -> Result<Stream, BodyError> {
+    pub(super) async fn connect(&self, server: &str) -> Result<Stream, HttpError> {
         connect_through(&self.unguarded, &self.proxy, server).await
     }
 

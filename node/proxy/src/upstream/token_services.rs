@@ -5,29 +5,28 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use graticule_node_base::BodyError;
 use graticule_node_base::backoff::{Backoff, jitter};
-use graticule_node_http::headers::gateway_mark;
 use graticule_node_models::credentials::{Exchange, Recipe, Renewal, RenewalError, Secret, TokenRequest};
 use graticule_node_policy::policy::{BackendAuthorities, BackendTls, Protocol};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
-use graticule_node_runtime::world::{Net, Stream, World};
+use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
-use graticule_node_tls::http_client::{self, connect_to_any};
-use http::{Request, StatusCode};
+use graticule_node_tls::http_client::{HttpClient, HttpError, Limits, Server};
+use http::{Request, Response};
 use rand::Rng;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Trust;
 
 /// What the renewal of tokens needs.
 #[derive(Debug)]
 pub struct TokenServices {
-    /// Its network refuses what documents must not reach.
     pub world: World,
-    /// The network for a metadata service, which only the operator's own file can name.
-    pub unguarded: Arc<dyn Net>,
+    /// Refuses what documents must not reach.
+    pub http_client: HttpClient,
+    /// Connects directly to a metadata service, which only the operator's own file can name.
+    pub metadata_client: HttpClient,
     pub trust: Trust,
     pub threads: Threads,
 }
@@ -38,6 +37,14 @@ struct Renewer {
     background: Background,
     /// The platform's keys need no permit, so that they never wait for those of tenants.
     tenant_permits: Semaphore,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SendError {
+    #[error("the provider's `ca` is unusable")]
+    Authorities,
+    #[error(transparent)]
+    Http(#[from] HttpError),
 }
 
 struct Issued {
@@ -76,52 +83,23 @@ impl TokenServices {
         exchange: &Exchange,
         request: TokenRequest,
         authorities: &BackendAuthorities,
-    ) -> Result<(StatusCode, bytes::Bytes), BodyError> {
+    ) -> Result<Response<bytes::Bytes>, SendError> {
         let url = &exchange.url;
-        let mut stream = self.connect(exchange).await?;
-        if !url.is_cleartext {
-            let name = url.server_name();
-            let tls =
-                BackendTls { name: name.into(), authorities: authorities.clone(), client_certificate: None };
-            let config = match self.trust.config(&tls, Protocol::Http1) {
-                Some(config) => config,
-                None if *authorities == BackendAuthorities::Public => {
-                    http_client::tls_config(&self.world, &[])?
-                }
-                None => return Err("the provider's `ca` is unusable".into()),
-            };
-            stream = http_client::secure(stream, config, name).await?;
+        let tls = BackendTls {
+            name: url.server_name().into(),
+            authorities: authorities.clone(),
+            client_certificate: None,
+        };
+        let tls = self.trust.config(&tls, Protocol::Http1);
+        if tls.is_none() && !url.is_cleartext && *authorities != BackendAuthorities::Public {
+            return Err(SendError::Authorities);
         }
-        let mut head = Request::builder()
-            .method(request.method)
-            .uri(request.target)
-            .header("host", url.authority.as_str())
-            .header("user-agent", "graticule")
-            .header(gateway_mark::NAME, gateway_mark::VALUE);
-        for (name, value) in request.headers {
-            head = head.header(name, value);
-        }
-        let response = http_client::send(stream, head, request.body.into()).await?;
-        let response = response.collect(RESPONSE_BYTES_MAX).await?;
-        Ok((response.status(), response.into_body().to_bytes()))
-    }
-
-    async fn connect(&self, exchange: &Exchange) -> Result<Stream, BodyError> {
-        let server = exchange.url.host_and_port();
-        let is_cleartext = exchange.url.is_cleartext;
-        if !exchange.is_local()
-            && !is_cleartext
-            && let Some(proxy) = self.trust.proxy_for(&server)
-        {
-            return proxy.connect(&server).await;
-        }
-        let mut addresses = self.world.names.resolve(&server).await?;
-        if exchange.is_local() {
-            return connect_to_any(&*self.unguarded, &addresses).await;
-        }
-        // DNS may answer for `localhost` too.
-        addresses.retain(|address| !is_cleartext || address.ip().is_loopback());
-        connect_to_any(&*self.world.net, &addresses).await
+        let head =
+            Request::builder().method(request.method).uri(request.target).header("user-agent", "graticule");
+        let head = request.headers.into_iter().fold(head, |head, (name, value)| head.header(name, value));
+        let http_client = if exchange.is_local() { &self.metadata_client } else { &self.http_client };
+        let server = Server { url, tls: tls.as_ref(), networks: None };
+        Ok(http_client.fetch(server, head, request.body.into(), LIMITS).await?)
     }
 }
 
@@ -192,12 +170,10 @@ impl Renewer {
             let so_far = progress.clone();
             let request =
                 self.compute(recipe, move |recipe| recipe.exchanges[at].request(&so_far, now)).await?;
-            let sent =
-                timeout(EXCHANGE_TIMEOUT, self.services.send(exchange, request, &recipe.authorities)).await;
-            let (status, body) = sent
-                .unwrap_or_else(|_| Err("it has timed out".into()))
+            let sent = self.services.send(exchange, request, &recipe.authorities).await;
+            let response = sent
                 .map_err(|error| RenewalError::NoResponse(format!("{}: {error}", exchange.url.authority)))?;
-            exchange.read(status, &body, &mut progress, now)?;
+            exchange.read(response.status(), response.body(), &mut progress, now)?;
         }
         let (secret, lifetime) = progress.finish()?;
         Ok(Issued { secret, requested_at, lifetime })
@@ -213,7 +189,7 @@ impl Renewer {
     }
 }
 
-const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+const LIMITS: Limits = Limits { time_max: Duration::from_secs(10), body_bytes_max: RESPONSE_BYTES_MAX };
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// How many renewals for tenants' own keys run at once.
 const TENANT_RENEWALS_MAX: usize = 32;

@@ -2,54 +2,34 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use graticule_node_base::BodyError;
+use graticule_node_http::url::HttpUrl;
 use graticule_node_runtime::world::World;
-use graticule_node_tls::http_client::{self, HttpResponse};
-use http::uri::PathAndQuery;
-use http::{Request, StatusCode, Uri, header};
+use graticule_node_tls::http_client::{Destinations, HttpClient, HttpError, ProxyUse, Server};
+use http::{HeaderMap, StatusCode};
 use tokio::time::timeout;
 
-pub(super) async fn get(url: &str, bytes_max: usize) -> Result<Vec<u8>, BodyError> {
-    timeout(TIME_MAX, follow(url, bytes_max)).await.map_err(|_| "it takes too long")?
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DownloadError {
+    #[error("expected a URL with a host, and without a user")]
+    Url,
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error("the server responds with status {}", .0.as_u16())]
+    Status(StatusCode),
 }
 
-async fn follow(url: &str, bytes_max: usize) -> Result<Vec<u8>, BodyError> {
-    let world = World::system();
-    let mut url: Uri = url.parse()?;
-    for _ in 0..=REDIRECTS_MAX {
-        let response = request(&world, &url).await?;
-        let status = response.status();
-        if status == StatusCode::OK {
-            return Ok(response.collect(bytes_max).await?.into_body().to_bytes().to_vec());
+pub(super) async fn get(url: &str, bytes_max: usize) -> Result<Vec<u8>, DownloadError> {
+    let url = url.split('#').next().and_then(HttpUrl::parse).ok_or(DownloadError::Url)?;
+    let http_client = HttpClient::new(World::system(), Destinations::Any, ProxyUse::FromEnvironment);
+    let downloading = async {
+        let server = Server { url: &url, tls: None, networks: None };
+        let response = http_client.follow_redirects(server, &HeaderMap::new(), TIME_MAX).await?;
+        match response.status() {
+            StatusCode::OK => Ok(response.collect(bytes_max).await?.into_body().to_bytes().to_vec()),
+            status => Err(DownloadError::Status(status)),
         }
-        let location = match response.headers().get(header::LOCATION) {
-            Some(location) if status.is_redirection() => location.to_str()?,
-            _ => return Err(format!("the server responds with status {}", status.as_u16()).into()),
-        };
-        let mut next = location.parse::<Uri>()?.into_parts();
-        next.scheme = next.scheme.or_else(|| url.scheme().cloned());
-        next.authority = next.authority.or_else(|| url.authority().cloned());
-        url = Uri::from_parts(next)?;
-    }
-    Err("there are too many redirects".into())
-}
-
-async fn request(world: &World, url: &Uri) -> Result<HttpResponse, BodyError> {
-    let authority = url.authority().ok_or("the URL has no host")?;
-    let is_secure = url.scheme_str() != Some("http");
-    let port = authority.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-    let addresses = world.names.resolve(&format!("{}:{port}", authority.host())).await?;
-    let mut stream = http_client::connect_to_any(&*world.net, &addresses).await?;
-    if is_secure {
-        let name = authority.host().trim_matches(['[', ']']);
-        stream = http_client::secure(stream, http_client::tls_config(world, &[])?, name).await?;
-    }
-    let head = Request::get(url.path_and_query().map_or("/", PathAndQuery::as_str))
-        .header(header::HOST, authority.as_str())
-        .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
-    Ok(http_client::send(stream, head, Bytes::new()).await?)
+    };
+    timeout(TIME_MAX, downloading).await.map_err(HttpError::from)?
 }
 
 const TIME_MAX: Duration = Duration::from_mins(2);
-const REDIRECTS_MAX: usize = 5;

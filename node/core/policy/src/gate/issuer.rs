@@ -148,27 +148,34 @@ pub fn discovery_url(issuer: &str) -> Option<IssuerUrl> {
     IssuerUrl::parse(&format!("{}/.well-known/openid-configuration", IssuerName::discovery_base(issuer)))
 }
 
-/// Returns the URL of the key set in the discovery document of `issuer`, or what is wrong with the document.
-pub fn key_set_url(issuer: &str, discovery: &[u8]) -> Result<IssuerUrl, String> {
+/// What is wrong with a discovery document.
+#[derive(Debug, thiserror::Error)]
+pub enum DiscoveryError {
+    #[error("the discovery document is not JSON with `issuer` and `jwks_uri`")]
+    Malformed(#[from] serde_json::Error),
+    #[error("the discovery document names the issuer {0:?}; `issuer` must be exactly that")]
+    OtherIssuer(String),
+    #[error("`jwks_uri` of the discovery document is not an https URL")]
+    KeySetUrl,
+}
+
+/// Returns the URL of the key set in the discovery document of `issuer`.
+pub fn key_set_url(issuer: &str, discovery: &[u8]) -> Result<IssuerUrl, DiscoveryError> {
     #[derive(Deserialize)]
     struct Discovery {
         issuer: String,
         jwks_uri: String,
     }
     let found: Discovery =
-        serde_json::from_slice(discovery.strip_prefix("\u{feff}".as_bytes()).unwrap_or(discovery))
-            .map_err(|_| "the discovery document is not JSON with `issuer` and `jwks_uri`".to_owned())?;
+        serde_json::from_slice(discovery.strip_prefix("\u{feff}".as_bytes()).unwrap_or(discovery))?;
     if !IssuerName::is_discovered_as(issuer, &found.issuer) {
-        let named: String = found.issuer.chars().take(200).collect();
-        return Err(format!(
-            "the discovery document names the issuer {named:?}; `issuer` must be exactly that"
-        ));
+        return Err(DiscoveryError::OtherIssuer(found.issuer.chars().take(200).collect()));
     }
     // A remote issuer must not direct requests to the cleartext services of this machine.
     let is_cleartext = discovery_url(issuer).is_some_and(|url| url.is_cleartext);
     IssuerUrl::parse(&found.jwks_uri)
         .filter(|url| is_cleartext || !url.is_cleartext)
-        .ok_or_else(|| "`jwks_uri` of the discovery document is not an https URL".to_owned())
+        .ok_or(DiscoveryError::KeySetUrl)
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_mins(10);

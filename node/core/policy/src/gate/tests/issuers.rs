@@ -121,6 +121,7 @@ fn discovery_must_name_the_issuer_and_https() {
     assert!(
         found("https://login.example/", "https://keys.example/")
             .unwrap_err()
+            .to_string()
             .contains("\"https://login.example/\"")
     );
     for keys in ["http://keys.example/", "https://user@keys.example/", "https://keys.example:99999/", "/keys"]
