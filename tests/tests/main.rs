@@ -23,6 +23,7 @@ mod erasure;
 mod failover;
 mod fairness;
 mod floods;
+mod forward_proxy;
 mod fuzz_seeds;
 mod grpc;
 mod h2spec;
