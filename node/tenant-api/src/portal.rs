@@ -16,6 +16,7 @@ use graticule_node_portal::secrets::keys_of;
 use graticule_node_portal_core::route::Route;
 use graticule_node_portal_core::seal::Sealed;
 use graticule_node_portal_core::session::{Link, LocalPath, Role, User, UserError};
+use jsonptr::Token;
 use serde_json::{Value, json};
 
 use crate::call::{self, Call, random};
@@ -98,9 +99,8 @@ fn read_link(body: Object) -> Result<NewPortalLink, Refusal> {
     for (key, value) in &body {
         let mut sample = json!({ "subject": "", "name": "", "role": "developer" });
         sample[key] = value.clone();
-        serde_json::from_value::<NewPortalLink>(sample).map_err(|error| {
-            bad_body(&format!("/{}", key.replace('~', "~0").replace('/', "~1")), error.to_string())
-        })?;
+        serde_json::from_value::<NewPortalLink>(sample)
+            .map_err(|error| bad_body(&format!("/{}", Token::new(key).encoded()), error.to_string()))?;
     }
     serde_json::from_value(Value::Object(body)).map_err(|error| bad_body("", error.to_string()))
 }

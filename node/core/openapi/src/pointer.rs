@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use jsonptr::Token;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::tree::Json;
@@ -26,12 +27,7 @@ pub fn child(pointer: &str, key: &str) -> String {
 
 /// Appends `key` to a pointer.
 pub fn push(pointer: &mut String, key: &str) {
-    pointer.push('/');
-    if key.contains(['~', '/']) {
-        pointer.push_str(&key.replace('~', "~0").replace('/', "~1"));
-    } else {
-        pointer.push_str(key);
-    }
+    pointer.extend(["/", Token::new(key).encoded()]);
 }
 
 /// Returns the value at `pointer` in `root`.
@@ -44,8 +40,9 @@ pub fn get<'v>(root: &'v Json, pointer: &str) -> Option<&'v Json> {
 
 /// Returns the unescaped keys of a pointer.
 pub fn keys(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {
-    pointer.split('/').skip(1).map(|key| {
-        if key.contains('~') { key.replace("~1", "/").replace("~0", "~").into() } else { key.into() }
+    pointer.split('/').skip(1).map(|key| match Token::from_encoded(key) {
+        Ok(token) if key.contains('~') => token.decoded().into_owned().into(),
+        _ => key.into(),
     })
 }
 

@@ -64,12 +64,12 @@ impl<'v> Mistakes<'v> {
         }
         let mut mistake =
             Mistake { pointer: part.into(), logged_pointer: part.into(), detail: detail.into() };
-        for segment in within.split('/').skip(1) {
+        for (segment, key) in within.split('/').skip(1).zip(pointer::keys(within)) {
             if mistake.pointer.len() + segment.len() >= POINTER_BYTES_MAX {
                 break;
             }
             let is_position = segment.len() <= POSITION_DIGITS_MAX && segment.parse::<u32>().is_ok();
-            let is_known = self.known_names.contains(&*segment.replace("~1", "/").replace("~0", "~"));
+            let is_known = self.known_names.contains(&*key);
             mistake.pointer.extend(["/", segment]);
             mistake.logged_pointer.extend(["/", if is_position || is_known { segment } else { "*" }]);
         }
