@@ -26,6 +26,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_shared::StreakEvent;
 use graticule_node_state::{DrainControl, NodeState};
 use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::http_client::{Destinations, HttpClient, ProxyUse};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::activate::{self, Activation};
@@ -189,11 +190,10 @@ impl LocalTasks {
         tasks
             .push(task::spawn("firewall", run_firewall(Arc::clone(&shared), world.clone(), self.background)));
         if let Some(feeds) = resources.feeds {
-            let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
-            tasks.push(task::spawn("feeds", Box::pin(feeds.run(dialer))));
+            tasks.push(task::spawn("feeds", Box::pin(feeds.run(net.http_client(&world)))));
         }
-        let dialer = issuers::Dialer::new(world, net.unguarded(), net);
-        tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
+        let http_client = net.http_client(&world);
+        tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), world, http_client)));
         tasks.extend(
             reload::start(resources.files, &publisher, reloads, resources.threads)
                 .map_err(StartError::thread)?,
@@ -262,9 +262,11 @@ fn start_pool_tasks(
 }
 
 fn start_tokens(Resources { world, net, pools, threads, shared, .. }: &Resources) -> Task {
+    let unguarded = World { net: net.unguarded(), ..world.clone() };
     let services = TokenServices {
         world: world.clone(),
-        unguarded: net.unguarded(),
+        http_client: net.http_client(world),
+        metadata_client: HttpClient::new(unguarded, Destinations::Any, ProxyUse::Never),
         trust: pools.trust.clone(),
         threads: *threads,
     };
@@ -319,9 +321,9 @@ fn start_acme(
 ) -> Option<Task> {
     mesh.add_handler(Rc::new(acme::Responder(acme.clone(), Arc::clone(uploads))));
     let acme = acme.clone()?;
-    let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
+    let http_client = net.http_client(world);
     let zone = FleetZone(ChallengePublisher { mesh: Rc::clone(mesh), own, region: identity.own().region });
-    Some(task::spawn("certificates", Box::pin(acme::run(acme, Rc::clone(mesh), dialer, Box::new(zone)))))
+    Some(task::spawn("certificates", Box::pin(acme::run(acme, Rc::clone(mesh), http_client, Box::new(zone)))))
 }
 
 /// Starts the task that maintains the history, if this node takes part in it.

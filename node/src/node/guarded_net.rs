@@ -10,7 +10,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal, DestinationRules};
-use graticule_node_runtime::world::{CloseMode, DatagramSocket, Listener, Net, Stream};
+use graticule_node_runtime::world::{CloseMode, DatagramSocket, Listener, Net, Stream, World};
+use graticule_node_tls::http_client::{Destinations, HttpClient, ProxyUse};
 
 use super::Addresses;
 
@@ -38,6 +39,12 @@ impl GuardedNet {
     /// Returns the network without the rules, for addresses in the node's own configuration.
     pub(super) fn unguarded(&self) -> Arc<dyn Net> {
         Arc::clone(&self.net)
+    }
+
+    /// Returns the client for the URLs that documents name.
+    pub(super) fn http_client(self: &Arc<Self>, world: &World) -> HttpClient {
+        let unguarded = World { net: self.unguarded(), ..world.clone() };
+        HttpClient::new(unguarded, Destinations::Guarded(self.clone()), ProxyUse::FromEnvironment)
     }
 
     fn try_refusal(&self, address: SocketAddr) -> io::Result<Option<DestinationRefusal>> {

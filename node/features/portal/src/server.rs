@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use graticule_node_api::Finding;
-use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peer_calls::{CallRouter, Peers};
 use graticule_node_control::regional::find_tenant;
 use graticule_node_control::service::supervise;
@@ -17,6 +16,7 @@ use graticule_node_portal_core::session::CookieName;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
 use graticule_node_state::{NodeState, PortalRequest, PortalResponse};
+use graticule_node_tls::http_client::HttpClient;
 use http::{Method, header};
 
 use crate::applications::Applications;
@@ -83,9 +83,9 @@ impl PortalServer {
         self.applications.add_calls(router);
     }
 
-    /// Starts to respond to the requests for portals, and to copy names. `dialer` connects to the providers of OIDC.
-    pub fn start(self: &Arc<Self>, dialer: Dialer) -> [Task; 2] {
-        let providers = Rc::new(Providers::new(self.world.clone(), dialer));
+    /// Starts to respond to the requests for portals, and to copy names. `http_client` connects to the providers of OIDC.
+    pub fn start(self: &Arc<Self>, http_client: HttpClient) -> [Task; 2] {
+        let providers = Rc::new(Providers::new(self.world.clone(), http_client));
         [
             supervise("portals", Arc::clone(self), async move |server| serve(server, &providers).await),
             self.applications.start(),

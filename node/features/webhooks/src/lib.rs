@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use graticule_node_config::config::EventType;
-use graticule_node_policy::destination::DestinationCheck;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
 
@@ -34,31 +33,20 @@ pub use reports::WebhookReports;
 pub use secrets::webhook_faults;
 use sender::Sender;
 
-/// Starts to watch tenants and deliver events. `world` may connect anywhere, and `destinations` checks what a forward
-/// proxy is asked for.
-pub fn start(
-    webhooks: Arc<Webhooks>,
-    domains: Arc<dyn DomainSource>,
-    world: World,
-    destinations: Arc<dyn DestinationCheck>,
-) -> Task {
+/// Starts to watch tenants and deliver events. `world` may connect anywhere, because the operator names the URLs.
+pub fn start(webhooks: Arc<Webhooks>, domains: Arc<dyn DomainSource>, world: World) -> Task {
     // After a restart, the turns of the interrupted run would never end.
-    task::spawn("webhooks", Box::pin(run(webhooks, domains, world, destinations)))
+    task::spawn("webhooks", Box::pin(run(webhooks, domains, world)))
 }
 
-async fn run(
-    webhooks: Arc<Webhooks>,
-    domains: Arc<dyn DomainSource>,
-    world: World,
-    destinations: Arc<dyn DestinationCheck>,
-) {
+async fn run(webhooks: Arc<Webhooks>, domains: Arc<dyn DomainSource>, world: World) {
     let Some(config) = webhooks.config() else {
         if let Err(error) = webhooks.erase().await {
             tracing::warn!(%error, "cannot delete the events of former webhooks");
         }
         return std::future::pending().await;
     };
-    let sender = Sender::new(world, destinations, config.timeout);
+    let sender = Sender::new(world, config.timeout);
     let sending = async {
         // Until then, the documents may be outdated and the other nodes unknown.
         drop(webhooks.shared.readiness.joining.subscribe().wait_for(|is_joining| !is_joining).await);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_node_api::WebhookStatus;
+use graticule_node_base::backoff::Backoff;
 use graticule_node_config::config::EventType;
 use graticule_node_policy::policy::Digest;
 
@@ -135,8 +136,8 @@ impl Outbox {
         // A destination that refuses the events of one tenant is not down.
         if self.last_failed.replace(owner.clone()).as_ref() != Some(owner) {
             self.failures = self.failures.saturating_add(1);
-            if let Some(doublings) = self.failures.checked_sub(FAILURES_BEFORE_PAUSE) {
-                self.pause(Duration::from_secs(1 << doublings.min(PAUSE_DOUBLINGS_MAX)), now);
+            if let Some(earlier) = self.failures.checked_sub(FAILURES_BEFORE_PAUSE) {
+                self.pause(BACKOFF.delay(earlier), now);
             }
         }
         self.pause(failure.pause.unwrap_or_default(), now);
@@ -248,8 +249,8 @@ const PENDING_MAX: u64 = 100_000;
 const FAILURES_BEFORE_PAUSE: u32 = 4;
 /// The number of due owners among which one without attempts is sought.
 const UNTRIED_SEARCH_MAX: usize = 10_000;
-/// The pause of a failing destination doubles from 1 s to 32 s.
-const PAUSE_DOUBLINGS_MAX: u32 = 5;
+/// The pauses of a failing destination.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(32));
 
 #[cfg(test)]
 mod tests;

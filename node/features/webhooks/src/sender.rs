@@ -1,25 +1,18 @@
 //! Makes one attempt to deliver an event, and interprets the response.
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use graticule_node_base::BodyError;
 use graticule_node_config::config::WebhookDestination;
-use graticule_node_control::issuers::Dialer;
-use graticule_node_http::url::IssuerUrl;
-use graticule_node_policy::destination::DestinationCheck;
 use graticule_node_runtime::world::World;
-use graticule_node_tls::http_client::{self, HttpResponse, connect_to_any};
+use graticule_node_tls::http_client::{Destinations, HttpClient, HttpError, ProxyUse, Server, retry_after};
 use http::{HeaderMap, Request, StatusCode, header};
-use tokio::time::timeout;
 
 use crate::outbox::Failure;
 use crate::secrets::Credentials;
 
 pub(super) struct Sender {
     pub(super) world: World,
-    /// Connects to destinations with TLS, through the forward proxy if there is one.
-    dialer: Dialer,
+    http_client: HttpClient,
     pub(super) timeout: Duration,
 }
 
@@ -32,56 +25,36 @@ pub(super) struct Message {
 }
 
 impl Sender {
-    pub(super) fn new(world: World, destinations: Arc<dyn DestinationCheck>, timeout: Duration) -> Self {
-        let dialer = Dialer::new(world.clone(), Arc::clone(&world.net), destinations);
-        Self { world, dialer, timeout }
+    pub(super) fn new(world: World, timeout: Duration) -> Self {
+        let http_client = HttpClient::new(world.clone(), Destinations::Any, ProxyUse::FromEnvironment);
+        Self { world, http_client, timeout }
     }
 
     pub(super) async fn send(
         &self,
         destination: &WebhookDestination,
         credentials: &Credentials,
-        message: Message,
+        Message { id, timestamp_s, body }: Message,
         time_max: Duration,
     ) -> Result<(), Failure> {
-        let reason = match timeout(time_max, Box::pin(self.post(destination, credentials, message))).await {
-            Ok(Ok(response)) => return judge(response.status(), response.headers(), self.world.clock.wall()),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no response within {} s", time_max.as_secs()),
-        };
-        Err(Failure { reason, pause: None })
-    }
-
-    async fn post(
-        &self,
-        destination: &WebhookDestination,
-        credentials: &Credentials,
-        Message { id, timestamp_s, body }: Message,
-    ) -> Result<HttpResponse, BodyError> {
         let url = &destination.url;
-        let stream = if let Some((tls, secure)) = credentials.tls.as_ref().zip(IssuerUrl::secure(url)) {
-            let stream = self.dialer.connect(&secure, None).await?;
-            http_client::secure(stream, Arc::clone(tls), url.server_name()).await?
-        } else {
-            connect_to_any(&*self.world.net, &self.world.names.resolve(&url.host_and_port()).await?).await?
-        };
         let head = Request::post(url.target.as_str())
-            .header(header::HOST, url.authority.as_str())
-            .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")))
             .header(header::CONTENT_TYPE, "application/json")
             .header("webhook-signature", credentials.sign(&id, timestamp_s, &body))
             .header("webhook-timestamp", timestamp_s)
             .header("webhook-id", id);
-        Ok(http_client::send(stream, head, body.into()).await?)
+        let server = Server { url, tls: credentials.tls.as_ref(), networks: None };
+        let reason = match self.http_client.send(server, head, body.into(), time_max).await {
+            Ok(response) => return judge(response.status(), response.headers(), self.world.clock.wall()),
+            Err(HttpError::TimedOut(_)) => format!("no response within {} s", time_max.as_secs()),
+            Err(error) => error.to_string(),
+        };
+        Err(Failure { reason, pause: None })
     }
 }
 
 fn judge(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> Result<(), Failure> {
-    let retry_after =
-        headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(|text| {
-            let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
-            Some(text.parse().ok().map(Duration::from_secs).or_else(until_date)?.min(PAUSE_MAX))
-        });
+    let retry_after = retry_after(headers, now).map(|pause| pause.min(PAUSE_MAX));
     let (advice, pause) = match status.as_u16() {
         200..300 => return Ok(()),
         300..400 => ("; redirects are not followed, so correct `url`", None),

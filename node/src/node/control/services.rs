@@ -5,7 +5,6 @@ use std::sync::Arc;
 use graticule_node_cache_purge::Purger;
 use graticule_node_calls::fleet::FleetCalls;
 use graticule_node_control::current_rules::RuleConfirmer;
-use graticule_node_control::issuers::Dialer;
 use graticule_node_control::key_uses::KeyUseKeeper;
 use graticule_node_control::missing_endpoints::EndpointWatcher;
 use graticule_node_control::own_certificates::OwnCertificates;
@@ -86,13 +85,12 @@ impl Services {
         let Resources { world, config, shared, net, threads, .. } = &setup.resources;
         let mut tasks = graticule_node_tenant_api::start(&self.tenants);
         tasks.extend(self.purger.start());
-        tasks.extend(self.portal.start(Dialer::new(world.clone(), net.unguarded(), net.clone())));
+        tasks.extend(self.portal.start(net.http_client(world)));
         let unguarded = World { net: net.unguarded(), ..world.clone() };
         tasks.push(graticule_node_webhooks::start(
             Arc::clone(&self.webhooks),
             self.tenants.clone(),
             unguarded,
-            net.clone(),
         ));
         let key_uses = KeyUseKeeper {
             shared: Arc::clone(shared),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use graticule_node_base::backoff::Backoff;
 use graticule_node_policy::policy::{Digest, DocumentVersion};
 use graticule_node_telemetry::access_log::rfc_3339;
 use serde::{Deserialize, Serialize};
@@ -239,8 +240,7 @@ impl Book {
         let Some(at) = self.position(subject) else { return false };
         let event = &mut self.events[at];
         let delay = match event.attempts {
-            0..6 => Duration::from_secs(1 << event.attempts),
-            6..FREQUENT_ATTEMPTS_MAX => Duration::from_mins(1),
+            0..FREQUENT_ATTEMPTS_MAX => EVENT_BACKOFF.delay(event.attempts),
             _ => Duration::from_mins(10),
         };
         // The subject is a hash, which spreads the attempts of different events.
@@ -334,6 +334,7 @@ const TURN_EVENTS_MAX: usize = 8;
 /// How long a node leaves an event to one that goes first, before it looks whether that one can deliver it.
 const TAKEOVER_S: u64 = 10;
 const FREQUENT_ATTEMPTS_MAX: u32 = 60;
+const EVENT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 /// An event is given up when it has both this age and this number of attempts.
 const AGE_S_MAX: u64 = 7 * 86_400;
 const ATTEMPTS_MIN: u32 = 16;
