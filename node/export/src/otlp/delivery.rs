@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_config::config::OtlpProtocol;
 use graticule_node_state::ExportCounts;
 use opentelemetry_sdk::Resource;
+use rand::Rng;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -92,7 +94,9 @@ impl Sender {
                 Err(error) => error,
             };
             if error.is_retryable() {
-                let pause = error.retry_after().unwrap_or_default().clamp(PAUSE_MIN * attempts, PAUSE_MAX);
+                let random = self.dialer.world.random.generator().next_u32();
+                let pause_min = jitter(BACKOFF.delay(attempts - 1), random);
+                let pause = error.retry_after().unwrap_or_default().clamp(pause_min, PAUSE_MAX);
                 self.paused_until = Some(Instant::now() + pause);
             }
             if !error.is_retryable() || is_last || attempts == ATTEMPTS_MAX {
@@ -143,7 +147,7 @@ impl Sender {
         {
             return Ok((connection, opened));
         }
-        let stream = self.dialer.connect().await.map_err(SendError::Connection)?;
+        let stream = self.dialer.connect().await?;
         let connection = if self.dialer.target.protocol == OtlpProtocol::Grpc {
             Connection::Grpc(GrpcConnection::open(stream, &self.dialer).await?)
         } else {
@@ -187,8 +191,8 @@ fn add(count: &AtomicU64, records: u64) {
 }
 
 const ATTEMPTS_MAX: u32 = 3;
-/// The pause after the first attempt. It grows with each, and the collector can ask for more.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// Jitter can halve these pauses, and the collector can ask for more.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3));
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A new connection follows changes of the collector's addresses and of the files with credentials.
 const CONNECTION_AGE_MAX: Duration = Duration::from_mins(1);

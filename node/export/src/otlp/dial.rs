@@ -2,13 +2,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::BodyError;
 use graticule_node_config::config::OtlpTarget;
 use graticule_node_runtime::world::{Stream, World};
-use graticule_node_tls::http_client::{self, HttpError, NO_ADDRESS};
+use graticule_node_tls::http_client::{Destinations, HttpClient, HttpError, ProxyUse, Server};
 use tokio::time::timeout;
 
 use super::credentials::Credentials;
@@ -17,6 +15,7 @@ pub(super) struct Dialer {
     pub(super) world: World,
     pub(super) target: OtlpTarget,
     pub(super) credentials: Credentials,
+    http_client: HttpClient,
     has_unusable_files: bool,
     /// The addresses by the last successful lookup, beginning with the one that last accepted a connection.
     pub(super) addresses: Vec<SocketAddr>,
@@ -24,22 +23,25 @@ pub(super) struct Dialer {
 
 impl Dialer {
     pub(super) fn new(world: World, target: OtlpTarget, credentials: Credentials) -> Self {
-        Self { world, target, credentials, has_unusable_files: false, addresses: Vec::new() }
+        // A proxy would deliver the records to its own machine, which may be in another country.
+        let proxy_use = if target.url.is_loopback() { ProxyUse::Never } else { ProxyUse::FromEnvironment };
+        let http_client = HttpClient::new(world.clone(), Destinations::Any, proxy_use);
+        Self { world, target, credentials, http_client, has_unusable_files: false, addresses: Vec::new() }
     }
 
     /// Opens a connection, with TLS if the endpoint has it. The caller must set a deadline.
-    pub(super) async fn connect(&mut self) -> Result<Stream, BodyError> {
+    pub(super) async fn connect(&mut self) -> Result<Stream, HttpError> {
         self.reload_credentials();
-        self.resolve().await?;
-        let stream = self.connect_to_any().await?;
-        let Some(tls) = &self.credentials.tls else { return Ok(stream) };
-        let secured = http_client::secure(stream, Arc::clone(tls), self.target.url.server_name()).await;
-        secured.map_err(|error| match error {
-            HttpError::Certificate(_) => {
-                format!("{error}; name the roots of a private CA in `otlp.ca`").into()
-            }
-            _ => error.into(),
-        })
+        let is_direct = self.http_client.proxy_for(&self.target.url).is_none();
+        if is_direct {
+            self.resolve().await?;
+        }
+        let server = Server { url: &self.target.url, tls: self.credentials.tls.as_ref(), networks: None };
+        if is_direct {
+            self.http_client.connect_directly(server, &mut self.addresses, CONNECT_TIMEOUT).await
+        } else {
+            self.http_client.connect(server).await
+        }
     }
 
     /// Returns the value for the `Host` header, without the trailing dot of an absolute DNS name.
@@ -58,7 +60,7 @@ impl Dialer {
     }
 
     /// Looks up the addresses. If the lookup fails, keeps the last known ones: telemetry is needed most in an outage.
-    async fn resolve(&mut self) -> Result<(), BodyError> {
+    async fn resolve(&mut self) -> Result<(), HttpError> {
         let name = self.target.url.host_and_port();
         let resolving = timeout(self.target.timeout * 2 / 5, self.world.names.resolve(&name));
         match resolving.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -67,27 +69,10 @@ impl Dialer {
                 self.addresses = found;
                 self.addresses.sort_by_key(|address| Some(*address) != last);
             }
-            Err(error) if self.addresses.is_empty() => return Err(error.into()),
+            Err(error) if self.addresses.is_empty() => return Err(HttpError::Resolve(error)),
             _ => {}
         }
         Ok(())
-    }
-
-    async fn connect_to_any(&mut self) -> Result<Stream, BodyError> {
-        let mut failure = NO_ADDRESS.into();
-        for (at, address) in self.addresses.iter().copied().enumerate() {
-            let is_last = at + 1 == self.addresses.len();
-            let limit = if is_last { self.target.timeout } else { CONNECT_TIMEOUT };
-            match timeout(limit, self.world.net.connect(address)).await {
-                Ok(Ok(stream)) => {
-                    self.addresses.swap(0, at);
-                    return Ok(stream);
-                }
-                Ok(Err(error)) => failure = format!("{address}: {error}").into(),
-                Err(_) => failure = format!("{address}: no connection in time").into(),
-            }
-        }
-        Err(failure)
     }
 }
 

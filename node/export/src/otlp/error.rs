@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use graticule_node_base::BodyError;
+use graticule_node_tls::http_client::HttpError;
 use http::StatusCode;
 use tonic::Code;
 
@@ -11,6 +12,8 @@ use tonic::Code;
 pub(super) enum SendError {
     #[error("the connection failed: {0}")]
     Connection(BodyError),
+    #[error("the connection failed: {0}; name the roots of a private CA in `otlp.ca`")]
+    Untrusted(HttpError),
     #[error("no response in time")]
     Timeout,
     #[error("it responded with status {status}")]
@@ -19,6 +22,16 @@ pub(super) enum SendError {
     Grpc { code: Code, retry_after: Option<Duration> },
     #[error("the request cannot be encoded")]
     Encoding,
+}
+
+impl From<HttpError> for SendError {
+    fn from(error: HttpError) -> Self {
+        if matches!(error, HttpError::Certificate(_)) {
+            Self::Untrusted(error)
+        } else {
+            Self::connection(error)
+        }
+    }
 }
 
 impl SendError {
@@ -31,7 +44,7 @@ impl SendError {
     pub(super) fn is_retryable(&self) -> bool {
         use Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
         match self {
-            Self::Connection(_) => true,
+            Self::Connection(_) | Self::Untrusted(_) => true,
             Self::Timeout | Self::Encoding => false,
             Self::Http { status, .. } => matches!(status.as_u16(), 429 | 502..=504),
             Self::Grpc { code: Code::ResourceExhausted, retry_after } => retry_after.is_some(),
@@ -45,7 +58,7 @@ impl SendError {
     pub(super) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Http { retry_after, .. } | Self::Grpc { retry_after, .. } => *retry_after,
-            Self::Connection(_) | Self::Timeout | Self::Encoding => None,
+            Self::Connection(_) | Self::Untrusted(_) | Self::Timeout | Self::Encoding => None,
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use flate2::read::{GzDecoder, GzEncoder};
 use graticule_node_config::config::OtlpProtocol;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Clock, Stream};
+use graticule_node_tls::http_client::{USER_AGENT, retry_after};
 use http::{HeaderMap, Request, Response, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
@@ -148,7 +148,7 @@ impl Client {
         if !head.status.is_success() {
             return Err(SendError::Http {
                 status: head.status,
-                retry_after: self.retry_after(&head.headers),
+                retry_after: retry_after(&head.headers, self.clock.wall()),
             });
         }
         // The status says that the records have arrived, so a broken body is no reason to repeat them.
@@ -159,7 +159,7 @@ impl Client {
     fn request(&self, body: Bytes) -> http::Result<Request<Full<Bytes>>> {
         let mut head = Request::post(&self.path)
             .header(header::HOST, &self.authority)
-            .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")))
+            .header(header::USER_AGENT, USER_AGENT)
             .header(
                 header::CONTENT_TYPE,
                 if self.is_json { "application/json" } else { "application/x-protobuf" },
@@ -170,12 +170,6 @@ impl Client {
         let mut request = head.body(Full::new(body))?;
         request.headers_mut().extend(self.headers.clone());
         Ok(request)
-    }
-
-    fn retry_after(&self, headers: &HeaderMap) -> Option<Duration> {
-        let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
-        let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(self.clock.wall()).ok();
-        text.parse().ok().map(Duration::from_secs).or_else(until_date)
     }
 }
 
