@@ -1,0 +1,77 @@
+//! A store of one text file, which is replaced as a whole whenever its text changes.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::{fmt, io};
+
+use crate::format::{Invalid, Loaded};
+use crate::store::{Change, Store};
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct StateFile {
+    store: Store,
+    /// What the file has once the queue is written.
+    latest: Arc<Mutex<Arc<Change>>>,
+}
+
+impl StateFile {
+    /// No file is created while the state has the text `blank`.
+    pub fn new(store: Store, blank: String) -> Self {
+        Self { store, latest: Arc::new(Mutex::new(Arc::new(Change::Replace(blank.into())))) }
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Like [`Store::load`]. Blocks.
+    pub fn load<T>(
+        &self,
+        bytes_max: usize,
+        decode: impl FnOnce(&str) -> Result<T, Invalid>,
+    ) -> io::Result<Loaded<T>> {
+        self.store.load("", bytes_max, |bytes| {
+            let state = decode(str::from_utf8(&bytes)?)?;
+            *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Change::Replace(bytes));
+            Ok(state)
+        })
+    }
+
+    /// Like [`load`](Self::load), for callers that begin anew without a usable file.
+    pub fn load_or_default<T: Default>(
+        &self,
+        bytes_max: usize,
+        decode: impl FnOnce(&str) -> Result<T, Invalid>,
+    ) -> T {
+        self.load(bytes_max, decode).map_or(None, Loaded::current).unwrap_or_default()
+    }
+
+    /// Has the text written in the background, until that succeeds or another one follows.
+    pub fn set(&self, text: String) {
+        let change = Change::Replace(text.into());
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        if **latest != change {
+            *latest = Arc::new(change);
+            self.store.queue("", Arc::clone(&latest));
+        }
+    }
+
+    /// Like [`set`](Self::set), but blocks for the first attempt: for a node that is starting.
+    pub fn set_now(&self, text: String) {
+        self.set(text);
+        // The store reports a failure.
+        drop(self.store.write_queue());
+    }
+
+    /// Like [`set`](Self::set), and returns when the text is durable.
+    pub async fn save(&self, text: String) -> io::Result<()> {
+        self.set(text);
+        self.store.flush().await
+    }
+}
+
+impl fmt::Debug for StateFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.store.fmt(f)
+    }
+}
