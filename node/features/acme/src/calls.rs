@@ -1,13 +1,12 @@
 //! Makes calls about certificates, and answers them by this node's own documents and the region in the caller's certificate.
 
-use std::ops::BitXor;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use graticule_gossip_core::RegionName;
-use graticule_node_acme_core::{Account, Answer, Call};
+use graticule_node_acme_core::{Account, Answer, Call, CopySet, Page};
 use graticule_node_base::BodyError;
 use graticule_node_control::peers::{CallHandler, Link, Mesh};
 use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
@@ -100,20 +99,11 @@ fn decide(state: &mut State, acme: &Acme, from: &RegionName, call: Call) -> Answ
         }
         Call::RenewAccount { directory, generation } => state.renew_account(acme, directory, generation),
         Call::Compare { digest } => {
-            let digests = state.inventory.digests(&here, from);
-            if digests.iter().fold(0, u64::bitxor) == digest {
-                Answer::Done
-            } else {
-                Answer::Digests(digests)
-            }
+            state.inventory.compare(from, digest).map_or(Answer::Done, Answer::Digests)
         }
-        Call::Fetch { bucket, known, after } => {
-            let mut missing =
-                state.inventory.missing(from, bucket, &known).filter(|record| record.host > after);
-            Answer::Records {
-                records: missing.by_ref().take(Answer::RECORDS_MAX).collect(),
-                has_more: missing.next().is_some(),
-            }
+        Call::Fetch(fetch) => {
+            let Page { records, has_more } = state.inventory.page(from, &fetch);
+            Answer::Records { records, has_more }
         }
         Call::Challenge { host, key_authorization }
             if state.inventory.hosts().is_received_in(&host, from) =>

@@ -2,20 +2,19 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::BitXor;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
-use graticule_gossip_core::NodeName;
-use graticule_node_acme_core::{Accounts, Answer, BUCKETS, Call, Leaders};
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_acme_core::{Accounts, Answer, Call, Fetch, Inventory, Leaders, Page, Record};
 use graticule_node_control::peers::{Link, Mesh};
 use graticule_node_runtime::task::{self, Task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls;
 use super::handle::{Acme, Renewal};
+use super::pull::{Replica, pull};
 
 pub(super) struct Copier {
     acme: Arc<Acme>,
@@ -81,7 +80,7 @@ impl Copier {
             let link = self.mesh.links().to(&orderer)?;
             let answer = calls::call_peer(&link, &call).await?;
             // The operator must not see the result of an earlier attempt.
-            let _ = timeout(DESCRIPTION_INTERVAL, self.copy_records(&link)).await;
+            let _ = timeout(DESCRIPTION_INTERVAL, pull(&self.acme, &link)).await;
             Some(answer)
         }
     }
@@ -94,7 +93,7 @@ impl Copier {
                     return None;
                 }
                 let link = self.mesh.links().to(&node)?;
-                if self.copy_records(&link).await? || Instant::now() >= next_description {
+                if pull(&self.acme, &link).await? || Instant::now() >= next_description {
                     self.copy_description(&link).await?;
                     next_description = Instant::now() + DESCRIPTION_INTERVAL;
                 }
@@ -123,59 +122,46 @@ impl Copier {
         });
         adding.await
     }
+}
 
-    /// Returns whether the peer's records have differed.
-    async fn copy_records(&self, link: &Link) -> Option<bool> {
-        let from = link.peer.region.clone();
-        let here = self.acme.region.clone();
-        let own = self.acme.with(move |state, _| state.inventory.digests(&from, &here)).await?;
-        let others =
-            match calls::call_peer(link, &Call::Compare { digest: own.iter().fold(0, u64::bitxor) }).await? {
-                Answer::Digests(others) => others,
-                Answer::Done | Answer::Disabled => return Some(false),
-                _ => return None,
-            };
-        let differing = (0..BUCKETS).filter(|bucket| own.get(*bucket) != others.get(*bucket));
-        let mut copies = stream::iter(differing)
-            .map(|bucket| self.copy_bucket(link, bucket))
-            .buffer_unordered(FETCHES_MAX);
-        while let Some(copied) = copies.next().await {
-            copied?;
-        }
-        Some(true)
+impl Replica for Arc<Acme> {
+    type Set = Inventory;
+
+    fn compare_call(digest: u64) -> Call {
+        Call::Compare { digest }
     }
 
-    async fn copy_bucket(&self, link: &Link, bucket: usize) -> Option<()> {
-        let from = link.peer.region.clone();
-        let known = self.acme.with(move |state, _| state.inventory.known(&from, bucket)).await?;
-        let mut after = String::new();
-        loop {
-            let call = Call::Fetch { bucket, known: known.clone(), after };
-            let Answer::Records { records, has_more } = calls::call_peer(link, &call).await? else {
-                return None;
-            };
-            let Some(last) = records.last() else { return Some(()) };
-            after = last.host.clone();
-            let from = link.peer.region.clone();
-            let merging = self.acme.with(move |state, _| {
-                for record in records {
-                    state.merge(&from, record);
-                }
-                // The last page of a bucket is all that a renewal needs, and a restart must not lose it.
-                if !has_more {
-                    state.save();
-                }
-            });
-            merging.await?;
-            if !has_more {
-                return Some(());
+    fn fetch_call(fetch: Fetch) -> Call {
+        Call::Fetch(fetch)
+    }
+
+    fn page_in(answer: Answer) -> Option<Page<Record>> {
+        let Answer::Records { records, has_more } = answer else { return None };
+        Some(Page { records, has_more })
+    }
+
+    async fn with_set<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Inventory) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.with(move |state, _| job(&mut state.inventory)).await
+    }
+
+    async fn merge(&self, from: RegionName, page: Page<Record>) -> Option<()> {
+        let merging = self.with(move |state, _| {
+            for record in page.records {
+                state.merge(&from, record);
             }
-        }
+            // The last page of a bucket is all that a renewal needs, and a restart must not lose it.
+            if !page.has_more {
+                state.save();
+            }
+        });
+        merging.await
     }
 }
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
 const DESCRIPTION_INTERVAL: Duration = Duration::from_secs(10);
 const ROUND_TIMEOUT: Duration = Duration::from_mins(2);
-const FETCHES_MAX: usize = 8;
 const ADDRESSES_MAX: usize = 16;

@@ -27,6 +27,7 @@ mod leadership;
 mod lookup;
 pub mod metrics;
 mod order;
+mod pull;
 mod registration;
 mod report;
 mod session;

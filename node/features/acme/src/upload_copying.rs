@@ -1,21 +1,21 @@
 //! Keeps a node's uploaded certificates in line with its documents, the time and its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::BitXor;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use graticule_gossip_core::NodeName;
-use graticule_node_acme_core::{Answer, BUCKETS, Call, UploadAnswer, UploadCall};
-use graticule_node_control::peers::{Link, Mesh};
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_acme_core::{Answer, Call, Fetch, Page, Upload, UploadAnswer, UploadCall, UploadStore};
+use graticule_node_control::peers::Mesh;
 use graticule_node_mesh::framing::ProtocolVersion;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_tls::identity::protocol_version;
 use tokio::time::{sleep, timeout};
 
 use super::calls::call_peer;
+use super::pull::{Replica, pull};
 use super::uploads::Uploads;
 
 /// Waits until the node has an upload or hears of one. Then it copies from all peers, until the future is dropped.
@@ -60,10 +60,12 @@ async fn follow(uploads: Arc<Uploads>, mesh: Rc<Mesh>, node: NodeName) {
         let hint = hints.borrow().get(&node).copied();
         let is_outdated = *uploads.shared.readiness.outdated.borrow();
         if !is_outdated && let Some(link) = mesh.links().to(&node) {
-            if told != Some(revision) && call(&link, UploadCall::Changed).await.is_some() {
+            if told != Some(revision)
+                && let Some(Answer::Uploads(_)) = call_peer(&link, &Call::Uploads(UploadCall::Changed)).await
+            {
                 told = Some(revision);
             }
-            let _ = timeout(ROUND_TIMEOUT, copy(&uploads, &link)).await;
+            let _ = timeout(ROUND_TIMEOUT, pull(&uploads, &link)).await;
         }
         sleep(PAUSE_MIN).await;
         tokio::select! {
@@ -75,39 +77,38 @@ async fn follow(uploads: Arc<Uploads>, mesh: Rc<Mesh>, node: NodeName) {
     }
 }
 
-/// Ends early if the peer does not answer.
-async fn copy(uploads: &Arc<Uploads>, link: &Link) -> Option<()> {
-    let from = link.peer.region.clone();
-    let here = uploads.region.clone();
-    let own = uploads.with(move |state, _| state.store.digests(&from, &here)).await?;
-    let digest = own.iter().fold(0, u64::bitxor);
-    let UploadAnswer::Digests(others) = call(link, UploadCall::Compare { digest }).await? else {
-        return Some(());
-    };
-    for bucket in (0..BUCKETS).filter(|bucket| own.get(*bucket) != others.get(*bucket)) {
-        let from = link.peer.region.clone();
-        let known = uploads.with(move |state, _| state.store.known(&from, bucket)).await?;
-        let mut next = Some(String::new());
-        while let Some(after) = next {
-            let answer = call(link, UploadCall::Fetch { bucket, known: known.clone(), after }).await?;
-            let UploadAnswer::Uploads { uploads: page, has_more } = answer else { return None };
-            next = if has_more { page.last().map(|last| last.tenant.clone()) } else { None };
-            let from = link.peer.region.clone();
-            let merging = uploads.with(move |state, now| {
-                for upload in page {
-                    state.merge(&from, upload, now);
-                }
-            });
-            merging.await?;
-        }
-    }
-    Some(())
-}
+impl Replica for Arc<Uploads> {
+    type Set = UploadStore;
 
-async fn call(link: &Link, call: UploadCall) -> Option<UploadAnswer> {
-    match call_peer(link, &Call::Uploads(call)).await? {
-        Answer::Uploads(answer) => Some(answer),
-        _ => None,
+    fn compare_call(digest: u64) -> Call {
+        Call::Uploads(UploadCall::Compare { digest })
+    }
+
+    fn fetch_call(fetch: Fetch) -> Call {
+        Call::Uploads(UploadCall::Fetch(fetch))
+    }
+
+    fn page_in(answer: Answer) -> Option<Page<Upload>> {
+        let Answer::Uploads(UploadAnswer::Uploads { uploads: records, has_more }) = answer else {
+            return None;
+        };
+        Some(Page { records, has_more })
+    }
+
+    async fn with_set<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut UploadStore) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.with(move |state, _| job(&mut state.store)).await
+    }
+
+    async fn merge(&self, from: RegionName, page: Page<Upload>) -> Option<()> {
+        let merging = self.with(move |state, now| {
+            for upload in page.records {
+                state.merge(&from, upload, now);
+            }
+        });
+        merging.await
     }
 }
 

@@ -9,12 +9,10 @@ use std::sync::Arc;
 use graticule_gossip_core::RegionName;
 use graticule_node_policy::policy::Life;
 
+use crate::copy_set::{BUCKETS, CopySet, Offered};
 use crate::hosts::Hosts;
 use crate::record::{Record, Request};
 use crate::stable_hash;
-
-/// Nodes compare their records in this many parts.
-pub const BUCKETS: usize = 64;
 
 #[derive(Debug)]
 pub struct Inventory {
@@ -164,55 +162,6 @@ impl Inventory {
         }
     }
 
-    /// Returns a digest for each bucket of what a node in `from` sends to one in `to`.
-    pub fn digests(&mut self, from: &RegionName, to: &RegionName) -> Vec<u64> {
-        let route = [from.clone(), to.clone()];
-        if let Some(digests) = self.digests.get(&route) {
-            return digests.clone();
-        }
-        let mut digests = vec![0; BUCKETS];
-        for entry in self.entries.values() {
-            digests[entry.bucket] ^= self.digest(entry, from, to).unwrap_or(0);
-        }
-        self.digests.insert(route, digests.clone());
-        digests
-    }
-
-    /// Returns the digests of the records in a bucket that a node in `from` need not send.
-    pub fn known(&self, from: &RegionName, bucket: usize) -> BTreeSet<u64> {
-        self.in_bucket(bucket).filter_map(|entry| self.digest(entry, from, &self.region)).collect()
-    }
-
-    /// Returns the records of a bucket that a node in `to` lacks, by host, with the keys that it may have.
-    pub fn missing<'i>(
-        &'i self,
-        to: &'i RegionName,
-        bucket: usize,
-        known: &'i BTreeSet<u64>,
-    ) -> impl Iterator<Item = Record> {
-        let is_missing = |entry: &&Entry| {
-            self.digest(entry, &self.region, to).is_some_and(|digest| !known.contains(&digest))
-        };
-        self.in_bucket(bucket).filter(is_missing).map(|entry| {
-            let mut record = entry.record.clone();
-            if !self.hosts.is_received_in(&record.host, to) {
-                record.key = None;
-                record.confine_orders(None);
-            }
-            record
-        })
-    }
-
-    fn in_bucket(&self, bucket: usize) -> impl Iterator<Item = &Entry> {
-        self.entries.values().filter(move |entry| entry.bucket == bucket)
-    }
-
-    fn digest(&self, entry: &Entry, from: &RegionName, to: &RegionName) -> Option<u64> {
-        let host = self.hosts.wanted.get(&entry.record.host).filter(|host| host.regions.contains(from))?;
-        let has_key = entry.record.key.is_some() && host.regions.contains(to);
-        Some(entry.digest.rotate_left(has_key.into()))
-    }
-
     fn copy(&self, host: &str) -> Record {
         self.get(host).cloned().unwrap_or_else(|| Record { host: host.to_owned(), ..Record::default() })
     }
@@ -246,6 +195,51 @@ impl Inventory {
             self.changed.insert(record.host.clone());
             self.entries.insert(record.host.clone(), Entry::of(record));
         }
+    }
+}
+
+impl CopySet for Inventory {
+    type Record = Record;
+
+    const PAGE_RECORDS_MAX: usize = 16;
+
+    fn here(&self) -> &RegionName {
+        &self.region
+    }
+
+    fn key(record: &Record) -> &str {
+        &record.host
+    }
+
+    fn offered(
+        &self,
+        from: &RegionName,
+        to: &RegionName,
+        bucket: Option<usize>,
+    ) -> impl Iterator<Item = Offered<'_, Record>> {
+        let entries =
+            self.entries.values().filter(move |entry| bucket.is_none_or(|bucket| entry.bucket == bucket));
+        entries.filter_map(move |Entry { record, bucket, digest }| {
+            let host = self.hosts.wanted.get(&record.host).filter(|host| host.regions.contains(from))?;
+            let has_key = record.key.is_some() && host.regions.contains(to);
+            Some(Offered { bucket: *bucket, digest: digest.rotate_left(has_key.into()), record })
+        })
+    }
+
+    fn redacted(&self, record: &Record, to: &RegionName) -> Record {
+        let mut record = record.clone();
+        if !self.hosts.is_received_in(&record.host, to) {
+            record.key = None;
+            record.confine_orders(None);
+        }
+        record
+    }
+
+    fn cached_digests(&mut self, from: &RegionName, to: &RegionName) -> Vec<u64> {
+        let route = [from.clone(), to.clone()];
+        let digests = self.digests.remove(&route).unwrap_or_else(|| self.digests(from, to));
+        self.digests.insert(route, digests.clone());
+        digests
     }
 }
 

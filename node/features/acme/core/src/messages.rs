@@ -1,11 +1,11 @@
 //! The calls between nodes about certificates, which are sent as JSON.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::Account;
+use crate::copy_set::Fetch;
 use crate::record::{Record, Request};
 use crate::survey::{FileNames, Offer};
 use crate::uploads::{UploadAnswer, UploadCall};
@@ -19,12 +19,7 @@ pub enum Call {
     Compare {
         digest: u64,
     },
-    /// Asks for some records of a bucket whose hosts follow `after`, and whose digests are not `known`.
-    Fetch {
-        bucket: usize,
-        known: BTreeSet<u64>,
-        after: String,
-    },
+    Fetch(Fetch),
     /// Only nodes with `graticule/5` know this call.
     Uploads(UploadCall),
     /// Makes the node answer the CA's challenge.
@@ -84,5 +79,4 @@ impl Call {
 
 impl Answer {
     pub const BYTES_MAX: usize = 1024 * 1024;
-    pub const RECORDS_MAX: usize = 16;
 }

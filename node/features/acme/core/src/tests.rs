@@ -41,8 +41,10 @@ fn issue(inventory: &mut Inventory, key: &str, days: u64) {
 
 /// Returns the records that were sent.
 fn copy(from: &Inventory, to: &mut Inventory) -> Vec<Record> {
-    let of_bucket =
-        |bucket| from.missing(to.region(), bucket, &to.known(from.region(), bucket)).collect::<Vec<_>>();
+    let of_bucket = |bucket| {
+        let fetch = Fetch { bucket, known: to.known(from.region(), bucket), after: String::new() };
+        from.page(to.region(), &fetch).records
+    };
     let records: Vec<_> = (0..BUCKETS).flat_map(of_bucket).collect();
     for record in &records {
         to.merge(from.region(), record.clone());
@@ -110,6 +112,14 @@ fn setback(directory: &str, failure: Failure) -> Setback {
         cause: ErrorCode::CaError.into(),
         message: "no".to_owned(),
     }
+}
+
+#[test]
+fn fetches_have_the_encoding_of_release_0_4_0() {
+    let fetch = Fetch { bucket: 3, known: [7].into(), after: "a".to_owned() };
+    let text = r#"{"fetch":{"bucket":3,"known":[7],"after":"a"}}"#;
+    assert_eq!(serde_json::to_string(&Call::Fetch(fetch.clone())).unwrap(), text);
+    assert_eq!(serde_json::to_string(&UploadCall::Fetch(fetch)).unwrap(), text);
 }
 
 #[test]

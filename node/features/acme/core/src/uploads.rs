@@ -10,8 +10,8 @@ use graticule_gossip_core::RegionName;
 use graticule_node_policy::policy::{Mode, Policy, PresentedCertificate, Tenant, TenantId, misplaced_keys};
 use serde::{Deserialize, Serialize};
 
+use crate::copy_set::{BUCKETS, CopySet, Fetch, Offered, Page};
 use crate::hosts::restricted_regions;
-use crate::inventory::BUCKETS;
 use crate::record::{Regions, Secret};
 use crate::stable_hash;
 use crate::wildcards::{claimed_hosts, parent_of};
@@ -65,9 +65,10 @@ pub enum UploadCall {
     /// Says that the caller's uploads have changed, so that the node compares them now.
     Changed,
     /// Asks for the digests of all buckets, unless their XOR is `digest`.
-    Compare { digest: u64 },
-    /// Asks for some uploads of a bucket whose tenants follow `after`, and whose digests are not `known`.
-    Fetch { bucket: usize, known: BTreeSet<u64>, after: String },
+    Compare {
+        digest: u64,
+    },
+    Fetch(Fetch),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -253,42 +254,16 @@ impl UploadStore {
         foreign.map(|(_, host)| host.to_string()).collect()
     }
 
-    /// Returns a digest for each bucket of what a node in `from` sends to one in `to`.
-    pub fn digests(&self, from: &RegionName, to: &RegionName) -> Vec<u64> {
-        let mut digests = vec![0; BUCKETS];
-        for upload in self.all() {
-            digests[upload.bucket()] ^= upload.digest(from, to);
-        }
-        digests
-    }
-
-    /// Returns the digests of the uploads in a bucket that a node in `from` need not send.
-    pub fn known(&self, from: &RegionName, bucket: usize) -> BTreeSet<u64> {
-        let uploads = self.all().filter(|upload| upload.bucket() == bucket);
-        uploads.map(|upload| upload.digest(from, &self.region)).collect()
-    }
-
     /// Answers a node in the region `to`, with the keys that it may have.
-    pub fn answer(&self, to: &RegionName, call: &UploadCall) -> UploadAnswer {
+    pub fn answer(&mut self, to: &RegionName, call: &UploadCall) -> UploadAnswer {
         match call {
             UploadCall::Changed => UploadAnswer::Done,
             UploadCall::Compare { digest } => {
-                let digests = self.digests(&self.region, to);
-                let is_same = digests.iter().fold(0, |all, one| all ^ one) == *digest;
-                if is_same { UploadAnswer::Done } else { UploadAnswer::Digests(digests) }
+                self.compare(to, *digest).map_or(UploadAnswer::Done, UploadAnswer::Digests)
             }
-            UploadCall::Fetch { bucket, known, after } => {
-                let mut missing = self.all().filter(|upload| {
-                    upload.tenant > *after
-                        && upload.bucket() == *bucket
-                        && !known.contains(&upload.digest(&self.region, to))
-                });
-                let for_caller = |upload: &Upload| {
-                    let key = if upload.carries_key(&self.region, to) { upload.key.clone() } else { None };
-                    Upload { key, ..upload.clone() }
-                };
-                let uploads = missing.by_ref().take(UPLOADS_PER_ANSWER_MAX).map(for_caller).collect();
-                UploadAnswer::Uploads { uploads, has_more: missing.next().is_some() }
+            UploadCall::Fetch(fetch) => {
+                let Page { records, has_more } = self.page(to, fetch);
+                UploadAnswer::Uploads { uploads: records, has_more }
             }
         }
     }
@@ -383,13 +358,45 @@ impl UploadStore {
     }
 }
 
+impl CopySet for UploadStore {
+    type Record = Upload;
+
+    /// An upload has less than 64 KiB in JSON.
+    const PAGE_RECORDS_MAX: usize = 8;
+
+    fn here(&self) -> &RegionName {
+        &self.region
+    }
+
+    fn key(upload: &Upload) -> &str {
+        &upload.tenant
+    }
+
+    fn offered(
+        &self,
+        from: &RegionName,
+        to: &RegionName,
+        bucket: Option<usize>,
+    ) -> impl Iterator<Item = Offered<'_, Upload>> {
+        let uploads = self.all().filter(move |upload| bucket.is_none_or(|bucket| upload.bucket() == bucket));
+        uploads.map(move |record| Offered {
+            bucket: record.bucket(),
+            digest: record.digest(from, to),
+            record,
+        })
+    }
+
+    fn redacted(&self, upload: &Upload, to: &RegionName) -> Upload {
+        let key = if upload.carries_key(&self.region, to) { upload.key.clone() } else { None };
+        Upload { key, ..upload.clone() }
+    }
+}
+
 /// Orders begin this long before the expiry, or after two thirds of the lifetime.
 const ORDERING_S_MAX: u64 = 30 * 86_400;
 /// Another certificate takes over this long before the expiry, because the clocks of clients differ.
 const HANDOVER_S_MAX: u64 = 3_600;
 const CLOCK_ERROR_S_MAX: u64 = 86_400;
-/// An upload has less than 64 KiB in JSON.
-const UPLOADS_PER_ANSWER_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests;

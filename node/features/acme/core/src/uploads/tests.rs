@@ -37,9 +37,8 @@ fn upload(store: &mut UploadStore, names: &[&str]) -> Result<(), UploadRefusal> 
 fn copy(from: &UploadStore, to: &mut UploadStore) -> bool {
     let mut has_sent_key = false;
     for bucket in 0..BUCKETS {
-        let call = UploadCall::Fetch { bucket, known: to.known(from.region(), bucket), after: String::new() };
-        let UploadAnswer::Uploads { uploads, .. } = from.answer(to.region(), &call) else { panic!() };
-        for upload in uploads {
+        let fetch = Fetch { bucket, known: to.known(from.region(), bucket), after: String::new() };
+        for upload in from.page(to.region(), &fetch).records {
             has_sent_key |= upload.key.is_some();
             to.merge(from.region(), upload, NOW);
         }
