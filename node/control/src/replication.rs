@@ -101,11 +101,12 @@ pub async fn run(
         Rc::new(Context { world, background, keys, consensus, mesh, calls: channels.sender, stage_time });
     let documents = Documents::new(Rc::clone(&context), catalogue, in_force, disk, reload);
     let driver = Box::new(Driver::new(Rc::clone(&context), documents, catch_up, channels.state));
+    let erasure_orders = file.place.erasure_orders();
     tokio::select! {
         biased;
         () = context.consensus.run(channels.consensus_calls, &*clock) => {}
         () = context.consensus.run_saves(file, &disk_thread, &*clock) => {}
-        () = Box::pin(erasure::run(&context)) => {}
+        () = Box::pin(erasure::run(&context, erasure_orders)) => {}
         () = Box::pin(driver.run(channels.calls)) => {}
     }
 }

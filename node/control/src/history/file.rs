@@ -7,16 +7,16 @@ use std::sync::Arc;
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_consensus::raft::SavedLog;
+use graticule_node_data as data;
 use graticule_node_runtime::world::Disk;
-use graticule_node_storage::history::{Contents, Store, StoreCopy, StoreError, StoreProblem, Transaction};
+use graticule_node_storage::history::{Store, StoreCopy, StoreError, StoreProblem, Transaction};
 
-use super::saved::{self, SavedHistory};
+use super::saved::SavedHistory;
 
 /// The file of the history. Its calls block until the disk responds.
 #[derive(Debug)]
 pub(crate) struct HistoryFile {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    pub(crate) place: data::Store,
     /// `None` after an error, until everything is written again.
     store: Option<Store>,
     /// What was written since a copy began, while that copy can still replace the file.
@@ -24,18 +24,11 @@ pub(crate) struct HistoryFile {
 }
 
 impl HistoryFile {
-    /// Opens the file in the directory `data`, and returns what `node` may use of it.
-    pub(crate) fn open(
-        disk: Arc<dyn Disk>,
-        data: &Path,
-        node: &NodeName,
-    ) -> Result<(Self, SavedHistory), String> {
-        disk.create_directory(data).map_err(|error| format!("cannot create {}: {error}", data.display()))?;
-        let mut file = Self { disk, path: data.join(saved::FILE), store: None, journal: None };
-        let is_missing = file
-            .disk
-            .read(&file.path, 0)
-            .map_or_else(|error| error.kind() == std::io::ErrorKind::NotFound, |_| true);
+    /// Opens the file, and returns what `node` may use of it.
+    pub(crate) fn open(place: data::Store, node: &NodeName) -> Result<(Self, SavedHistory), String> {
+        // Reading no bytes succeeds only if the file is absent or empty.
+        let is_missing = place.read("", 0).is_ok();
+        let mut file = Self { place, store: None, journal: None };
         let saved = match file.read() {
             Ok(saved) => saved,
             // On a full disk, the history is kept in memory.
@@ -44,18 +37,16 @@ impl HistoryFile {
             {
                 SavedHistory::default()
             }
-            Err(StoreError { problem: StoreProblem::Damaged(problem), .. }) => {
-                file.put_aside(&problem).map_err(|error| error.to_string())?;
-                SavedHistory::default()
-            }
             Err(error) => return Err(error.to_string()),
         };
         Ok((file, owned_by(saved, node)))
     }
 
     fn read(&mut self) -> Result<SavedHistory, StoreError> {
-        let (store, saved) = Store::open_with(&*self.disk, &self.path, |contents, records| {
-            SavedHistory::read_with(&contents, records.map(|(_, record)| record)).and_then(check_whole)
+        let (store, saved) = self.open_store(|disk, path| {
+            Store::open_with(disk, path, |contents, records| {
+                SavedHistory::read_with(&contents, records.map(|(_, record)| record)).and_then(check_whole)
+            })
         })?;
         self.store = Some(store);
         Ok(saved)
@@ -63,7 +54,7 @@ impl HistoryFile {
 
     /// Returns the path of a damaged file that was put aside, if there is one.
     pub(crate) fn damaged(&self) -> Option<PathBuf> {
-        Some(self.aside()).filter(|aside| self.disk.stamp(aside).is_ok())
+        Some(self.place.damaged_path()).filter(|aside| self.place.location().0.stamp(aside).is_ok())
     }
 
     /// Writes changes. After an error, only [`rewrite`](Self::rewrite) succeeds.
@@ -76,7 +67,11 @@ impl HistoryFile {
         }
         store.write_all(transactions)?;
         // Writing to a deleted file succeeds.
-        self.disk.stamp(&self.path).map_err(|error| self.error(StoreProblem::Io(error)))?;
+        self.place
+            .location()
+            .0
+            .stamp(&self.place.path(""))
+            .map_err(|error| self.error(StoreProblem::Io(error)))?;
         self.store = Some(store);
         Ok(())
     }
@@ -85,7 +80,7 @@ impl HistoryFile {
     pub(crate) fn rewrite(&mut self, whole: Transaction) -> Result<(), StoreError> {
         self.store = None;
         self.journal = None;
-        let (store, contents) = self.reopen()?;
+        let (store, contents) = self.open_store(Store::open)?;
         self.store = Some(store);
         self.write(vec![contents.changes_to(whole)])
     }
@@ -96,11 +91,10 @@ impl HistoryFile {
             return Err(self.other_error("it cannot be saved; see the log of the node"));
         }
         self.journal = Some(Vec::new());
-        Ok((Arc::clone(&self.disk), self.path.clone()))
+        Ok((self.place.location().0, self.place.path("")))
     }
 
-    /// Continues in the file of a copy, if that was written, and deletes any that was put aside. Returns the former
-    /// store, which takes long to close.
+    /// Continues in the file of a copy, if that was written. Returns the former store, which takes long to close.
     pub(crate) fn finish_copy(
         &mut self,
         copy: Result<StoreCopy, StoreError>,
@@ -113,9 +107,6 @@ impl HistoryFile {
         copy.catch_up(journal)?;
         let former = self.store.take();
         self.store = Some(copy.install()?);
-        if let Some(damaged) = self.damaged() {
-            self.disk.remove(&damaged).map_err(|error| self.error(StoreProblem::Io(error)))?;
-        }
         Ok(former)
     }
 
@@ -123,31 +114,19 @@ impl HistoryFile {
         self.error(StoreProblem::Io(std::io::Error::other(problem)))
     }
 
-    fn reopen(&self) -> Result<(Store, Contents), StoreError> {
-        let data = self.path.parent().unwrap_or(&self.path);
-        self.disk.create_directory(data).map_err(|error| self.error(StoreProblem::Io(error)))?;
-        match Store::open(&*self.disk, &self.path) {
-            Err(StoreError { problem: StoreProblem::Damaged(problem), .. }) => {
-                self.put_aside(&problem)?;
-                Store::open(&*self.disk, &self.path)
-            }
-            opened => opened,
-        }
-    }
-
-    fn put_aside(&self, problem: &str) -> Result<(), StoreError> {
-        let aside = self.aside();
-        self.disk.rename(&self.path, &aside).map_err(|error| self.error(StoreProblem::Io(error)))?;
-        tracing::error!(path = %aside.display(), problem, "put a damaged history aside; beginning a new copy");
-        Ok(())
-    }
-
-    fn aside(&self) -> PathBuf {
-        self.path.with_added_extension("damaged")
+    fn open_store<T>(
+        &self,
+        open: impl Fn(&dyn Disk, &Path) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let opened = self.place.open_database(
+            |disk, _| open(disk, &self.place.path("")).map_err(|error| error.problem),
+            |problem| matches!(problem, StoreProblem::Damaged(_)),
+        );
+        opened.map_err(|problem| self.error(problem))
     }
 
     fn error(&self, problem: StoreProblem) -> StoreError {
-        StoreError { path: self.path.clone(), problem }
+        StoreError { path: self.place.path(""), problem }
     }
 }
 

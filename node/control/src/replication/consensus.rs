@@ -209,9 +209,11 @@ impl SharedConsensus {
             let waiting = std::mem::take(&mut self.saves.borrow_mut().waiting);
             let next_job = self.after_save.take().map(|prepare| self.read(prepare));
             let saving = thread.run(move || {
-                let result = job(&mut file);
+                let place = file.place.clone();
+                let result = place.watch(|| job(&mut file));
+                place.report(&result);
                 if let Some(next_job) = next_job {
-                    next_job(&mut file);
+                    place.watch(|| next_job(&mut file));
                 }
                 (result, file)
             });
@@ -277,13 +279,6 @@ impl SaveQueue {
         result: &Result<(), StoreError>,
         now: Moment,
     ) {
-        match (result, consensus.has_save_failed()) {
-            (Err(error), false) => {
-                tracing::error!(%error, "cannot save the history; keeping it in memory and trying again");
-            }
-            (Ok(()), true) => tracing::info!("the history is saved again"),
-            _ => {}
-        }
         consensus.finish_save(result.is_ok(), now);
         if result.is_err() {
             self.rewrite();

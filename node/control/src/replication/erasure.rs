@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use graticule_node_consensus::raft::{SavedLog, VoterId};
 use graticule_node_consensus::replication::Discarding;
+use graticule_node_data::ErasureOrders;
 use graticule_node_runtime::task::Background;
 use graticule_node_storage::history::{StoreCopy, Transaction};
 use tokio::time::sleep;
@@ -16,12 +17,12 @@ use crate::history::file::HistoryFile;
 use crate::history::saved;
 
 /// Never returns.
-pub(super) async fn run(context: &Context) {
+pub(super) async fn run(context: &Context, mut orders: ErasureOrders) {
     let control = &context.mesh.shared().erasure;
     loop {
-        let order = control.history.next().await;
+        let order = orders.next().await;
         let result = match discard_entries(context, control.erasures().last_entry()).await {
-            Ok(()) => replace_file(context, &order.thread).await,
+            Ok(()) => replace_file(context, &order.round.thread).await,
             failed => failed,
         };
         order.finish(result);

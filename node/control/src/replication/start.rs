@@ -11,8 +11,9 @@ use graticule_node_consensus::history::{
     RejectedDocument,
 };
 use graticule_node_consensus::raft::{Replica, SavedLog, VoterId};
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_reader::diagnostics::{Diagnostic, Severity};
-use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::Identity;
 use rand::Rng;
@@ -45,10 +46,10 @@ pub async fn open<T>(
     config: &NodeConfig,
     history: &HistoryConfig,
     identity: &Identity,
-    threads: Threads,
+    data: &DataDirectory,
     read: impl AsyncFnOnce(World) -> T,
 ) -> Result<HistoryStart<T>, String> {
-    let mut parts = Box::new(DriverParts::read(world, config, history, identity, threads).await?);
+    let mut parts = Box::new(DriverParts::read(world, config, history, identity, data).await?);
     let has_files = world.disk.stamp(&config.documents.join("fleet.toml")).is_ok();
     let damaged = parts.file.damaged();
     if parts.catalogue.index() > 0 {
@@ -74,17 +75,17 @@ impl DriverParts {
         config: &NodeConfig,
         history: &HistoryConfig,
         identity: &Identity,
-        threads: Threads,
+        data: &DataDirectory,
     ) -> Result<Self, String> {
+        let threads = data.threads();
         let background = Background::start_urgent("history", threads).map_err(|error| error.to_string())?;
         let disk_thread =
             Background::start_urgent("history-disk", threads).map_err(|error| error.to_string())?;
         let own = identity.own();
         let keys =
             Arc::new(TrustedKeys { mesh: own.mesh, node: own.node.clone(), root: history.root.clone() });
-        let disk = Arc::clone(&world.disk);
-        let data = config.data.clone();
-        let opened = disk_thread.run(move || HistoryFile::open(disk, &data, &own.node)).await;
+        let place = data.store(StoreKind::History);
+        let opened = disk_thread.run(move || HistoryFile::open(place, &own.node)).await;
         let (file, saved) = opened.ok_or("the thread of the history panicked")??;
         let mut queue = SaveQueue::default();
         if saved.node.is_none() {

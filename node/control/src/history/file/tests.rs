@@ -7,10 +7,13 @@ use graticule_node_consensus::history::{
     Catalogue, Contents as Text, Entry, Signature, SignedDocument, VoterChange,
 };
 use graticule_node_consensus::raft::{Ballot, LogEntry, VoterId};
+use graticule_node_data::{DataDirectory, StoreKind};
+use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
 use tempfile::TempDir;
 
 use super::*;
+use crate::history::saved;
 
 fn catalogue(paths: &[&str]) -> Catalogue {
     let document = |path: &&str| SignedDocument {
@@ -38,7 +41,8 @@ fn whole(paths: &[&str], terms: &[u64]) -> Transaction {
 }
 
 fn open(data: &TempDir, node: &str) -> (HistoryFile, SavedHistory) {
-    HistoryFile::open(World::system().disk, data.path(), &node.parse().unwrap()).unwrap()
+    let data = DataDirectory::new(&World::system(), data.path(), Threads::This);
+    HistoryFile::open(data.store(StoreKind::History), &node.parse().unwrap()).unwrap()
 }
 
 fn written(transaction: Transaction) -> TempDir {
@@ -109,7 +113,6 @@ fn rewritten_file_has_nothing_of_what_it_contained() {
 #[test]
 fn copy_has_later_writes_and_nothing_that_was_deleted() {
     let data = written(whole(&["fleet.toml", "tenants/gone.toml"], &[1]));
-    fs::write(data.path().join("history.redb.damaged"), "gone").unwrap();
     let (mut file, _) = open(&data, "eu-1");
     let copy_of = |file: &mut HistoryFile| {
         let (disk, path) = file.begin_copy().unwrap();
