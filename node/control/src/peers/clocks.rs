@@ -70,7 +70,7 @@ impl Clocks {
 impl Mesh {
     /// Returns the time in seconds since 1970 by which the counts of past periods are deleted.
     pub(crate) fn passed_s(&self) -> u64 {
-        self.clocks.fleet.borrow().passed_s(self.world.clock.now())
+        self.shared.time.passed_s()
     }
 
     /// Follows this node's wall clock and the readings of peers. Never returns.
@@ -96,6 +96,9 @@ impl Mesh {
             fleet.decide(now);
         }
         self.shared.time.publish(&fleet);
+        // A node that has been cut off since its start cannot know whether its clock is right.
+        let is_trusted = fleet.is_compared() || self.view.borrow().members.len() <= 1;
+        self.shared.time.set_passed_s(if is_trusted { fleet.passed_s(now) } else { 0 });
         now
     }
 

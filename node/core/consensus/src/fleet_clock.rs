@@ -24,6 +24,8 @@ pub struct FleetClock {
     skew: Option<Skew>,
     /// The earliest time that the fleet has jumped away from lately, and until when it may return to that.
     abandoned: Option<(Offset, Moment)>,
+    /// The latest time that more than half of the clocks had reached, when those of peers were last known.
+    reached: Option<Offset>,
 }
 
 /// What a node tells its peers about its wall clock.
@@ -66,7 +68,15 @@ impl FleetClock {
     /// `wall` is the time since 1970.
     pub fn new(wall: Duration, now: Moment) -> Self {
         let own = WallClock { offset: Offset::of(wall, now), steady_since: micros(now) };
-        Self { own, peers: BTreeMap::new(), started_at: now, agreed: own.offset, skew: None, abandoned: None }
+        Self {
+            own,
+            peers: BTreeMap::new(),
+            started_at: now,
+            agreed: own.offset,
+            skew: None,
+            abandoned: None,
+            reached: None,
+        }
     }
 
     /// Takes this node's wall clock. Returns whether it has jumped, in which case the peers should be read again.
@@ -104,6 +114,9 @@ impl FleetClock {
         let mut clocks: Vec<_> = peers.chain([(self.own, None)]).collect();
         clocks.sort_by_key(|(clock, _)| clock.offset);
         let [earlier, later] = [(clocks.len() - 1) / 2, clocks.len() / 2].map(|at| clocks[at]);
+        if clocks.len() > 1 {
+            self.reached = Some(earlier.0.offset);
+        }
         let is_tie = !earlier.0.offset.agrees_with(later.0.offset);
         // Both halves have to choose the same. A clock that has jumped or started lately is the likelier to be wrong.
         let (first, second) = clocks.split_at(clocks.len() / 2);
@@ -147,7 +160,14 @@ impl FleetClock {
         if now.since(self.started_at) < FIRST_READINGS_TIME {
             return 0;
         }
-        self.abandoned.map_or(self.agreed, |(earlier, _)| earlier.min(self.agreed)).seconds_at(now)
+        let others = self.abandoned.map(|(earlier, _)| earlier).into_iter().chain(self.reached);
+        let earlier = others.filter(|other| !other.agrees_with(self.agreed));
+        earlier.fold(self.agreed, Offset::min).seconds_at(now)
+    }
+
+    /// Returns whether the clock of any peer has had a say since the start.
+    pub fn is_compared(&self) -> bool {
+        self.reached.is_some()
     }
 }
 

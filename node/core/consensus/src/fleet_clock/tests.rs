@@ -112,6 +112,18 @@ fn jump_of_all_clocks_is_followed_but_the_time_before_it_passes_only_an_hour_lat
 }
 
 #[test]
+fn clock_that_is_ahead_lets_nothing_pass_even_after_hours_without_peers() {
+    for errors_s in [&[DAY_S, 0][..], &[DAY_S, 0, 0]] {
+        let mut fleet = Fleet::new(errors_s);
+        fleet.run(40, true);
+        for _ in 0..3 {
+            fleet.run(3_600, false);
+            assert_eq!(fleet.clocks[0].passed_s(fleet.now(0)), START_S + fleet.elapsed_s);
+        }
+    }
+}
+
+#[test]
 fn nothing_has_passed_for_a_node_that_may_not_have_heard_of_its_peers() {
     let now = Moment::from_millis(5_000);
     assert_eq!(FleetClock::new(Duration::from_secs(START_S), now).passed_s(now + Duration::from_secs(29)), 0);
