@@ -103,6 +103,8 @@ kinds! {
         "Delete the directory on these nodes, or confirm that its files belong to the present tenant.";
     PortalFailing: "portal-failing", "portal-fails",
         "Give all nodes the same file `fleet/portal`, and a node in the tenant's regions `admin.signing_key`.";
+    StoreFailing: "store-failing", "store-fails",
+        "Check the node's disk and make room on it; then move or delete what the node has put aside.";
     EvidenceFailing: "evidence-failing", "evidence-fails",
         "Read the node's log, and make room on its disk; after an hour, reports have a gap.";
     ClockSkew: "clock-skew", "clock-skew",

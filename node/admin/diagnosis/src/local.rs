@@ -268,6 +268,29 @@ pub fn portal(node: &str, region: &str, cause: String, mut tenants: Vec<String>)
     Finding { tenants, region: Some(region.to_owned()), ..finding }
 }
 
+/// A store of the data directory that needs the operator.
+#[derive(Debug, Clone)]
+pub struct FailingStore {
+    /// Its file or folder.
+    pub path: &'static str,
+    pub cause: String,
+    /// Whether it only has data of another node aside, as after a machine was cloned.
+    pub is_harmless: bool,
+}
+
+/// Returns one finding for all stores of a node, because a disk fails for all of them at once.
+pub fn stores(node: &str, region: &str, mut stores: Vec<FailingStore>) -> Option<Finding> {
+    stores.sort_by_key(|store| store.is_harmless);
+    let severity = if stores.first()?.is_harmless { Severity::Notice } else { Severity::Warning };
+    let paths: Vec<_> = stores.iter().map(|store| store.path).collect();
+    let summary = format!("{node} has trouble with {}", paths.join(", "));
+    let cause = format!("{}: {}", stores[0].path, stores[0].cause);
+    Some(Finding {
+        region: Some(region.to_owned()),
+        ..Kind::StoreFailing.finding(severity, node, summary, cause)
+    })
+}
+
 /// Returns the problem of a node that cannot write or sign its evidence of residency.
 pub fn evidence(node: &str, region: &str) -> Finding {
     let cause = "its disk is full or fails, or its chain or key is unusable".to_owned();
