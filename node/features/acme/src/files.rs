@@ -1,19 +1,20 @@
 //! The directory `acme` in a node's data. Each host has a file of its own: a database would keep deleted keys.
 
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::io;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_acme_core::{Accounts, Record, Secret, stable_hash};
-use graticule_node_runtime::world::Disk;
+use graticule_node_data::{Change, DataDirectory, Invalid, Store, StoreKind};
 use graticule_node_tls::certificates::IssuedChain;
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 
+/// Changes are only queued, so that whoever has the state never waits for the disk.
+#[derive(Clone)]
 pub(super) struct Files {
-    disk: Arc<dyn Disk>,
-    directory: PathBuf,
+    pub(super) certificates: Store,
+    accounts: Store,
     region: RegionName,
 }
 
@@ -33,96 +34,73 @@ struct AccountsFile {
 }
 
 impl Files {
-    pub(super) fn new(disk: Arc<dyn Disk>, data: &Path, region: RegionName) -> Self {
-        Self { disk, directory: data.join("acme"), region }
-    }
-
-    /// Reads all usable records. The others are copied from peers, or ordered again.
-    pub(super) fn records(&self) -> Result<Vec<Record>, String> {
-        let directory = self.directory.join(CERTIFICATES);
-        let paths = match self.disk.list(&directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            listed => listed.map_err(|error| {
-                format!("cannot list {}: {error}; correct its permissions", directory.display())
-            })?,
-        };
-        let mut records = Vec::new();
-        for path in paths {
-            // A crash can leave a temporary file, whose key nothing else would ever delete.
-            if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".tmp")) {
-                let _ = self.disk.remove(&path);
-                continue;
-            }
-            let record = self.disk.read(&path, FILE_BYTES_MAX).ok().and_then(|contents| decode(&contents));
-            if let Some(record) =
-                record.filter(|record| self.path(&record.host) == path && certified(record).is_ok())
-            {
-                records.push(record);
-            } else {
-                tracing::warn!(file = %path.display(), "ignoring an unreadable or damaged certificate");
-            }
+    pub(super) fn new(data: &DataDirectory, region: RegionName) -> Self {
+        Self {
+            certificates: data.store(StoreKind::Certificates),
+            accounts: data.store(StoreKind::Accounts),
+            region,
         }
-        Ok(records)
     }
 
     /// Writes or removes the file of a host.
-    pub(super) fn save(&self, host: &str, record: Option<&Record>) -> io::Result<()> {
-        let path = self.path(host);
-        let Some(record) = record else { return self.remove(&path) };
-        let written = self.write(&path, encode(record.clone())?.as_bytes());
-        // A full disk must not keep a forbidden key.
-        if written.is_err() && record.key.is_none() {
-            self.remove(&path)?;
-        }
-        written
-    }
-
-    /// Deletes the files of all other hosts, including those that cannot be read.
-    pub(super) fn retain<'h>(&self, hosts: impl Iterator<Item = &'h String>) -> io::Result<()> {
-        let kept: std::collections::BTreeSet<_> = hosts.map(|host| self.path(host)).collect();
-        let paths = match self.disk.list(&self.directory.join(CERTIFICATES)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            listed => listed?,
+    pub(super) fn save(&self, host: &str, record: Option<&Record>) {
+        let change = match record {
+            Some(record) if record.key.is_some() => Change::Replace(encode(record.clone()).into()),
+            Some(record) => Change::Redact(encode(record.clone()).into()),
+            None => Change::Remove,
         };
-        paths.iter().filter(|path| !kept.contains(*path)).try_for_each(|path| self.remove(path))
+        self.certificates.queue(&file_name(host), change);
     }
 
     /// Reads the accounts. Those of another region, from a disk that was cloned, are deleted.
     pub(super) fn accounts(&self) -> Accounts {
-        let path = self.directory.join(ACCOUNTS);
-        let contents = self.disk.read(&path, FILE_BYTES_MAX).unwrap_or_default();
-        match serde_json::from_slice::<AccountsFile>(&contents) {
-            Ok(file) if file.region != self.region => drop(self.remove(&path)),
-            Ok(file) if file.format == FORMAT => return file.accounts,
-            _ if contents.is_empty() => {}
-            _ => tracing::warn!(file = %path.display(), "ignoring damaged ACME accounts"),
-        }
-        Accounts::default()
+        let loaded = self.accounts.load_usable("", FILE_BYTES_MAX, |contents| {
+            let file: AccountsFile = serde_json::from_slice(&contents)?;
+            if file.region == self.region { Ok(file.accounts) } else { Err(Invalid::Foreign) }
+        });
+        loaded.unwrap_or_default()
     }
 
-    pub(super) fn save_accounts(&self, accounts: Accounts) -> io::Result<()> {
+    pub(super) fn save_accounts(&self, accounts: Accounts) {
         let file = AccountsFile { format: FORMAT, region: self.region.clone(), accounts };
-        self.write(&self.directory.join(ACCOUNTS), &serde_json::to_vec(&file)?)
+        self.accounts.queue("", Change::Replace(serde_json::to_vec(&file).unwrap_or_default()));
     }
 
-    fn write(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
-        self.disk.create_directory(&self.directory.join(CERTIFICATES))?;
-        self.disk.replace(path, contents)
+    /// Makes one attempt to write the changes. The stores report failures, and try again.
+    pub(super) async fn flush(&self) {
+        drop(tokio::join!(self.accounts.flush(), self.certificates.flush()));
     }
 
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk
-            .remove(path)
-            .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    pub(super) fn is_failing(&self) -> bool {
+        self.accounts.is_failing() || self.certificates.is_failing()
     }
+}
 
-    fn path(&self, host: &str) -> PathBuf {
-        let name = if host.len() > NAME_BYTES_MAX {
-            format!("{:016x}.pem", stable_hash(host))
-        } else {
-            format!("{host}.pem")
-        };
-        self.directory.join(CERTIFICATES).join(name)
+/// Reads all usable records. The others are copied from peers, or ordered again.
+pub(super) fn records(store: &Store) -> io::Result<Vec<Record>> {
+    let load = |name: &String| {
+        store.load_usable(name, FILE_BYTES_MAX, |contents| {
+            decode(&contents)
+                .filter(|record| file_name(&record.host) == *name && certified(record).is_ok())
+                .ok_or(Invalid::Damaged)
+        })
+    };
+    Ok(store.list("")?.iter().filter_map(load).collect())
+}
+
+/// Queues the removal of those of the files `names` that have none of the records.
+pub(super) fn retain<'r>(store: &Store, names: &[String], records: impl Iterator<Item = &'r Record>) {
+    let kept: BTreeSet<_> = records.map(|record| file_name(&record.host)).collect();
+    for name in names.iter().filter(|name| !kept.contains(*name)) {
+        store.queue(name, Change::Remove);
+    }
+}
+
+fn file_name(host: &str) -> String {
+    if host.len() > NAME_BYTES_MAX {
+        format!("{:016x}.pem", stable_hash(host))
+    } else {
+        format!("{host}.pem")
     }
 }
 
@@ -138,14 +116,15 @@ pub(super) fn certified(record: &Record) -> Result<Option<CertifiedKey>, &'stati
     record.key.as_ref().map(|key| chain.with_key(&key.0)).transpose()
 }
 
-fn encode(mut record: Record) -> io::Result<String> {
+fn encode(mut record: Record) -> String {
     let key = record.key.take().map(|key| key.0).unwrap_or_default();
     let chain = record
         .certificate
         .as_mut()
         .map(|certificate| std::mem::take(&mut certificate.chain))
         .unwrap_or_default();
-    Ok(format!("{}\n{key}{chain}", serde_json::to_string(&Head { format: FORMAT, record })?))
+    // It has only texts, numbers and lists, which JSON can represent.
+    format!("{}\n{key}{chain}", serde_json::to_string(&Head { format: FORMAT, record }).unwrap_or_default())
 }
 
 fn decode(contents: &[u8]) -> Option<Record> {
@@ -160,8 +139,6 @@ fn decode(contents: &[u8]) -> Option<Record> {
 }
 
 const FORMAT: u32 = 1;
-const CERTIFICATES: &str = "certificates";
-const ACCOUNTS: &str = "accounts.json";
 const END_OF_KEY: &str = "-----END PRIVATE KEY-----\n";
 const FILE_BYTES_MAX: usize = 128 * 1024;
 /// File names have at most 255 bytes.
@@ -182,7 +159,7 @@ mod tests {
         assert_eq!((record.progress.renews, &*record.certificate.as_ref().unwrap().chain), (5, "chain\n"));
         assert!(record.key.as_ref().unwrap().0.starts_with("key"));
         for record in [Record { key: None, ..record.clone() }, record] {
-            assert_eq!(decode(encode(record.clone()).unwrap().as_bytes()), Some(record));
+            assert_eq!(decode(encode(record.clone()).as_bytes()), Some(record));
         }
         assert_eq!(decode(text.replace("\"format\":1", "\"format\":2").as_bytes()), None);
     }

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::Request;
 use graticule_node_config::config::{AcmeConfig, NodeConfig};
-use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_data::DataDirectory;
+use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::Certificates;
@@ -28,7 +29,7 @@ pub struct AcmeSetup<'a> {
     pub region: RegionName,
     pub certificates: Certificates,
     pub uploads: Arc<Uploads>,
-    pub threads: Threads,
+    pub data: &'a DataDirectory,
 }
 
 pub struct Acme {
@@ -46,7 +47,8 @@ pub struct Acme {
     pub(super) account_request_sender: mpsc::Sender<AccountRequest>,
     pub(crate) counts: Counts,
     renewal_sender: mpsc::Sender<Renewal>,
-    /// Only background threads take the lock.
+    pub(super) files: Files,
+    /// Only background threads take the lock, and none waits for the disk meanwhile.
     state: Mutex<State>,
     thread: Background,
 }
@@ -80,18 +82,23 @@ pub(super) struct AccountRequest {
 impl Acme {
     /// Reads the node's certificates, and hands them to its listeners. The error is for the operator.
     pub async fn open(setup: AcmeSetup<'_>) -> Result<Arc<Self>, String> {
-        let AcmeSetup { world, config, acme, shared, region, certificates, uploads, threads } = setup;
+        let AcmeSetup { world, config, acme, shared, region, certificates, uploads, data } = setup;
         let authorities = acme
             .authorities
             .iter()
             .map(|authority| Authority::load(world, authority))
             .collect::<Result<_, _>>()?;
-        let thread = Background::start_urgent("certificates", threads).map_err(|error| error.to_string())?;
-        let files = Files::new(Arc::clone(&world.disk), &config.data, region.clone());
+        let thread =
+            Background::start_urgent("certificates", data.threads()).map_err(|error| error.to_string())?;
+        let files = Files::new(data, region.clone());
         let policy = Arc::clone(&shared.snapshot().policy);
         let own_region = region.clone();
-        let loading = thread.run(move || State::load(files, own_region, policy, certificates));
-        let mut state = loading.await.ok_or("cannot read the certificates in the data directory")??;
+        let own_files = files.clone();
+        let loading = thread.run(move || State::load(own_files, own_region, policy, certificates));
+        let loaded = loading.await.ok_or("cannot read the certificates in the data directory")?;
+        let mut state = loaded.map_err(|error| {
+            format!("cannot list {}: {error}; correct its permissions", files.certificates.path("").display())
+        })?;
         state.addresses.insert(config.name.clone(), config.ingress.public.clone());
         shared.readiness.lacks_certificates.send_replace(true);
         let (renewal_sender, renewals) = mpsc::channel(RENEWALS_MAX);
@@ -114,6 +121,7 @@ impl Acme {
             account_request_sender,
             counts: Counts::default(),
             renewal_sender,
+            files,
             state: Mutex::new(state),
             thread,
         }))
@@ -131,7 +139,12 @@ impl Acme {
         job: impl FnOnce(&mut State, u64) -> T + Send + 'static,
     ) -> Option<T> {
         let acme = Arc::clone(self);
-        self.thread.run(move || acme.with_blocking(job)).await
+        let job = |state: &mut State, now| (job(state, now), std::mem::take(&mut state.needs_flush));
+        let (result, needs_flush) = self.thread.run(move || acme.with_blocking(job)).await?;
+        if needs_flush {
+            Box::pin(self.files.flush()).await;
+        }
+        Some(result)
     }
 
     /// Like [`with`](Self::with), for callers on a background thread. The job always sees the newest documents.

@@ -110,7 +110,7 @@ fn step(acme: &Acme, state: &mut State, fleet: Fleet, now: u64) -> Step {
     state.leaders = leaders;
     state.file_names = file_names(&state.certificates);
     state.addresses.retain(|node, _| *node == acme.node || connected.contains(node));
-    state.inventory.remove_obsolete(now);
+    state.inventory.remove_obsolete(acme.shared.time.passed_s());
     state.save();
     state.supersede(now);
     report::count(acme, state, now);

@@ -43,7 +43,7 @@ mod validation;
 pub use authority::Authority;
 pub use calls::Responder;
 pub use dns01::ChallengeZone;
-pub use erasure::erase_unused;
+pub use erasure::register_erasure;
 pub use handle::{Acme, AcmeSetup};
 pub use report::{hosts_with_keys, report};
 pub use upload_copying::copy_uploads;

@@ -75,7 +75,7 @@ pub(super) fn count(acme: &Acme, state: &State, now: u64) {
     for (gauge, count) in acme.counts.domains.iter().zip(counts) {
         gauge.store(count, Ordering::Relaxed);
     }
-    acme.counts.is_disk_failing.store(state.is_disk_failing, Ordering::Relaxed);
+    acme.counts.is_disk_failing.store(acme.files.is_failing(), Ordering::Relaxed);
 }
 
 /// Returns the hosts and wildcards for whose certificates this node has the keys. Call this on a background thread.

@@ -13,7 +13,7 @@ use graticule_node_policy::policy::Policy;
 use graticule_node_state::ErasedLives;
 use graticule_node_tls::certificates::{Certificates, WildcardExceptions};
 
-use super::files::{Files, certified};
+use super::files::{self, Files, certified};
 
 pub(super) struct State {
     pub(super) inventory: Inventory,
@@ -32,8 +32,8 @@ pub(super) struct State {
     pub(super) problem: Option<Trouble>,
     /// Why it does not order, for this or another reason.
     pub(super) obstacle: Option<Trouble>,
-    /// Whether the last write has failed.
-    pub(super) is_disk_failing: bool,
+    /// Whether the caller of the present job has to wait for the disk.
+    pub(super) needs_flush: bool,
     files: Files,
     /// The hosts whose own certificates have given way to a wildcard.
     superseded: BTreeSet<String>,
@@ -47,10 +47,14 @@ impl State {
         region: RegionName,
         policy: Arc<Policy>,
         certificates: Certificates,
-    ) -> Result<Self, String> {
+    ) -> io::Result<Self> {
         let file_names = file_names(&certificates);
         let mut state = Self {
-            inventory: Inventory::new(region.clone(), Hosts::of(policy), files.records()?.into_iter()),
+            inventory: Inventory::new(
+                region.clone(),
+                Hosts::of(policy),
+                files::records(&files.certificates)?.into_iter(),
+            ),
             queue: Queue::default(),
             leaders: Leaders::default(),
             certificates,
@@ -61,7 +65,7 @@ impl State {
             file_names,
             problem: None,
             obstacle: None,
-            is_disk_failing: false,
+            needs_flush: false,
             files,
             superseded: BTreeSet::new(),
             unsaved: BTreeSet::new(),
@@ -117,38 +121,28 @@ impl State {
         for host in self.inventory.take_changed() {
             self.present(&host);
             let record = self.inventory.get(&host);
-            let is_keyless =
-                record.is_some_and(|record| record.certificate.is_some() && record.key.is_none());
-            if !is_keyless || self.files.save(&host, record).is_err() {
+            let is_keyless = record.is_none_or(|record| record.certificate.is_some() && record.key.is_none());
+            if is_keyless {
+                self.files.save(&host, record);
+            } else {
                 self.unsaved.insert(host);
             }
         }
     }
 
-    /// Writes some of the changes. What cannot be written is served from memory, and tried again.
+    /// Removes the records of erased tenants, the keys of their hosts that others have claimed since, and those of the files
+    /// `names` that have no record.
+    pub(super) fn erase(&mut self, erased: &ErasedLives, names: &[String]) {
+        self.inventory.erase(|id, life| erased.covers(id, life));
+        files::retain(&self.files.certificates, names, self.inventory.records());
+    }
+
+    /// Has some of the changes written before the job returns. What cannot be written is served from memory.
     pub(super) fn save(&mut self) {
         self.publish();
-        let result = self.save_batch();
-        if let Err(error) = &result
-            && !self.is_disk_failing
-        {
-            tracing::error!(%error, "cannot save certificates in the data directory; serving them from memory");
-        }
-        self.is_disk_failing = result.is_err();
-    }
-
-    /// Removes the records of erased tenants, and the keys of their hosts that others have claimed since.
-    pub(super) fn erase(&mut self, erased: &ErasedLives) -> io::Result<()> {
-        self.inventory.erase(|id, life| erased.covers(id, life));
-        self.publish();
-        self.files.retain(self.inventory.records().map(|record| &record.host))
-    }
-
-    fn save_batch(&mut self) -> io::Result<()> {
-        if self.are_accounts_unsaved {
-            self.files
-                .save_accounts(self.accounts.get(self.inventory.region()).cloned().unwrap_or_default())?;
-            self.are_accounts_unsaved = false;
+        self.needs_flush = true;
+        if std::mem::take(&mut self.are_accounts_unsaved) {
+            self.files.save_accounts(self.accounts.get(self.inventory.region()).cloned().unwrap_or_default());
         }
         let has_key = |host: &&String| {
             let record = self.inventory.get(host);
@@ -157,14 +151,10 @@ impl State {
         let others = self.unsaved.iter().filter(|host| !has_key(host));
         let batch: Vec<_> =
             self.unsaved.iter().filter(has_key).chain(others).take(BATCH_FILES_MAX).cloned().collect();
-        let mut result = Ok(());
         for host in batch {
-            match self.files.save(&host, self.inventory.get(&host)) {
-                Ok(()) => drop(self.unsaved.remove(&host)),
-                Err(error) => result = Err(error),
-            }
+            self.files.save(&host, self.inventory.get(&host));
+            self.unsaved.remove(&host);
         }
-        result
     }
 
     fn present(&self, host: &str) {
@@ -186,5 +176,5 @@ pub(super) fn file_names(certificates: &Certificates) -> FileNames {
     FileNames::of(certificates.shown().iter().flat_map(|file| &file.names).map(String::as_str))
 }
 
-/// Calls of peers wait while files are written.
+/// Orders wait while files are written.
 const BATCH_FILES_MAX: usize = 32;

@@ -3,16 +3,16 @@
 //! Until a node has an upload or hears of one, it has neither their state nor their thread, and makes no calls.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 use std::{fmt, io};
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_acme_core::{UploadAnswer, UploadCall, UploadRefusal, UploadStore};
+use graticule_node_acme_core::{Upload, UploadAnswer, UploadCall, UploadRefusal, UploadStore};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::CertificateResource;
+use graticule_node_data::{DataDirectory, ErasureRound, StoreKind};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
@@ -34,14 +34,12 @@ use state::State;
 pub struct UploadsSetup<'a> {
     pub world: &'a World,
     pub shared: &'a Arc<NodeState>,
-    /// The node's data directory.
-    pub data: &'a Path,
+    pub data: &'a DataDirectory,
     /// The region in the node's certificate.
     pub region: RegionName,
     /// `None` without an HTTPS listener.
     pub certificates: Option<Certificates>,
     pub has_history: bool,
-    pub threads: Threads,
 }
 
 pub struct Uploads {
@@ -60,7 +58,7 @@ pub struct Uploads {
     has_history: bool,
     threads: Threads,
     thread: OnceLock<Option<Background>>,
-    /// Only `thread` takes the lock.
+    /// Only background threads take the lock, and none waits for the disk meanwhile.
     state: Mutex<Option<State>>,
     served: watch::Sender<Arc<Served>>,
 }
@@ -88,8 +86,8 @@ pub enum UploadError {
 
 impl Uploads {
     pub fn new(setup: UploadsSetup<'_>) -> Arc<Self> {
-        let UploadsSetup { world, shared, data, region, certificates, has_history, threads } = setup;
-        Arc::new(Self {
+        let UploadsSetup { world, shared, data, region, certificates, has_history } = setup;
+        let uploads = Arc::new(Self {
             shared: Arc::clone(shared),
             region,
             is_used: watch::Sender::default(),
@@ -97,20 +95,24 @@ impl Uploads {
             hints: watch::Sender::default(),
             has_older_peer: AtomicBool::new(false),
             world: world.clone(),
-            files: Files::new(Arc::clone(&world.disk), data),
+            files: Files(data.store(StoreKind::Uploads)),
             certificates,
             has_history,
-            threads,
+            threads: data.threads(),
             thread: OnceLock::new(),
             state: Mutex::default(),
             served: watch::Sender::default(),
-        })
+        });
+        uploads.files.0.on_erasure(&uploads, |uploads, _, round| uploads.erase(round));
+        uploads
     }
 
     /// Reads the uploads on the disk, if there are any, and hands them to the listeners.
     pub async fn load(self: &Arc<Self>) {
-        if !self.files.paths().is_empty() {
-            self.with(|_, _| ()).await;
+        let names = self.files.names();
+        if !names.is_empty() {
+            let uploads = Arc::clone(self);
+            self.with(move |state, now| *state = uploads.state_of(uploads.files.uploads(&names), now)).await;
         }
     }
 
@@ -135,8 +137,28 @@ impl Uploads {
         }
         let since_1970 = self.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-        let changing = self.with(move |state, _| state.change(&tenant, pair, now_ms));
+        self.is_used.send_replace(true);
+        let uploads = Arc::clone(self);
+        // The thread of the files keeps this write in order with the queued ones.
+        let changing = self.files.0.run(move |_| Ok(uploads.change_blocking(&tenant, pair, now_ms)));
         changing.await.unwrap_or(Err(UploadError::Unavailable))
+    }
+
+    /// Changes nothing unless the disk has the change.
+    fn change_blocking(
+        &self,
+        tenant: &str,
+        pair: Option<[String; 2]>,
+        now_ms: u64,
+    ) -> Result<Saved, UploadError> {
+        let (upload, saved) = self.with_blocking(|state, _| state.draft(tenant, pair, now_ms))?;
+        self.files.write(&upload).map_err(UploadError::Disk)?;
+        self.with_blocking(|state, _| {
+            state.store.insert(upload);
+            // The tenant may have gone during the write.
+            state.save_one(tenant);
+        });
+        Ok(saved)
     }
 
     pub fn get(&self, tenant: &str) -> Option<CertificateResource> {
@@ -146,17 +168,25 @@ impl Uploads {
     /// Returns whether this node serves and has saved the change with this counter, or a later one.
     pub async fn has(self: &Arc<Self>, tenant: String, counter: u64) -> bool {
         let is_used = *self.is_used.borrow();
-        is_used && self.with(move |state, _| state.has(&tenant, counter)).await == Some(true)
+        let id = tenant.clone();
+        is_used
+            && self.with(move |state, _| state.has(&id, counter)).await == Some(true)
+            && self.files.flush([&tenant]).await.is_ok()
     }
 
-    /// Returns when no file has an upload of these erased tenants.
-    pub async fn erase(self: &Arc<Self>, tenants: Arc<[TenantId]>) -> io::Result<()> {
+    /// Returns when no file has an upload of the erased tenants.
+    async fn erase(self: Arc<Self>, round: ErasureRound) -> io::Result<()> {
         if !*self.is_used.borrow() {
             return Ok(());
         }
-        let erasing =
-            self.with(move |state, _| tenants.iter().try_for_each(|tenant| state.save_one(tenant.as_str())));
-        erasing.await.unwrap_or_else(|| Err(io::Error::other("the thread for uploads has failed")))
+        let tenants = Arc::clone(&round.tenants);
+        let erasing = self.with(move |state, _| {
+            for tenant in &*tenants {
+                state.save_one(tenant);
+            }
+        });
+        erasing.await.ok_or_else(|| io::Error::other("the thread for uploads has failed"))?;
+        self.files.flush(&*round.tenants).await
     }
 
     pub fn is_empty(&self) -> bool {
@@ -225,15 +255,17 @@ impl Uploads {
         thread.as_ref()?.run(move || uploads.with_blocking(job)).await
     }
 
+    fn state_of(&self, saved: Vec<Upload>, now: u64) -> State {
+        let policy = Arc::clone(&self.shared.snapshot().policy);
+        let absence_s_max = if self.has_history { 0 } else { FILE_ABSENCE_S_MAX };
+        State::new(self.files.clone(), saved, self.region.clone(), policy, absence_s_max, now)
+    }
+
     fn with_blocking<T>(&self, job: impl FnOnce(&mut State, u64) -> T) -> T {
         let now = self.world.clock.wall_s();
-        let policy = Arc::clone(&self.shared.snapshot().policy);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let state = state.get_or_insert_with(|| {
-            let absence_s_max = if self.has_history { 0 } else { FILE_ABSENCE_S_MAX };
-            State::load(self.files.clone(), self.region.clone(), Arc::clone(&policy), absence_s_max, now)
-        });
-        state.follow(&policy, now);
+        let state = state.get_or_insert_with(|| self.state_of(Vec::new(), now));
+        state.follow(&self.shared.snapshot().policy, now);
         let result = job(state, now);
         let has_changed = state.save();
         if let Some((served, presented)) = state.publish(now) {

@@ -1,18 +1,13 @@
 //! The directory `acme/uploads` in a node's data, with one file for each tenant.
 
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::io;
 
 use graticule_node_acme_core::Upload;
-use graticule_node_runtime::world::Disk;
+use graticule_node_data::{Change, Invalid, Store};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone)]
-pub(super) struct Files {
-    disk: Arc<dyn Disk>,
-    directory: PathBuf,
-}
+pub(super) struct Files(pub(super) Store);
 
 #[derive(Serialize, Deserialize)]
 struct UploadFile {
@@ -21,57 +16,56 @@ struct UploadFile {
 }
 
 impl Files {
-    pub(super) fn new(disk: Arc<dyn Disk>, data: &Path) -> Self {
-        Self { disk, directory: data.join("acme/uploads") }
+    pub(super) fn names(&self) -> Vec<String> {
+        self.0.list("").inspect_err(|error| self.0.report_failure(error)).unwrap_or_default()
     }
 
-    pub(super) fn paths(&self) -> Vec<PathBuf> {
-        self.disk.list(&self.directory).unwrap_or_else(|error| {
-            if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
-                tracing::error!(directory = %self.directory.display(), %error, "cannot list the uploaded certificates");
+    /// Reads the usable uploads among some files. The others are copied from peers.
+    pub(super) fn uploads(&self, names: &[String]) -> Vec<Upload> {
+        let load = |name: &String| {
+            self.0.load_usable(name, FILE_BYTES_MAX, |contents| {
+                let UploadFile { upload, .. } = serde_json::from_slice(&contents)?;
+                if file_name(&upload.tenant) == *name { Ok(upload) } else { Err(Invalid::Damaged) }
+            })
+        };
+        names.iter().filter_map(load).collect()
+    }
+
+    /// Blocks until the upload is durable.
+    pub(super) fn write(&self, upload: &Upload) -> io::Result<()> {
+        self.0.replace(&file_name(&upload.tenant), &encode(upload))
+    }
+
+    /// Has the file of a tenant written or removed in the background.
+    pub(super) fn queue(&self, tenant: &str, upload: Option<&Upload>) {
+        let change = match upload {
+            Some(upload) if upload.key.is_some() => Change::Replace(encode(upload)),
+            Some(upload) => Change::Redact(encode(upload)),
+            None => Change::Remove,
+        };
+        self.0.queue(&file_name(tenant), change);
+    }
+
+    /// Returns when the queued changes of these tenants are durable, whatever becomes of those of others.
+    pub(super) async fn flush(&self, tenants: impl IntoIterator<Item = &String>) -> io::Result<()> {
+        let flushed = self.0.flush().await;
+        flushed.or_else(|error| {
+            if tenants.into_iter().all(|tenant| self.0.is_saved(&file_name(tenant))) {
+                Ok(())
+            } else {
+                Err(error)
             }
-            Vec::new()
         })
     }
+}
 
-    /// Reads all usable uploads. The others are copied from peers.
-    pub(super) fn uploads(&self) -> Vec<Upload> {
-        let mut uploads = Vec::new();
-        for path in self.paths() {
-            // A crash can leave a temporary file, whose key nothing else would ever delete.
-            if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".tmp"))
-                && path.extension().is_none_or(|extension| extension != "json")
-            {
-                let _ = self.disk.remove(&path);
-                continue;
-            }
-            let contents = self.disk.read(&path, FILE_BYTES_MAX).unwrap_or_default();
-            match serde_json::from_slice(&contents) {
-                Ok(UploadFile { format: FORMAT, upload }) if self.path(&upload.tenant) == path => {
-                    uploads.push(upload);
-                }
-                _ => tracing::warn!(file = %path.display(), "ignoring an unreadable or damaged upload"),
-            }
-        }
-        uploads
-    }
+fn encode(upload: &Upload) -> Vec<u8> {
+    // It has only texts, numbers and lists, which JSON can represent.
+    serde_json::to_vec(&UploadFile { format: FORMAT, upload: upload.clone() }).unwrap_or_default()
+}
 
-    pub(super) fn write(&self, upload: &Upload) -> io::Result<()> {
-        let contents = serde_json::to_vec(&UploadFile { format: FORMAT, upload: upload.clone() })?;
-        self.disk.create_directory(&self.directory)?;
-        self.disk.replace(&self.path(&upload.tenant), &contents)
-    }
-
-    pub(super) fn remove(&self, tenant: &str) -> io::Result<()> {
-        match self.disk.remove(&self.path(tenant)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
-    }
-
-    fn path(&self, tenant: &str) -> PathBuf {
-        self.directory.join(format!("{tenant}.json"))
-    }
+fn file_name(tenant: &str) -> String {
+    format!("{tenant}.json")
 }
 
 const FORMAT: u32 = 1;

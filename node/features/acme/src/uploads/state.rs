@@ -1,7 +1,6 @@
 //! Everything that a node knows about uploaded certificates. Handshakes and the disk follow its changes.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
@@ -19,21 +18,19 @@ pub(crate) struct State {
     files: Files,
     /// By tenant.
     keys: BTreeMap<String, Arc<CertifiedKey>>,
-    unsaved: BTreeSet<String>,
-    is_disk_failing: bool,
     /// Until when what was published holds.
     published_until: u64,
 }
 
 impl State {
-    pub(super) fn load(
+    pub(super) fn new(
         files: Files,
+        mut saved: Vec<Upload>,
         region: RegionName,
         policy: Arc<Policy>,
         absence_s_max: u64,
         now: u64,
     ) -> Self {
-        let mut saved = files.uploads();
         let mut keys = BTreeMap::new();
         for upload in &mut saved {
             match pair::certified(upload) {
@@ -42,7 +39,7 @@ impl State {
             }
         }
         let store = UploadStore::new(region, policy, absence_s_max, saved, now);
-        Self { store, files, keys, unsaved: BTreeSet::new(), is_disk_failing: false, published_until: 0 }
+        Self { store, files, keys, published_until: 0 }
     }
 
     pub(super) fn follow(&mut self, policy: &Arc<Policy>, now: u64) {
@@ -51,19 +48,18 @@ impl State {
         }
     }
 
-    /// Changes nothing unless the disk has the change.
-    pub(super) fn change(
-        &mut self,
+    /// Checks a change, and returns its upload with what the caller is told once the disk has that.
+    pub(super) fn draft(
+        &self,
         tenant: &str,
         texts: Option<[String; 2]>,
         now_ms: u64,
-    ) -> Result<Saved, UploadError> {
+    ) -> Result<(Upload, Saved), UploadError> {
         let now = now_ms / 1_000;
         let accepted = texts.map(|[certificate, key]| pair::accept(&certificate, &key, now));
         let accepted = accepted.transpose().map_err(UploadError::Pair)?;
         let upload = self.store.draft(tenant, accepted.as_ref().map(pair::stored), now_ms);
         let upload = upload.map_err(UploadError::Refused)?;
-        self.files.write(&upload).map_err(UploadError::Disk)?;
         let mut certificate = Description::of(&self.store, &upload, now).map(|upload| upload.resource);
         if let Some((certificate, pair)) = certificate.as_mut().zip(accepted)
             && pair.lacks_issuers
@@ -73,8 +69,7 @@ impl State {
         }
         let existed = self.store.get(tenant).is_some_and(|last| last.certificate.is_some());
         let counter = upload.counter;
-        self.store.insert(upload);
-        Ok(Saved { counter, existed, certificate })
+        Ok((upload, Saved { counter, existed, certificate }))
     }
 
     /// Checks and merges the upload of a peer.
@@ -90,36 +85,22 @@ impl State {
                 || upload.key.is_some()
                 || !upload.regions.contains(self.store.region())
         };
-        !self.unsaved.contains(tenant)
-            && self.store.get(tenant).is_some_and(|upload| upload.counter >= counter && is_complete(upload))
+        self.store.get(tenant).is_some_and(|upload| upload.counter >= counter && is_complete(upload))
     }
 
-    /// Writes the changes, and returns whether there are new ones. What cannot be written is served from memory, and
+    /// Queues the changes, and returns whether there are new ones. What cannot be written is served from memory, and
     /// tried again.
     pub(super) fn save(&mut self) -> bool {
         let changed = self.store.take_changed();
         for tenant in &changed {
+            self.save_one(tenant);
             self.published_until = 0;
             match self.store.stored(tenant).and_then(pair::certified) {
                 Some(certified) => self.keys.insert(tenant.clone(), Arc::new(certified)),
                 None => self.keys.remove(tenant),
             };
         }
-        let has_changed = !changed.is_empty();
-        let mut failure = None;
-        for tenant in std::mem::take(&mut self.unsaved).union(&changed) {
-            if let Err(error) = self.save_one(tenant) {
-                failure = Some(error);
-                self.unsaved.insert(tenant.clone());
-            }
-        }
-        if !self.is_disk_failing
-            && let Some(error) = &failure
-        {
-            tracing::error!(%error, "cannot save uploaded certificates in the data directory; serving them from memory");
-        }
-        self.is_disk_failing = failure.is_some();
-        has_changed
+        !changed.is_empty()
     }
 
     /// Returns what reports and handshakes use from now on, if that has changed.
@@ -150,13 +131,7 @@ impl State {
         Some((served, presented))
     }
 
-    pub(super) fn save_one(&self, tenant: &str) -> io::Result<()> {
-        let Some(upload) = self.store.stored(tenant) else { return self.files.remove(tenant) };
-        let written = self.files.write(upload);
-        // A full disk must not keep a forbidden key.
-        if written.is_err() && upload.key.is_none() {
-            self.files.remove(tenant)?;
-        }
-        written
+    pub(super) fn save_one(&self, tenant: &str) {
+        self.files.queue(tenant, self.store.stored(tenant));
     }
 }
