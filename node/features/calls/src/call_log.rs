@@ -2,12 +2,11 @@
 
 use std::hash::BuildHasher;
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use graticule_node_calls_core::{Found, Owner, Report, ReportBuilder, Search, UsageQuery};
-use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_data::{self as data, DataDirectory, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_state::{CallBatch, CallBuffer, NodeState};
 use rustc_hash::FxBuildHasher;
@@ -23,8 +22,8 @@ use crate::store::{EXPIRY_INTERVAL, Store};
 pub struct CallLog {
     shared: Arc<NodeState>,
     clock: Arc<dyn Clock>,
-    thread: Background,
-    /// Only the thread locks it.
+    pub(crate) files: data::Store,
+    /// Only the thread of the files locks it.
     store: Arc<Mutex<Store>>,
     /// `None` if the node no longer records calls.
     batches: Option<Sender<CallBatch>>,
@@ -34,36 +33,34 @@ pub struct CallLog {
 }
 
 impl CallLog {
-    /// The name of the directory below the node's `data`.
-    pub const DIRECTORY: &str = "calls";
-
-    /// Starts the thread, which changes no file before its first job.
+    /// Opens the log, which changes no file before its first job.
     ///
     /// Without `bytes_max`, nothing is recorded. There is a log only if files are left then, which still have to expire,
     /// follow the rules, and be erased.
     pub fn start(
         world: &World,
         shared: &Arc<NodeState>,
-        data: &Path,
+        data: &DataDirectory,
         bytes_max: Option<u64>,
-        threads: Threads,
-    ) -> io::Result<Option<Arc<Self>>> {
-        let path = data.join(Self::DIRECTORY);
-        if bytes_max.is_none() && world.disk.list(&path).unwrap_or_default().is_empty() {
-            return Ok(None);
+    ) -> Option<Arc<Self>> {
+        let files = data.store(StoreKind::Calls);
+        if bytes_max.is_none() && files.list("").is_ok_and(|names| names.is_empty()) {
+            files.on_erasure(shared, |_, _, _| async { Ok(()) });
+            return None;
         }
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
-        let directory = Directory::new(Arc::clone(&world.disk), path, bytes_max.unwrap_or(u64::MAX));
-        Ok(Some(Arc::new(Self {
+        let directory = Directory::new(files.clone(), bytes_max.unwrap_or(u64::MAX));
+        let log = Arc::new(Self {
             shared: Arc::clone(shared),
             clock: Arc::clone(&world.clock),
-            // With a lower priority, it would lose calls whenever the workers are busy.
-            thread: Background::start_urgent("calls", threads)?,
+            files,
             counts: Arc::clone(&directory.counts),
             store: Arc::new(Mutex::new(Store::new(directory, batches))),
             batches: bytes_max.is_some().then_some(sender),
             turns: std::iter::repeat_with(tokio::sync::Mutex::default).take(TURNS).collect(),
-        })))
+        });
+        log.files.on_erasure(&log, |log, _, _| log.erase());
+        Some(log)
     }
 
     pub fn is_recording(&self) -> bool {
@@ -105,7 +102,7 @@ impl CallLog {
     }
 
     /// Deletes everything of the tenants that are erased by now.
-    pub async fn erase(&self) -> io::Result<()> {
+    async fn erase(self: Arc<Self>) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
         let erasing = self.on_thread(move |store, context| {
             let erased = shared.erased_lives();
@@ -157,12 +154,12 @@ impl CallLog {
         let store = Arc::clone(&self.store);
         let shared = Arc::clone(&self.shared);
         let clock = Arc::clone(&self.clock);
-        let running = self.thread.run(move || {
+        let running = self.files.run(move |_| {
             // After a panic, erasing and deleting matter more than exact counts.
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
             job(&mut store, &Context::new(&shared, &*clock))
         });
-        running.await.unwrap_or_else(|| Err(io::Error::other("the thread of the call log has panicked")))
+        running.await
     }
 }
 

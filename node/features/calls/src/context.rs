@@ -1,7 +1,7 @@
 //! The documents and the time with which the thread of the call log does one job.
 
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use graticule_node_base::RegionIndex;
 use graticule_node_calls_core::{Owner, Scope};
@@ -16,8 +16,10 @@ pub(crate) struct Context {
     /// This node's region.
     pub(crate) region: RegionIndex,
     pub(crate) now: Moment,
-    /// The same instant in microseconds since 1970.
+    /// The same instant in microseconds since 1970, by the fleet's time.
     pub(crate) wall_us: u64,
+    /// The time by which files are deleted.
+    pub(crate) passed_us: u64,
 }
 
 /// What this node may keep of one tenant.
@@ -34,7 +36,8 @@ impl Context {
             policy: Arc::clone(&snapshot.policy),
             region: snapshot.here.region,
             now: clock.now(),
-            wall_us: clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64,
+            wall_us: shared.time.since_1970(clock).as_micros() as u64,
+            passed_us: shared.time.passed_s().saturating_mul(1_000_000),
         }
     }
 

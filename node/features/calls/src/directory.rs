@@ -2,20 +2,18 @@
 //!
 //! All tenants share one directory: a directory of its own would keep the id of a tenant after its erasure.
 
-use std::io::{self, ErrorKind, Write};
-use std::path::PathBuf;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use graticule_node_calls_core::{FileName, FormatError, Ledger};
-use graticule_node_runtime::world::{Disk, DiskFile};
+use graticule_node_data::{Invalid, Loaded, Store};
+use graticule_node_runtime::world::DiskFile;
 
 use crate::metrics::Counts;
 
 #[derive(Debug)]
 pub(crate) struct Directory {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    pub(crate) files: Store,
     /// A file that has not been read since the start counts as one block.
     pub(crate) ledger: Ledger,
     /// The room for all files.
@@ -23,30 +21,15 @@ pub(crate) struct Directory {
     pub(crate) counts: Arc<Counts>,
 }
 
-/// What a file has turned out to contain.
-pub(crate) enum Contents<T> {
-    Read(T),
-    /// There was no such file, or a damaged one, which is deleted now.
-    Missing,
-    /// A later release has written it, so it must not be changed.
-    Later,
-}
-
 impl Directory {
-    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf, bytes_max: u64) -> Self {
-        Self { disk, path, ledger: Ledger::default(), bytes_max, counts: Arc::default() }
+    pub(crate) fn new(files: Store, bytes_max: u64) -> Self {
+        Self { files, ledger: Ledger::default(), bytes_max, counts: Arc::default() }
     }
 
-    /// Finds the files, and deletes what a crash has left of [`replace`](Self::replace).
+    /// Finds the files.
     pub(crate) fn scan(&mut self) -> io::Result<()> {
-        self.disk.create_directory(&self.path)?;
-        for path in self.disk.list(&self.path)? {
-            let text = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            match FileName::parse(text) {
-                Some(name) => self.ledger.set(&name, 0),
-                None if text.starts_with(".tmp") => self.disk.remove(&path)?,
-                None => {}
-            }
+        for name in self.files.list("")?.iter().filter_map(|name| FileName::parse(name)) {
+            self.ledger.set(&name, 0);
         }
         Ok(())
     }
@@ -61,39 +44,32 @@ impl Directory {
         &mut self,
         name: &FileName,
         decode: impl FnOnce(Vec<u8>) -> Result<T, FormatError>,
-    ) -> io::Result<Contents<T>> {
+    ) -> io::Result<Loaded<T>> {
         if self.ledger.length(name).is_none() {
-            return Ok(Contents::Missing);
+            return Ok(Loaded::Absent);
         }
-        let decoded = match self.disk.read(&self.path_of(name), FILE_BYTES_MAX) {
-            Ok(file) => {
-                self.ledger.set(name, file.len() as u64);
-                decode(file)
-            }
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::FileTooLarge) => {
-                Err(FormatError::Damaged)
-            }
-            Err(error) => return Err(error),
-        };
-        match decoded {
-            Ok(contents) => Ok(Contents::Read(contents)),
-            Err(FormatError::Later) => Ok(Contents::Later),
-            Err(FormatError::Damaged) => {
-                tracing::warn!(day = %name.day, part = ?name.part, "discarding a damaged file of the call log");
-                self.remove(name).map(|()| Contents::Missing)
-            }
+        let loaded = self.files.load(&name.to_string(), FILE_BYTES_MAX, |file| {
+            self.ledger.set(name, file.len() as u64);
+            decode(file).map_err(|error| match error {
+                FormatError::Later => Invalid::Newer,
+                FormatError::Damaged => Invalid::Damaged,
+            })
+        })?;
+        if matches!(loaded, Loaded::Absent | Loaded::Discarded) {
+            self.ledger.remove(name);
         }
+        Ok(loaded)
     }
 
     /// Opens a file for reading parts of it, or for cutting it. This costs a sync of the directory.
     pub(crate) fn open(&self, name: &FileName) -> io::Result<Box<dyn DiskFile>> {
-        self.disk.open(&self.path_of(name))
+        self.files.open(&name.to_string())
     }
 
     /// After a failure, the file may have a part of the bytes.
     pub(crate) fn append(&mut self, name: &FileName, bytes: &[u8]) -> io::Result<()> {
         self.ledger.set(name, self.ledger.length(name).unwrap_or(0) + bytes.len() as u64);
-        let written = self.disk.append(&self.path_of(name)).and_then(|mut file| file.write_all(bytes));
+        let written = self.files.append(&name.to_string(), bytes);
         self.note(written)
     }
 
@@ -104,7 +80,7 @@ impl Directory {
     }
 
     pub(crate) fn replace(&mut self, name: &FileName, contents: &[u8]) -> io::Result<()> {
-        let replaced = self.disk.replace(&self.path_of(name), contents);
+        let replaced = self.files.replace(&name.to_string(), contents);
         // The file may exist even if this has failed.
         if replaced.is_ok() || self.ledger.length(name).is_none() {
             self.ledger.set(name, contents.len() as u64);
@@ -114,31 +90,19 @@ impl Directory {
 
     pub(crate) fn remove(&mut self, name: &FileName) -> io::Result<()> {
         if self.ledger.length(name).is_some() {
-            match self.disk.remove(&self.path_of(name)) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                _ => self.ledger.remove(name),
-            }
+            self.files.remove(&name.to_string())?;
+            self.ledger.remove(name);
         }
         Ok(())
     }
 
-    /// Reports the first of consecutive failures.
     pub(crate) fn report(&self, error: &io::Error) {
-        if !self.counts.is_failing.swap(true, Ordering::Relaxed) {
-            tracing::error!(%error, directory = %self.path.display(), "cannot update the call log; check the disk");
-        }
+        self.files.report_failure(error);
     }
 
     fn note(&self, written: io::Result<()>) -> io::Result<()> {
-        match &written {
-            Ok(()) => self.counts.is_failing.store(false, Ordering::Relaxed),
-            Err(error) => self.report(error),
-        }
+        self.files.report(&written);
         written
-    }
-
-    fn path_of(&self, name: &FileName) -> PathBuf {
-        self.path.join(name.to_string())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The metrics of the call log.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
@@ -12,13 +12,12 @@ pub(crate) struct Counts {
     pub(crate) lost: AtomicU64,
     pub(crate) evicted_files: AtomicU64,
     pub(crate) bytes: AtomicU64,
-    /// Whether the last change of a file has failed.
-    pub(crate) is_failing: AtomicBool,
 }
 
 /// Adds the metric families, if the node has a call log.
 pub fn write(log: Option<&CallLog>, page: &mut Exposition) {
-    let Some(counts) = log.map(CallLog::counts) else { return };
+    let Some(log) = log else { return };
+    let counts = log.counts();
     let value = |count: &AtomicU64| count.load(Ordering::Relaxed) as f64;
     let help = "Calls that the call log has counted.";
     page.single("graticule_call_log_calls_total", Kind::Counter, help, value(&counts.calls));
@@ -29,6 +28,6 @@ pub fn write(log: Option<&CallLog>, page: &mut Exposition) {
     let help = "The room that the call log and the daily totals take on the disk.";
     page.single("graticule_call_log_bytes", Kind::Gauge, help, value(&counts.bytes));
     let help = "Whether the disk has accepted the last write of the call log: 1 or 0.";
-    let is_writable = !counts.is_failing.load(Ordering::Relaxed);
+    let is_writable = !log.files.is_failing();
     page.single("graticule_call_log_writable", Kind::Gauge, help, is_writable.into());
 }

@@ -12,13 +12,14 @@ use graticule_node_calls_core::{
     Call, Day, DayTotals, Index, Operation, Owner, Part, Place, Scope, SegmentWriter, Series, SeriesKey,
     TotalsKey, Way,
 };
+use graticule_node_data::Loaded;
 use graticule_node_policy::policy::{ClientCountry, ConsumerName, Inherited, OpenApi, Policy};
 use graticule_node_shared::Moment;
 use graticule_node_state::{BatchedCall, FinishedCall};
 use rustc_hash::FxHashMap;
 
 use crate::context::{Context, Rules};
-use crate::directory::{Contents, Directory};
+use crate::directory::Directory;
 
 #[derive(Debug)]
 pub(crate) struct OpenDay {
@@ -80,9 +81,9 @@ impl OpenDay {
     pub(crate) fn read(owner: &Owner, day: Day, directory: &mut Directory, now: Moment) -> io::Result<Self> {
         let (totals, is_read_only) =
             match directory.read(&owner.file(day, Part::Totals), |file| DayTotals::decode(&file))? {
-                Contents::Read(totals) => (totals, false),
-                Contents::Missing => (DayTotals::default(), false),
-                Contents::Later => (DayTotals::default(), true),
+                Loaded::Current(totals) => (totals, false),
+                Loaded::Absent | Loaded::Discarded => (DayTotals::default(), false),
+                Loaded::Newer => (DayTotals::default(), true),
             };
         Ok(Self {
             owner: owner.clone(),
@@ -256,7 +257,7 @@ impl OpenDay {
         let Some(last) = numbers.max() else { return Ok((0, SegmentWriter::new())) };
         let name = self.owner.file(self.day, Part::Calls(last));
         if directory.ledger.length(&self.owner.file(self.day, Part::Index(last))).is_none()
-            && let Contents::Read(writer) = directory.read(&name, |file| SegmentWriter::resume(&file))?
+            && let Loaded::Current(writer) = directory.read(&name, |file| SegmentWriter::resume(&file))?
             && writer.bytes() < directory.segment_bytes_max()
             && writer.has_room_for_labels()
         {
@@ -289,7 +290,9 @@ impl OpenDay {
 
 /// Saves the index of a segment, which then never changes. If that fails, queries read the whole segment.
 pub(crate) fn seal(owner: &Owner, (day, number): (Day, u32), index: &Index, directory: &mut Directory) {
-    let synced = directory.open(&owner.file(day, Part::Calls(number))).and_then(|file| file.sync());
+    let synced = directory
+        .open(&owner.file(day, Part::Calls(number)))
+        .and_then(|file| directory.files.watch(|| file.sync()));
     let sealed =
         synced.and_then(|()| directory.replace(&owner.file(day, Part::Index(number)), &index.encode()));
     if let Err(error) = sealed {

@@ -9,13 +9,14 @@ use graticule_node_calls_core::{
     Day, DayTotals, Days, FileName, FormatError, Found, Index, Owner, Part, ReportBuilder, Scope, Search,
     Searcher, SegmentWriter,
 };
+use graticule_node_data::Loaded;
 use graticule_node_policy::policy::Portal;
 use graticule_node_runtime::world::DiskFile;
 use graticule_node_shared::Moment;
 use graticule_node_state::BatchedCall;
 
 use crate::context::{Context, Rules};
-use crate::directory::{Contents, Directory, FILE_BYTES_MAX};
+use crate::directory::{Directory, FILE_BYTES_MAX};
 use crate::open_day::{Catalogue, Files, OpenDay, seal};
 
 #[derive(Debug)]
@@ -138,6 +139,8 @@ impl TenantLog {
         if self.absent_since.is_some_and(|since| context.now.since(since) >= ABSENCE_MAX) {
             return self.erase(directory);
         }
+        // A clock that is wrong must not delete anything.
+        let context = Context { wall_us: context.wall_us.min(context.passed_us), ..context.clone() };
         let expiry_us =
             context.expiry_us(self.rules.as_ref().map_or(Some(Portal::CALLS_MAX), Rules::retention));
         let oldest_totals = Days::last(Days::COUNT_MAX, context.wall_us / 1_000_000).oldest();
@@ -221,9 +224,9 @@ impl TenantLog {
             return Ok(add(&open.totals));
         }
         match directory.read(&self.owner.file(day, Part::Totals), |file| DayTotals::decode(&file))? {
-            Contents::Read(totals) => Ok(add(&totals)),
-            Contents::Missing => Ok(0),
-            Contents::Later => Err(io::Error::other(FormatError::Later)),
+            Loaded::Current(totals) => Ok(add(&totals)),
+            Loaded::Absent | Loaded::Discarded => Ok(0),
+            Loaded::Newer => Err(io::Error::other(FormatError::Later)),
         }
     }
 
@@ -283,8 +286,8 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
             Part::Index(_) | Part::Totals => continue,
         };
         let Segment { index, file } = match read_segment(owner, *day, number, directory)? {
-            Contents::Read(segment) if rules.permit(segment.index.scopes()) => segment,
-            Contents::Later if may_keep_unread => {
+            Loaded::Current(segment) if rules.permit(segment.index.scopes()) => segment,
+            Loaded::Newer if may_keep_unread => {
                 catalogue.scopes.insert(Scope::default());
                 continue;
             }
@@ -301,8 +304,8 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
             seal(owner, (*day, number), &index, directory);
         }
         if *times_us.end() > open.totals.until_us
-            && let Contents::Read(file) =
-                file.map_or_else(|| directory.read(name, Ok), |file| Ok(Contents::Read(file)))?
+            && let Loaded::Current(file) =
+                file.map_or_else(|| directory.read(name, Ok), |file| Ok(Loaded::Current(file)))?
         {
             open.totals.catch_up(&index, &file);
             open.touch(context.now);
@@ -327,7 +330,7 @@ fn read_segment(
     day: Day,
     number: u32,
     directory: &mut Directory,
-) -> io::Result<Contents<Segment>> {
+) -> io::Result<Loaded<Segment>> {
     let saved = directory.read(&owner.file(day, Part::Index(number)), |file| {
         let index = Index::decode(&file)?;
         if index.bytes() > FILE_BYTES_MAX as u64 {
@@ -336,7 +339,7 @@ fn read_segment(
             Ok(Segment { index, file: None })
         }
     })?;
-    if !matches!(saved, Contents::Missing) {
+    if !matches!(saved, Loaded::Absent | Loaded::Discarded) {
         return Ok(saved);
     }
     directory.read(&owner.file(day, Part::Calls(number)), |file| {
@@ -358,10 +361,10 @@ fn search_segment(
     directory: &mut Directory,
 ) -> io::Result<()> {
     let segment = match index {
-        Some(index) => Contents::Read(Segment { index, file: None }),
+        Some(index) => Loaded::Current(Segment { index, file: None }),
         None => read_segment(owner, day, number, directory)?,
     };
-    let Contents::Read(Segment { index, file }) = segment else { return Ok(()) };
+    let Loaded::Current(Segment { index, file }) = segment else { return Ok(()) };
     if let Some(file) = file {
         searcher.charge(FILE_COST_BYTES + file.len() as u64);
         let part = |range: Range<u64>| {

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use graticule_node_calls_core::{Days, Filter, Grouping, Report, UsageQuery};
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_policy::policy::{ClientCountry, Life, Tenant};
+use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Disk, DiskFile, World};
 use graticule_node_state::{CallBuffer, FinishedCall};
 use tempfile::TempDir;
@@ -53,6 +55,10 @@ impl Disk for FillingDisk {
         self.inner.create_directory(path)
     }
 
+    fn rename(&self, path: &Path, new: &Path) -> io::Result<()> {
+        std::fs::rename(path, new)
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         std::fs::remove_file(path)
     }
@@ -97,18 +103,29 @@ fn policy(residency: &str, calls: &str) -> Arc<Policy> {
 
 fn start(disk: &Arc<FillingDisk>, data: &TempDir, bytes_max: u64) -> (Store, [CallBuffer; 2]) {
     let (sender, batches) = mpsc::channel(4);
-    let directory = Directory::new(Arc::clone(disk) as Arc<dyn Disk>, data.path().to_owned(), bytes_max);
+    let world = World { disk: disk.clone(), ..World::system() };
+    let directory = Directory::new(
+        DataDirectory::new(&world, data.path(), Threads::This).store(StoreKind::Calls),
+        bytes_max,
+    );
     (Store::new(directory, batches), [CallBuffer::new(sender.clone()), CallBuffer::new(sender)])
 }
 
 impl Node {
     fn new() -> Self {
         let data = TempDir::new().unwrap();
+        std::fs::create_dir(data.path().join("calls")).unwrap();
         let disk = Arc::new(FillingDisk { inner: World::system().disk, is_full: AtomicBool::new(false) });
         let (store, workers) = start(&disk, &data, 4 << 20);
         let policy = policy(ANY, "'7d'");
         let region = policy.fleet.region_by_name(&"us".parse().unwrap()).unwrap();
-        let context = Context { policy, region, now: Moment::from_millis(1_000), wall_us: START_US };
+        let context = Context {
+            policy,
+            region,
+            now: Moment::from_millis(1_000),
+            wall_us: START_US,
+            passed_us: u64::MAX,
+        };
         Self { store, workers, context, disk, data }
     }
 
@@ -205,13 +222,13 @@ impl Node {
     }
 
     fn files(&self, prefix: &str) -> Vec<String> {
-        let paths = self.disk.list(self.data.path()).unwrap();
+        let paths = self.disk.list(&self.data.path().join("calls")).unwrap();
         let names = paths.iter().map(|path| path.file_name().unwrap().to_str().unwrap().to_owned());
         names.filter(|name| name.starts_with(prefix)).collect()
     }
 
     fn edit(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
-        let path = self.data.path().join(name);
+        let path = self.data.path().join("calls").join(name);
         let mut contents = std::fs::read(&path).unwrap();
         change(&mut contents);
         std::fs::write(path, contents).unwrap();
@@ -309,7 +326,7 @@ fn full_disk_loses_calls_but_no_totals_and_says_so() {
     node.call("a", &["lost"]);
     node.call("a", &["lost"]);
     node.pass(SAVE_INTERVAL);
-    assert!(node.store.directory.counts.is_failing.load(Ordering::Relaxed));
+    assert!(node.store.directory.files.is_failing());
     node.disk.is_full.store(false, Ordering::Relaxed);
     node.call("a", &["after"]);
     node.store.finish(&node.context);
@@ -357,7 +374,7 @@ fn flood_evicts_its_own_oldest_calls_and_no_totals() {
     node.store.finish(&node.context);
     node.crash();
     node.pass(WRITE_INTERVAL);
-    let length = |name: &String| std::fs::metadata(node.data.path().join(name)).unwrap().len();
+    let length = |name: &String| std::fs::metadata(node.data.path().join("calls").join(name)).unwrap().len();
     let bytes: u64 = node.files("").iter().map(length).sum();
     assert!((1 << 19..=1 << 20).contains(&bytes), "{bytes}");
     assert_eq!(node.request_ids("b"), ["quiet"]);
@@ -381,6 +398,18 @@ fn calls_expire_with_the_retention_and_totals_after_400_days() {
     assert_eq!(node.requests("a"), 2);
     node.pass(DAY);
     assert_eq!(node.files("a"), ["a+first+2027-01-05.totals"]);
+}
+
+#[test]
+fn clock_that_is_ahead_of_the_fleet_deletes_nothing() {
+    for passed_us in [0, START_US] {
+        let mut node = Node::new();
+        node.call("a", &["1"]);
+        node.context.passed_us = passed_us;
+        node.pass(500 * DAY);
+        node.context.wall_us = START_US + 5_000_000;
+        assert_eq!((node.request_ids("a"), node.requests("a")), (vec!["1".to_owned()], 1));
+    }
 }
 
 #[test]
