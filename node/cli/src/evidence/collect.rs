@@ -1,13 +1,14 @@
 //! `graticule evidence checkpoint` and `report`: gets evidence from a fleet, or from the disks of stopped nodes.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use graticule_node_api::{EvidenceQuery, client};
+use graticule_node_data::DataDirectory;
 use graticule_node_evidence::part_of_stopped_node;
 use graticule_node_evidence_core::{Checkpoint, InputError, Missing, Period, Report, Subject};
 use graticule_node_policy::policy::{Life, TenantId};
+use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
 
 use super::Month;
@@ -99,14 +100,15 @@ impl ReportOptions {
 
 fn add_stopped_node(report: &mut Report, world: &World, data: &Path) -> Result<(), Failure> {
     let name = display_path(data);
-    let part = part_of_stopped_node(Arc::clone(&world.disk), data, &report.tenant, report.period)
-        .map_err(|error| Failure::with_cause(format!("cannot read the evidence in {name}"), error))?
-        .ok_or_else(|| {
-            Failure::with_cause(
-                format!("{name} has no evidence"),
-                "name the `data` of a node with `[evidence]`",
-            )
-        })?;
+    let part =
+        part_of_stopped_node(&DataDirectory::new(world, data, Threads::This), &report.tenant, report.period)
+            .map_err(|error| Failure::with_cause(format!("cannot read the evidence in {name}"), error))?
+            .ok_or_else(|| {
+                Failure::with_cause(
+                    format!("{name} has no evidence"),
+                    "name the `data` of a node with `[evidence]`",
+                )
+            })?;
     if report.parts.iter().any(|other| other.is_same_chain(&part)) {
         let what = format!("the records in {name} are in the report already");
         return Err(Failure::with_cause(what, "name each directory once, and only those of stopped nodes"));

@@ -3,21 +3,19 @@
 //! Each save appends one frame. Rows are packed with a dictionary for each tenant, which is written when it grows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
+use graticule_node_data::{Invalid, Loaded};
 use graticule_node_evidence_core::{Activity, Sighting, TenantFile};
-use graticule_node_runtime::world::{Disk, DiskFile};
+use graticule_node_runtime::world::DiskFile;
 use serde::{Deserialize, Serialize};
 
 use crate::StoreError;
-use crate::files::read_if_present;
+use crate::files::{Directory, FILE_BYTES_MAX};
 use crate::frames::{Reader, put_field, put_frame};
 use crate::period::{Heading, OpenPeriod, TenantLife};
 
 pub(crate) struct Journal {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    directory: Directory,
     /// `None` if the file has to be written anew: for another period, and after a failure.
     tail: Option<Tail>,
     /// Those of the tenants that the journal has.
@@ -49,18 +47,26 @@ pub(crate) struct SavedPeriod {
 }
 
 impl Journal {
-    pub(crate) fn new(disk: Arc<dyn Disk>, directory: &Path) -> Self {
-        Self { disk, path: directory.join(FILE), tail: None, dictionaries: BTreeMap::new() }
+    pub(crate) fn new(directory: Directory) -> Self {
+        Self { directory, tail: None, dictionaries: BTreeMap::new() }
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
+    pub(crate) fn remove(&self) -> Result<(), StoreError> {
+        self.directory.remove(FILE).map(drop)
     }
 
     /// Returns what was saved before the first damaged frame; `None` if that is nothing.
     pub(crate) fn read(&self) -> Result<Option<SavedPeriod>, StoreError> {
-        let bytes = read_if_present(&*self.disk, &self.path)?.unwrap_or_default();
-        let mut reader = Reader(bytes.strip_prefix(FORMAT).unwrap_or_default());
+        let loaded =
+            self.directory.0.load(FILE, FILE_BYTES_MAX, |bytes| Self::decode(&bytes).ok_or(Invalid::Damaged));
+        match loaded.map_err(self.directory.error_at(FILE))? {
+            Loaded::Newer => Err(StoreError::Newer(self.directory.0.path(FILE))),
+            loaded => Ok(loaded.current()),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Option<SavedPeriod> {
+        let mut reader = Reader(bytes.strip_prefix(FORMAT)?);
         let mut saved = None;
         let mut dictionaries = BTreeMap::new();
         while let Some((progress, activities)) =
@@ -76,7 +82,7 @@ impl Journal {
                 period.tenants.entry(tenant).or_default().merge(activity);
             }
         }
-        Ok(saved)
+        saved
     }
 
     /// Makes the period durable. While nothing happens, that is done only every few seconds.
@@ -106,8 +112,11 @@ impl Journal {
             Progress { follows, heading: period.heading.clone(), seen: period.unsaved_seen.clone() };
         let mut frame = Vec::new();
         put_frame(&mut frame, &self.frame(&progress, period.unsaved.iter()));
-        let written = tail.file.write_all_at(&frame, tail.bytes).and_then(|()| tail.file.sync());
-        written.map_err(StoreError::at(&self.path))?;
+        let written = self
+            .directory
+            .0
+            .watch(|| tail.file.write_all_at(&frame, tail.bytes).and_then(|()| tail.file.sync()));
+        written.map_err(self.directory.error_at(FILE))?;
         tail.bytes += frame.len() as u64;
         tail.heading = progress.heading;
         Ok(tail)
@@ -118,8 +127,8 @@ impl Journal {
         self.dictionaries.clear();
         let mut contents = FORMAT.to_vec();
         put_frame(&mut contents, &self.frame(&progress, period.tenants.iter()));
-        let opened = self.disk.replace(&self.path, &contents).and_then(|()| self.disk.open(&self.path));
-        let file = opened.map_err(StoreError::at(&self.path))?;
+        self.directory.replace(FILE, &contents)?;
+        let file = self.directory.0.open(FILE).map_err(self.directory.error_at(FILE))?;
         let bytes = contents.len() as u64;
         Ok(Tail { file, bytes, bytes_max: 3 * bytes + APPENDED_BYTES_MIN, heading: progress.heading })
     }

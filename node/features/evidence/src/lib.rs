@@ -10,6 +10,7 @@
 
 mod activity;
 mod allowance;
+mod erasure;
 mod error;
 mod files;
 mod frames;
@@ -24,7 +25,8 @@ mod store;
 mod writer;
 
 pub use allowance::Asker;
+pub use erasure::register_erasure;
 pub use error::StoreError;
 pub use keys::{KeyNames, KeySource};
 pub use recorder::{Recorder, RecorderSetup};
-pub use store::{erase_unused, part_of_stopped_node};
+pub use store::part_of_stopped_node;

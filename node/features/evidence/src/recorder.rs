@@ -1,6 +1,5 @@
 //! The handle of a node's evidence, for the control runtime. All work is done on background threads.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -8,18 +7,20 @@ use std::{fmt, io};
 
 use graticule_gossip_core::{Generation, NodeName, View};
 use graticule_node_config::config::{EvidenceConfig, OtlpConfig};
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_evidence_core::{Head, Part, Period, Sighting, Subject};
-use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::{Clock, World};
+use graticule_node_shared::Moment;
 use graticule_node_state::{EvidenceQueue, NodeState};
 use graticule_node_tls::identity::Identity;
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::allowance::{Allowance, Asker};
+use crate::files::Directory;
 use crate::period::{Heading, OpenPeriod};
 use crate::steady_time::SteadyTime;
-use crate::store::Directory;
 use crate::writer::{Ledger, Memory, Order, Round, Writer};
 use crate::{KeySource, StoreError, activity};
 
@@ -27,8 +28,7 @@ use crate::{KeySource, StoreError, activity};
 pub struct RecorderSetup<'a> {
     pub world: &'a World,
     pub shared: &'a Arc<NodeState>,
-    /// The data directory.
-    pub data: &'a Path,
+    pub data: &'a DataDirectory,
     pub config: EvidenceConfig,
     pub otlp: Option<&'a OtlpConfig>,
     pub identity: Identity,
@@ -37,7 +37,8 @@ pub struct RecorderSetup<'a> {
     pub generation: Generation,
     /// The last generation of the process before this one, whether or not that has recorded evidence.
     pub previous_generation: Generation,
-    pub threads: Threads,
+    /// Whether other nodes can tell this one the time.
+    pub expects_peers: bool,
 }
 
 /// The evidence of this node.
@@ -59,16 +60,20 @@ pub struct Recorder {
     allowance: Mutex<Allowance>,
     /// The end of the last record on disk.
     signed_s: Arc<AtomicU64>,
-    started_s: u64,
+    started_s: AtomicU64,
+    started_at: Moment,
+    /// Set once the first record has been attempted.
+    begun: OnceCell<()>,
 }
 
 impl Recorder {
     /// Opens the chain, and lets the workers count. Call it before they start. An error means that a thread cannot be
     /// started: if the disk fails, the node serves requests all the same.
     pub async fn start(setup: RecorderSetup<'_>) -> io::Result<Arc<Self>> {
-        let RecorderSetup { world, shared, identity, threads, .. } = setup;
+        let RecorderSetup { world, shared, identity, .. } = setup;
+        let threads = setup.data.threads();
         let queue = shared.accounting.evidence.get_or_init(|| Arc::new(EvidenceQueue::new(setup.workers)));
-        let directory = Directory::new(Arc::clone(&world.disk), setup.data);
+        let directory = Directory(setup.data.store(StoreKind::Evidence));
         let started_s = world.clock.wall_s();
         let heading = Heading {
             start_s: started_s,
@@ -111,13 +116,51 @@ impl Recorder {
             time: Mutex::default(),
             allowance: Mutex::default(),
             signed_s: Arc::default(),
-            started_s,
+            started_s: started_s.into(),
+            started_at: world.clock.now(),
+            begun: OnceCell::new(),
         });
-        // The writer logs a failure, and repeats this with each step.
-        drop(timeout(DISK_TIMEOUT, recorder.with_writer(Writer::open)).await);
-        // If the clock is behind the chain, the time of records goes on from now.
-        recorder.now_s();
+        if setup.expects_peers {
+            // From now on, a chain that ends with a stop no longer proves that nothing was served since. The first record
+            // repeats this after a failure.
+            drop(timeout(DISK_TIMEOUT, recorder.with_writer(|writer| writer.ledger.lock())).await);
+        } else {
+            recorder.begin().await;
+        }
         Ok(recorder)
+    }
+
+    /// Signs the first record once peers have told the time. By a clock that is ahead, it would keep the chain in the future.
+    async fn begin_by_fleet_time(&self) {
+        while !self.begun.initialized()
+            && !self.shared.time.is_compared()
+            && self.clock.now().since(self.started_at) < FLEET_TIME_WAIT_MAX
+        {
+            sleep(CLOCK_POLL_INTERVAL).await;
+        }
+        self.begin().await;
+    }
+
+    async fn begin(&self) {
+        let beginning = || {
+            Box::pin(async {
+                if self.shared.time.skew().is_some() {
+                    let started = self
+                        .shared
+                        .time
+                        .since_1970(&*self.clock)
+                        .saturating_sub(self.clock.now().since(self.started_at));
+                    self.started_s.store(started.as_secs(), Ordering::Relaxed);
+                    *lock(&self.time) = SteadyTime::default();
+                }
+                let started_s = self.started_s();
+                // The writer logs a failure, and repeats this with each step.
+                drop(timeout(DISK_TIMEOUT, self.with_writer(move |writer| writer.open(started_s))).await);
+                // If the clock is behind the chain, the time of records goes on from now.
+                self.now_s();
+            })
+        };
+        self.begun.get_or_init(beginning).await;
     }
 
     /// Saves the counts about every second, and signs a record every hour. `view` has the members of the mesh.
@@ -131,13 +174,14 @@ impl Recorder {
 
     /// Signs the last record. Call it after the workers have stopped.
     pub async fn finish(&self) {
+        self.begin().await;
         if !matches!(timeout(DISK_TIMEOUT, self.step(Order::Finish)).await, Ok(Ok(()))) {
             tracing::error!("stopping without a last record of evidence; reports will show a gap");
         }
     }
 
     /// Removes the secrets and texts of all erased tenants.
-    pub async fn erase(&self) -> Result<(), StoreError> {
+    pub(crate) async fn erase(&self) -> Result<(), StoreError> {
         self.step(Order::Erase).await
     }
 
@@ -150,7 +194,7 @@ impl Recorder {
 
     /// Returns when this process began to record.
     pub fn started_s(&self) -> u64 {
-        self.started_s
+        self.started_s.load(Ordering::Relaxed)
     }
 
     /// Returns the time that a report or checkpoint can reach: the next second, unless too many have asked for that.
@@ -162,6 +206,7 @@ impl Recorder {
     /// Signs a record if the chain ends before `to_s`, and the limit permits that. If that time is only a moment away,
     /// this waits for it.
     pub async fn sign_until(&self, to_s: u64) -> Result<(), StoreError> {
+        self.begin_by_fleet_time().await;
         let is_signed = || self.signed_s.load(Ordering::Relaxed) >= to_s;
         while !is_signed() && (1..=EARLINESS_S_MAX).contains(&to_s.saturating_sub(self.now_s())) {
             sleep(CLOCK_POLL_INTERVAL).await;
@@ -176,6 +221,7 @@ impl Recorder {
 
     /// Returns the newest record; `None` if there is none.
     pub async fn head(&self) -> Result<Option<Head>, StoreError> {
+        self.begin_by_fleet_time().await;
         self.with_writer(|writer| Ok(writer.head())).await
     }
 
@@ -200,6 +246,7 @@ impl Recorder {
     }
 
     async fn step(&self, order: Order) -> Result<(), StoreError> {
+        self.begin_by_fleet_time().await;
         self.step_in_turn(order, self.turn.lock().await).await
     }
 
@@ -246,7 +293,7 @@ impl Recorder {
 
 impl fmt::Debug for Recorder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Recorder").field("directory", &self.directory.path).finish_non_exhaustive()
+        f.debug_struct("Recorder").field("directory", &self.directory).finish_non_exhaustive()
     }
 }
 
@@ -262,6 +309,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node that starts or stops waits for its disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long after the start the first record waits for the clock of a peer.
+const FLEET_TIME_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How far the clock of a node that asks may be ahead.
 const EARLINESS_S_MAX: u64 = 10;
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -67,9 +67,10 @@ pub(crate) enum Order {
 }
 
 impl Writer {
-    /// Signs what the previous process has left, and a first record without length. The workers start afterwards, so a chain
-    /// that ends with a stop proves that nothing was served since.
-    pub(crate) fn open(&mut self) -> Result<(), StoreError> {
+    /// Signs what the previous process has left, and a first record without length.
+    pub(crate) fn open(&mut self, started_s: u64) -> Result<(), StoreError> {
+        self.period.heading.start_s = started_s;
+        self.period.heading.complete_s = started_s;
         self.describe_documents();
         let opened = self.ledger.save(&mut self.period, &self.shared.erased_lives());
         let opened = opened.and_then(|()| self.sign(self.period.heading.start_s, &Round::default(), &[]));
@@ -97,7 +98,7 @@ impl Writer {
             let end_s = if complete_s - hour_s <= LATENESS_S_MAX { hour_s } else { complete_s };
             self.sign(end_s, round, &tallies)?;
             self.memory.texts = RuleTexts::default();
-            self.ledger.expire(complete_s)?;
+            self.ledger.expire(complete_s.min(self.shared.time.passed_s()))?;
         }
         if order == Order::Finish {
             return self.finish(round);
@@ -207,17 +208,10 @@ impl Writer {
     }
 
     fn note_result(&mut self, result: Result<(), StoreError>) -> Result<(), StoreError> {
-        match (&result, self.queue.is_failing.swap(result.is_err(), Ordering::Relaxed)) {
-            (Err(error), false) => {
-                tracing::error!(%error, "cannot save evidence; keeping it in memory and retrying");
-                self.memory.failing_since_s = Some(self.period.heading.complete_s);
-            }
-            (Ok(()), true) => {
-                tracing::info!("evidence is saved again");
-                self.memory.failing_since_s = None;
-            }
-            _ => {}
-        }
+        self.ledger.directory.0.report(&result);
+        self.queue.is_failing.store(result.is_err(), Ordering::Relaxed);
+        let since_s = self.memory.failing_since_s.unwrap_or(self.period.heading.complete_s);
+        self.memory.failing_since_s = result.is_err().then_some(since_s);
         result
     }
 }

@@ -1,5 +1,6 @@
 //! Tests recorders with real files and a clock that the tests set, and verifies what they have signed.
 
+use graticule_node_consensus::fleet_clock::FleetClock;
 use graticule_node_evidence_core::{Audit, Event, FindingKind, KeyChange, Verdict};
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_state::TallyBatch;
@@ -192,6 +193,33 @@ async fn records_expire_after_the_retention() {
     process.wait(2 * DAY_S).await;
     let audit = machine.audit(start_s(), start_s() + HOUR_S);
     assert_eq!((audit.verdict, count(&audit, "served")), (Verdict::Incomplete, 0));
+}
+
+#[tokio::test]
+async fn clock_that_jumps_ahead_of_the_fleet_deletes_no_record() {
+    let mut machine = Machine::new("de");
+    let process = machine.start().await;
+    process.serve(1, 0);
+    process.wait(HOUR_S).await;
+    process.recorder.shared.time.set_passed_s(start_s() + HOUR_S);
+    process.wait(70 * DAY_S).await;
+    assert_eq!(count(&machine.audit(start_s(), start_s() + HOUR_S), "served"), 1);
+}
+
+#[tokio::test]
+async fn first_record_has_the_time_of_the_fleet() {
+    let mut machine = Machine::new("de");
+    machine.expects_peers = true;
+    machine.clock.elapsed_s.store(30 * DAY_S, Ordering::Relaxed);
+    let process = machine.start().await;
+    let now = machine.clock.now();
+    let [mut own, peer] =
+        [machine.clock.wall_s(), start_s()].map(|wall_s| FleetClock::new(Duration::from_secs(wall_s), now));
+    own.observe_peer(&"node-2".parse().unwrap(), peer.reading(now), now..now);
+    own.decide(now);
+    process.recorder.shared.time.publish(&own);
+    assert!(process.wait(1).await);
+    assert_eq!(process.recorder.signed_s.load(Ordering::Relaxed), start_s());
 }
 
 #[tokio::test]

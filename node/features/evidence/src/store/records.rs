@@ -1,46 +1,45 @@
 //! The files of the signed records.
 
-use std::path::PathBuf;
-
-use graticule_node_evidence_core::Entry;
+use graticule_node_evidence_core::{Entry, StoredError};
 
 use super::Directory;
 use crate::StoreError;
-use crate::files::FILE_BYTES_MAX;
 
 pub(crate) struct Records<'d> {
     pub(super) directory: &'d Directory,
-    pub(super) path: PathBuf,
 }
 
 /// A record, as far as the name of its file describes it.
 pub(crate) struct RecordFile {
-    path: PathBuf,
+    name: String,
     pub(super) start_s: u64,
 }
 
 impl Records<'_> {
     /// Returns the files in the order of the chain.
     pub(crate) fn list(&self) -> Result<Vec<RecordFile>, StoreError> {
-        let describe = |path: PathBuf| {
-            let (sequence, start_s) = path.file_name()?.to_str()?.split_once('-')?;
+        let describe = |name: &String| {
+            let (sequence, start_s) = name.split_once('-')?;
             sequence.parse::<u64>().ok()?;
             let start_s = start_s.parse().ok()?;
-            Some(RecordFile { path, start_s })
+            Some(RecordFile { name: format!("{FOLDER}/{name}"), start_s })
         };
-        Ok(self.directory.list(&self.path)?.into_iter().filter_map(describe).collect())
+        let names = self.directory.0.list(FOLDER).map_err(self.directory.error_at(FOLDER))?;
+        Ok(names.iter().filter_map(describe).collect())
     }
 
     pub(crate) fn read(&self, file: &RecordFile) -> Result<Entry, StoreError> {
-        let bytes =
-            self.directory.disk.read(&file.path, FILE_BYTES_MAX).map_err(StoreError::at(&file.path))?;
-        Entry::decode(&bytes).map_err(|error| StoreError::unusable(&file.path, error.to_string()))
+        let path = self.directory.0.path(&file.name);
+        Entry::decode(&self.directory.read(&file.name)?.unwrap_or_default()).map_err(|error| match error {
+            StoredError::LaterFormat(_) => StoreError::Newer(path),
+            StoredError::Damaged | StoredError::OtherChain => StoreError::Damaged(path),
+        })
     }
 
     pub(crate) fn write(&self, entry: &Entry) -> Result<(), StoreError> {
         let record = entry.record();
-        let path = self.path.join(format!("{:012}-{}", record.sequence, record.start));
-        self.directory.replace(&path, &entry.encode())
+        let name = format!("{FOLDER}/{:012}-{}", record.sequence, record.start);
+        self.directory.replace(&name, &entry.encode())
     }
 
     /// Removes some of the records that have ended before `before_s`, and returns the start of the oldest that is left.
@@ -50,11 +49,12 @@ impl Records<'_> {
         let expired =
             files.iter().skip(1).take(EXPIRED_MAX).take_while(|next| next.start_s < before_s).count();
         for file in &files[..expired] {
-            self.directory.remove(&file.path)?;
+            self.directory.remove(&file.name)?;
         }
         Ok(files.get(expired).map_or(0, |file| file.start_s))
     }
 }
 
+const FOLDER: &str = "records";
 /// The most records that are removed in an hour, so that a clock that jumps ahead does not destroy the chain.
 const EXPIRED_MAX: usize = 24;

@@ -1,7 +1,6 @@
 //! The files with the secrets and texts of tenants. Each has those of many tenants, because most need only a kilobyte.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use graticule_node_evidence_core::{Activity, Draft, Subject, TenantFile};
 use graticule_node_runtime::world::{Chance, sha256};
@@ -9,18 +8,18 @@ use graticule_node_state::ErasedLives;
 
 use super::{Directory, new_secret};
 use crate::StoreError;
-use crate::files::read_if_present;
 use crate::frames::{Reader, put_field, put_frame};
 use crate::period::TenantLife;
 
 pub(crate) struct TenantFiles<'d> {
     pub(super) directory: &'d Directory,
-    pub(super) path: PathBuf,
 }
 
 /// The contents of one file.
 struct Shard {
-    path: PathBuf,
+    name: String,
+    /// The whole file, if a part of it is damaged.
+    damaged: Option<Vec<u8>>,
     /// Each is an encoded [`TenantFile`].
     tenants: BTreeMap<TenantLife, Vec<u8>>,
     is_unsaved: bool,
@@ -91,20 +90,21 @@ impl TenantFiles<'_> {
     }
 
     fn read(&self, number: u8) -> Result<Shard, StoreError> {
-        let path = self.path.join(format!("{number:02x}"));
-        let contents = read_if_present(&*self.directory.disk, &path)?;
-        let mut shard = Shard { path, tenants: BTreeMap::new(), is_unsaved: false };
+        let name = format!("tenants/{number:02x}");
+        let contents = self.directory.read(&name)?;
+        let mut shard = Shard { name, damaged: None, tenants: BTreeMap::new(), is_unsaved: false };
         let Some(contents) = contents else { return Ok(shard) };
-        let mut reader = Reader(without_format(&shard.path, &contents)?);
+        let mut reader = Reader(contents.strip_prefix(FORMAT).unwrap_or(&contents));
         while let Some(mut frame) = reader.frame() {
             let tenant = TenantLife::read(&mut frame);
             shard.tenants.extend(tenant.zip(frame.field().map(<[u8]>::to_vec)));
         }
-        if !reader.is_empty() {
+        if !reader.is_empty() || shard.tenants.is_empty() {
             tracing::error!(
-                path = %shard.path.display(),
+                file = shard.name,
                 "a file of evidence is damaged; the earlier records of some tenants are gaps"
             );
+            shard.damaged = Some(contents);
             // The rest may name a tenant that is erased.
             shard.is_unsaved = true;
         }
@@ -115,8 +115,14 @@ impl TenantFiles<'_> {
         if !shard.is_unsaved {
             return Ok(());
         }
+        if let Some(contents) = &shard.damaged {
+            self.directory
+                .0
+                .copy_aside(&shard.name, contents)
+                .map_err(self.directory.error_at(&shard.name))?;
+        }
         if shard.tenants.is_empty() {
-            return self.directory.remove(&shard.path).map(drop);
+            return self.directory.remove(&shard.name).map(drop);
         }
         let mut contents = FORMAT.to_vec();
         for (tenant, encoded) in &shard.tenants {
@@ -125,7 +131,7 @@ impl TenantFiles<'_> {
             put_field(&mut body, encoded);
             put_frame(&mut contents, &body);
         }
-        self.directory.replace(&shard.path, &contents)
+        self.directory.replace(&shard.name, &contents)
     }
 }
 
@@ -135,20 +141,8 @@ impl Shard {
     }
 }
 
-/// A file of a later release is an error, so that it is not replaced like a damaged one.
-fn without_format<'c>(path: &Path, contents: &'c [u8]) -> Result<&'c [u8], StoreError> {
-    match contents.strip_prefix(FORMAT) {
-        Some(frames) => Ok(frames),
-        None if contents.starts_with(FORMAT_NAME) => {
-            Err(StoreError::unusable(path, "it is of a later release"))
-        }
-        None => Ok(contents),
-    }
-}
-
 fn shard_of(id: &str) -> u8 {
     sha256(id.as_bytes())[0]
 }
 
-const FORMAT_NAME: &[u8] = b"graticule-evidence-tenants ";
 const FORMAT: &[u8] = b"graticule-evidence-tenants 1\n";

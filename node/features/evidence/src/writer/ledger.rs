@@ -6,19 +6,21 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use graticule_node_data::Retirement;
 use graticule_node_evidence_core::{Chain, Ending, Entry, Facts, Head};
 use graticule_node_runtime::world::{Chance, DiskFile, World};
 use graticule_node_state::{ErasedLives, EvidenceQueue};
 use graticule_node_tls::identity::Identity;
 
 use crate::StoreError;
+use crate::files::Directory;
 use crate::journal::Journal;
 use crate::period::{HOUR_S, Heading, OpenPeriod};
 use crate::signer::Signer;
-use crate::store::Directory;
+use crate::store::STOPPED_FILE;
 
 pub(crate) struct Ledger {
-    directory: Directory,
+    pub(super) directory: Directory,
     journal: Journal,
     signer: Signer,
     random: Arc<dyn Chance>,
@@ -59,7 +61,7 @@ impl Ledger {
         previous_run: u64,
     ) -> Self {
         Self {
-            journal: Journal::new(Arc::clone(&directory.disk), &directory.path),
+            journal: Journal::new(directory.clone()),
             directory,
             node: identity.own().node.to_string(),
             signer: Signer::new(world.clone(), identity),
@@ -118,8 +120,8 @@ impl Ledger {
         if let Some(tip) = &mut self.tip {
             tip.confirm(&self.directory)?;
         }
-        self.directory.remove(self.journal.path())?;
-        self.directory.replace(&self.directory.stopped_path(), b"")?;
+        self.journal.remove()?;
+        self.directory.replace(STOPPED_FILE, b"")?;
         self.lock = None;
         Ok(())
     }
@@ -142,9 +144,11 @@ impl Ledger {
         }
         let has_stopped = self.lock()?;
         self.signer.refresh()?;
-        self.directory.create()?;
-        self.directory.remove_leftovers()?;
-        let mut tip = Tip::read(&self.directory, &self.node, &*self.random)?;
+        let mut tip = match Tip::read(&self.directory, &self.node, &*self.random) {
+            Err(cause @ StoreError::Damaged(_)) => self.begin_anew(Retirement::Damaged, &cause),
+            Err(cause @ StoreError::Foreign(_)) => self.begin_anew(Retirement::Foreign, &cause),
+            read => read,
+        }?;
         if let Some((period, end_s)) = self.unfinished_period(&tip, has_stopped, own)? {
             tracing::warn!(
                 since = period.heading.complete_s,
@@ -155,17 +159,22 @@ impl Ledger {
         Ok(tip)
     }
 
+    /// Puts a chain aside as a whole. Continuing it from an earlier record would be a fork.
+    fn begin_anew(&mut self, retirement: Retirement, cause: &StoreError) -> Result<Tip, StoreError> {
+        self.directory.0.retire(retirement, cause).map_err(self.directory.error_at(""))?;
+        self.lock = None;
+        self.lock()?;
+        Tip::read(&self.directory, &self.node, &*self.random)
+    }
+
     /// Locks the directory, and returns whether the last process that has used it has stopped in order.
-    fn lock(&mut self) -> Result<bool, StoreError> {
+    pub(crate) fn lock(&mut self) -> Result<bool, StoreError> {
         if let Some((_, has_stopped)) = &self.lock {
             return Ok(*has_stopped);
         }
-        let Directory { disk, path } = &self.directory;
-        disk.create_directory(path).map_err(StoreError::at(path))?;
-        let lock = path.join(LOCK_FILE);
-        let lock = disk.open(&lock).map_err(StoreError::at(&lock))?;
+        let lock = self.directory.0.open(LOCK_FILE).map_err(self.directory.error_at(LOCK_FILE))?;
         // A file can be removed from a full disk, so even there the next process finds out that this one has run.
-        let has_stopped = self.directory.remove(&self.directory.stopped_path())?;
+        let has_stopped = self.directory.remove(STOPPED_FILE)?;
         self.lock = Some((lock, has_stopped));
         Ok(has_stopped)
     }
@@ -229,8 +238,7 @@ impl Tip {
             return Ok(Self { chain: Chain::new(key), last: None, unconfirmed: None });
         };
         let entry = records.read(&file)?;
-        let chain = Chain::resume(key, &entry)
-            .map_err(|error| StoreError::unusable(&directory.path, error.to_string()))?;
+        let chain = Chain::resume(key, &entry).map_err(|_| StoreError::Damaged(directory.0.path("")))?;
         Ok(Self { chain, last: Some(LastRecord::of(&entry)), unconfirmed: None })
     }
 

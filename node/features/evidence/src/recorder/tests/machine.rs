@@ -1,12 +1,13 @@
 //! A node's files and clock, on which recorders start and crash.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicI64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use graticule_node_evidence_core::{Audit, Authorities, Demand, Report, verify};
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_policy::policy::{Life, Policy};
+use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Disk, DiskFile};
 use graticule_node_shared::Moment;
 use graticule_node_state::testing::snapshot;
@@ -30,6 +31,7 @@ pub(super) struct Machine {
     pub(super) generation: u64,
     pub(super) policy: Policy,
     pub(super) region: &'static str,
+    pub(super) expects_peers: bool,
     authority: Authority,
     world: World,
 }
@@ -58,6 +60,7 @@ impl Machine {
             generation: 0,
             policy: loaded(&[tenant("acme", EU_ONLY), tenant("beta", EU_ONLY)]).policy,
             region,
+            expects_peers: false,
             authority: authority("atlas"),
         };
         machine.issue_certificate();
@@ -82,10 +85,12 @@ impl Machine {
         let names = |keys: &Mutex<Vec<&str>>| lock(keys).iter().map(|name| (*name).to_owned()).collect();
         self.generation += 1;
         let shared = Arc::new(shared);
+        shared.time.set_passed_s(u64::MAX);
+        let data = DataDirectory::new(&self.world, self.home.path(), Threads::This);
         let starting = Recorder::start(RecorderSetup {
             world: &self.world,
             shared: &shared,
-            data: self.home.path(),
+            data: &data,
             config: EvidenceConfig { retention: Duration::from_hours(62 * 24) },
             otlp: None,
             identity: identity.clone(),
@@ -93,7 +98,7 @@ impl Machine {
             workers: 1,
             generation: Generation(self.generation),
             previous_generation: Generation(self.generation - 1),
-            threads: Threads::This,
+            expects_peers: self.expects_peers,
         });
         let recorder = starting.await.unwrap();
         // The tests hand over their counts before they save.
@@ -105,7 +110,11 @@ impl Machine {
     pub(super) fn audit(&self, from: u64, to: u64) -> Audit {
         let subject = Subject::new(&"acme".parse().unwrap(), &Life::UNNAMED);
         let period = Period { from, to };
-        let part = part_of_stopped_node(Arc::clone(&self.disk.real), self.home.path(), &subject, period);
+        let part = part_of_stopped_node(
+            &DataDirectory::new(&self.world, self.home.path(), Threads::This),
+            &subject,
+            period,
+        );
         let report = Report::new(subject, period, part.unwrap().into_iter().collect(), Vec::new());
         let authorities = Authorities::from_pem(self.authority.certificate().as_bytes()).unwrap();
         verify(&report, &authorities, &[], &Demand { life: Some("first".to_owned()), ..Demand::default() })
