@@ -55,6 +55,6 @@ fn slow_budgets_stay_used_up_unless_their_file_is_damaged() {
         fleet.until_able("eu-central", "acme", true).await;
         assert_eq!(admitted(&fleet, 1, 5).await, [3, 3]);
         let log = fleet.nodes[0].log();
-        assert!(log.contains("cannot restore rate limits"), "{log}");
+        assert!(log.contains("cannot read rate limits"), "{log}");
     });
 }

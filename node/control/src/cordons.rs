@@ -1,19 +1,16 @@
 //! Keeps this node's copy of the cordons: in the snapshot for routing, and in a file for the next start.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_gossip_core::View;
+use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
 use graticule_node_mesh::cordons::{CordonTarget, Cordons, Dials};
-use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
-
-use crate::state_file::StateFile;
 
 /// The only writer of the cordons. It is used on the control runtime.
 #[derive(Debug)]
@@ -29,13 +26,15 @@ pub struct CordonStore {
 }
 
 impl CordonStore {
-    /// Reads the files in the directory `data`, and publishes their cordons. Call this before the workers start.
-    pub fn open(world: &World, shared: &Arc<NodeState>, data: &Path, threads: Threads) -> Arc<Self> {
-        let [(cordons, cordon_file), (dials, dial_file)] = [CORDON_FILE, DIAL_FILE].map(|name| {
-            let saved = read(world, &data.join(name));
-            let file = StateFile::new(Arc::clone(&world.disk), data, name, saved.to_string(), threads);
-            (saved, file)
-        });
+    /// Reads the files, and publishes their cordons. Call this before the workers start.
+    pub fn open(world: &World, shared: &Arc<NodeState>, data: &DataDirectory) -> Arc<Self> {
+        let [(cordons, cordon_file), (dials, dial_file)] =
+            [StoreKind::Cordons, StoreKind::Dials].map(|kind| {
+                let file = StateFile::new(data.store(kind), Cordons::default().to_string());
+                let saved: Cordons = file
+                    .load_or_default(Cordons::BYTES_MAX, |text| text.parse().map_err(|_| Invalid::Damaged));
+                (saved, file)
+            });
         let store = Self {
             world: world.clone(),
             shared: Arc::clone(shared),
@@ -67,14 +66,15 @@ impl CordonStore {
     }
 
     /// Applies the later orders of `other` at once, and returns when they are durable. After an error, which is
-    /// logged, they apply nevertheless, and the next call writes them again.
+    /// logged, they apply nevertheless, and are written later.
     pub async fn merge(&self, other: &Cordons) -> io::Result<()> {
         if self.current().has_missed_cordon_of(other) {
             self.conflicts.notify_one();
         }
         self.publish(Arc::new(self.preview(other)));
-        save(&self.cordon_file, || self.current().with_dials(Dials::default())).await?;
-        save(&self.dial_file, || Cordons::default().with_dials(self.current().dials().clone())).await
+        self.dial_file.set(Cordons::default().with_dials(self.current().dials().clone()).to_string());
+        self.cordon_file.save(self.current().with_dials(Dials::default()).to_string()).await?;
+        self.dial_file.store().flush().await
     }
 
     /// Publishes the steps of dials that change over time. Runs until the future is dropped.
@@ -145,27 +145,6 @@ impl CordonStore {
     }
 }
 
-fn read(world: &World, path: &Path) -> Cordons {
-    let read = world.disk.read(path, Cordons::BYTES_MAX);
-    let read = read.and_then(|bytes| String::from_utf8_lossy(&bytes).parse().map_err(io::Error::other));
-    read.unwrap_or_else(|error| {
-        if error.kind() != io::ErrorKind::NotFound {
-            tracing::warn!(path = %path.display(), %error, "cannot read the cordons; using those of peers");
-        }
-        Cordons::default()
-    })
-}
-
-async fn save(file: &StateFile, table: impl Fn() -> Cordons) -> io::Result<()> {
-    let saved = file.save(|| table().to_string()).await;
-    saved.inspect_err(
-        |error| tracing::error!(path = %file.path().display(), %error, "cannot save the cordons"),
-    )
-}
-
-/// The names of the files in the data directory.
-const CORDON_FILE: &str = "cordons";
-const DIAL_FILE: &str = "dials";
 const RAMP_INTERVAL: Duration = Duration::from_secs(1);
 /// The time in which gossip finds the live nodes on the other side of a partition that has ended.
 const REUNION_TIME: Duration = Duration::from_secs(5);

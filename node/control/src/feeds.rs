@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_policy::policy::{Feed, FeedError, FeedName, NetworkList, parse_feed};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
 use graticule_node_runtime::world::World;
@@ -31,7 +32,7 @@ pub struct Feeds {
     /// The directory of the documents, which has the files of authorities.
     documents: PathBuf,
     threads: Threads,
-    /// Parses and writes lists. Started by the first feed.
+    /// Parses lists. Started by the first feed.
     thread: OnceLock<Background>,
     /// The origins of the lists in use.
     origins: Mutex<BTreeMap<FeedName, Origin>>,
@@ -45,8 +46,6 @@ enum RefreshError {
     Refused(#[from] FeedError),
     #[error("its `ca` cannot be read: {0}")]
     Authorities(io::Error),
-    #[error("the list is in use, but cannot be saved for the next start: {0}")]
-    Save(io::Error),
     #[error("the thread for feeds has failed: {0}")]
     Thread(#[from] io::Error),
 }
@@ -56,14 +55,14 @@ impl Feeds {
     pub async fn open(
         world: &World,
         shared: &Arc<NodeState>,
-        data: &Path,
+        data: &DataDirectory,
         documents: &Path,
         threads: Threads,
     ) -> Self {
         let feeds = Self {
             shared: Arc::clone(shared),
             world: world.clone(),
-            saved: SavedFeeds::new(Arc::clone(&world.disk), data),
+            saved: SavedFeeds(data.store(StoreKind::Feeds)),
             documents: documents.to_owned(),
             threads,
             thread: OnceLock::new(),
@@ -147,13 +146,12 @@ impl Feeds {
         let name = feed.name.clone();
         let parsing = self.in_background(move || {
             let text = chunks.concat();
-            parse_feed(&text).map(|list| (list, saved.save(&name, origin, &text)))
+            parse_feed(&text).inspect(|_| saved.save(&name, origin, &text))
         });
-        let (list, saving) = parsing.await??;
+        let list = parsing.await??;
         tracing::info!(feed = %feed.name, networks = list.count(), "feed refreshed");
         self.publish(feed, Arc::new(list));
         self.record(feed, origin).await;
-        saving.map_err(RefreshError::Save)?;
         *entity_tag = new_tag;
         Ok(())
     }
@@ -170,12 +168,12 @@ impl Feeds {
     async fn restore(&self, feed: &Feed) {
         let saved = self.saved.clone();
         let name = feed.name.clone();
-        match self.in_background(move || saved.load(&name)).await.and_then(|loaded| loaded) {
-            Ok((origin, list)) => {
+        match self.in_background(move || saved.load(&name)).await {
+            Ok(Some((origin, list))) => {
                 self.publish(feed, Arc::new(list));
                 self.record(feed, origin).await;
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Ok(None) => {}
             Err(error) => tracing::warn!(feed = %feed.name, %error, "ignoring the saved list of a feed"),
         }
     }
@@ -186,11 +184,7 @@ impl Feeds {
         let mut statuses = FeedStatuses::clone(&self.shared.feeds.load());
         statuses.remove(&name);
         self.shared.feeds.store(Arc::new(statuses));
-        let saved = self.saved.clone();
-        if let Err(error) = self.in_background(move || saved.remove(&name)).await.and_then(|removed| removed)
-        {
-            tracing::warn!(%error, "cannot delete the saved list of a removed feed");
-        }
+        self.saved.remove(&name);
     }
 
     fn publish(&self, feed: &Feed, list: Arc<NetworkList>) {

@@ -20,7 +20,6 @@ pub mod quotas;
 pub mod regional;
 pub mod replication;
 pub mod service;
-pub mod state_file;
 pub mod tokens;
 pub mod usage;
 pub mod weights;

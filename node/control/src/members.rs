@@ -1,19 +1,15 @@
 //! Keeps this node's copy of the roster, in memory and in a file, and completes the view of gossip with it.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{MeshName, NodeName, View};
-use graticule_node_mesh::roster::Roster;
-use graticule_node_runtime::task::Threads;
-use graticule_node_runtime::world::World;
+use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
+use graticule_node_mesh::roster::{Roster, RosterError};
 use graticule_node_state::NodeState;
 use tokio::sync::watch;
 use tokio::time::sleep;
-
-use crate::state_file::StateFile;
 
 mod long_partitions;
 
@@ -31,29 +27,23 @@ pub struct MemberStore {
 }
 
 impl MemberStore {
-    /// Reads the file in the directory `data`. One that is damaged, or belongs to another mesh, is ignored.
-    pub fn open(
-        world: &World,
-        shared: &Arc<NodeState>,
-        mesh: MeshName,
-        data: &Path,
-        threads: Threads,
-    ) -> Arc<Self> {
-        let path = data.join(FILE);
-        let read = world.disk.read(&path, Roster::BYTES_MAX);
-        let read = read.and_then(|bytes| {
-            Roster::parse(&String::from_utf8_lossy(&bytes), &mesh).map_err(io::Error::other)
-        });
-        let roster = read.unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(path = %path.display(), %error, "cannot read the members; using those of peers");
-            }
-            Roster::default()
+    /// Reads the file. Without a usable one, the node learns the members from its peers.
+    pub fn open(shared: &Arc<NodeState>, mesh: MeshName, data: &DataDirectory) -> Arc<Self> {
+        let file = StateFile::new(data.store(StoreKind::Members), Roster::default().text(&mesh));
+        let roster = file.load_or_default(Roster::BYTES_MAX, |text| {
+            Roster::parse(text, &mesh).map_err(|error| match error {
+                RosterError::Header(_)
+                    if text.starts_with("graticule-members 1 ") && text.ends_with('\n') =>
+                {
+                    Invalid::Foreign
+                }
+                _ => Invalid::Damaged,
+            })
         });
         Arc::new(Self {
             shared: Arc::clone(shared),
             own: shared.snapshot().here.node.clone(),
-            file: StateFile::new(Arc::clone(&world.disk), data, FILE, roster.text(&mesh), threads),
+            file,
             mesh,
             roster: watch::Sender::new(Arc::new(roster)),
             view: watch::Sender::default(),
@@ -97,7 +87,7 @@ impl MemberStore {
 
     /// Returns when the roster is durable. The file lacks this node, which would be lost after a change of its name.
     pub async fn save(&self) -> io::Result<()> {
-        self.file.save(|| self.roster().without(&self.own).text(&self.mesh)).await
+        self.file.save(self.roster().without(&self.own).text(&self.mesh)).await
     }
 
     async fn keep_view(&self, mut gossip: watch::Receiver<Arc<View>>) {
@@ -148,18 +138,10 @@ impl MemberStore {
 
     async fn keep_file(&self) {
         let mut rosters = self.roster.subscribe();
-        let mut is_failing = false;
         loop {
             rosters.mark_unchanged();
-            if let Err(error) = self.save().await {
-                if !std::mem::replace(&mut is_failing, true) {
-                    let path = self.file.path().display();
-                    tracing::warn!(%path, %error, "cannot save the members; the next start may need a seed");
-                }
-                sleep(RETRY_INTERVAL).await;
-                continue;
-            }
-            is_failing = false;
+            // The store reports a failure, and tries again.
+            drop(self.save().await);
             sleep(SAVE_INTERVAL_MIN).await;
             // Cannot fail, because `self` holds the sender.
             let _ = rosters.changed().await;
@@ -167,7 +149,4 @@ impl MemberStore {
     }
 }
 
-/// The name of the file in the data directory.
-const FILE: &str = "members";
 const SAVE_INTERVAL_MIN: Duration = Duration::from_millis(100);
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);

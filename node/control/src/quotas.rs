@@ -2,14 +2,14 @@
 //! leader. Nothing runs, and no file exists, before a document has a quota.
 
 use std::future::pending;
-use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_gossip_core::Generation;
 use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Contact};
-use graticule_node_runtime::task::{self, Threads};
+use graticule_node_data::DataDirectory;
+use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
 use graticule_node_shared::Moment;
 use graticule_node_state::QuotaInbox;
@@ -27,10 +27,8 @@ use saver::Saver;
 #[derive(Debug)]
 pub struct QuotaSetup {
     pub world: World,
-    /// The data directory.
-    pub data: PathBuf,
+    pub data: DataDirectory,
     pub generation: Generation,
-    pub threads: Threads,
 }
 
 /// Counts quotas, and keeps their ledger whenever this node leads, until the future is dropped.

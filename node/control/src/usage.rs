@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use graticule_node_config::config::UsageConfig;
-use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_data::{DataDirectory, StoreKind};
+use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_state::{NodeState, UsageQueue};
 use graticule_node_storage::usage::{Origin, UsageError, UsageStore};
@@ -14,6 +15,7 @@ use tokio::time::timeout;
 mod erasure;
 mod writer;
 
+pub use erasure::register_erasure;
 use writer::Writer;
 
 /// The usage records of this node. Cheap to clone.
@@ -26,18 +28,18 @@ pub struct UsageLog {
 }
 
 impl UsageLog {
-    /// Prepares the records in the directory `data`. The file is opened later, because a node must serve
+    /// Prepares the records. The file is opened later, because a node must serve
     /// requests even if its disk fails. An error means that the thread cannot be started.
-    pub fn new(
-        world: &World,
-        data: &std::path::Path,
-        config: UsageConfig,
-        origin: Origin,
-        threads: Threads,
-    ) -> io::Result<Self> {
+    pub fn new(world: &World, data: &DataDirectory, config: UsageConfig, origin: Origin) -> io::Result<Self> {
         let queue = Arc::new(UsageQueue::new(Arc::clone(&world.clock), config.period));
-        let writer = Writer::new(world, data, Arc::clone(&queue), origin, config.records_max.into());
-        let background = Arc::new(Background::start("usage", threads)?);
+        let writer = Writer::new(
+            world,
+            data.store(StoreKind::Usage),
+            Arc::clone(&queue),
+            origin,
+            config.records_max.into(),
+        );
+        let background = Arc::new(Background::start("usage", data.threads())?);
         Ok(Self { queue, writer: Arc::new(Mutex::new(writer)), background })
     }
 

@@ -1,69 +1,65 @@
 //! Numbers the starts of this node: gossip prefers the announcement with the highest generation.
 
-use std::io;
-use std::path::Path;
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use graticule_gossip_core::Generation;
-use graticule_node_runtime::world::World;
+use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
+use graticule_node_runtime::world::{Clock, World};
 
-/// Returns the generation of this start: the Unix time in milliseconds, or the last generation plus one
-/// if that is higher because the clock was set back. The last generation is stored in the data
-/// directory. If it cannot be read or written, only the time is used.
-pub(super) fn next(world: &World, data: &Path) -> Generation {
-    let path = data.join(FILE);
-    let last = read(world, &path).unwrap_or_else(|error| {
-        tracing::warn!(
-            path = %path.display(), %error,
-            "cannot read the last start's generation; using the current time"
+/// Each generation is the Unix time in milliseconds, or the last one plus one if that is higher because the clock was
+/// set back. Without a usable file, only the time is used.
+#[derive(Clone)]
+pub(super) struct Generations {
+    clock: Arc<dyn Clock>,
+    file: StateFile,
+    /// The last one of the process before this one; 0 if that is unknown.
+    pub(super) previous: Generation,
+    pub(super) current: Generation,
+}
+
+impl Generations {
+    /// Begins the generation of this start. Blocks.
+    pub(super) fn begin(world: &World, data: &DataDirectory) -> Self {
+        let file = data.state_file(StoreKind::Generation);
+        let previous = Generation(
+            file.load_or_default(BYTES_MAX, |text| text.trim().parse().map_err(|_| Invalid::Damaged)),
         );
-        0
-    });
-    let next = since_epoch_ms(world).max(last.saturating_add(1));
-    let written = world.disk.create_directory(data);
-    let written = written.and_then(|()| world.disk.replace(&path, next.to_string().as_bytes()));
-    if let Err(error) = written {
-        tracing::warn!(
-            path = %path.display(), %error,
-            "cannot write this start's generation; the next start needs a correct clock"
-        );
+        let current = after(previous, &*world.clock);
+        file.set_now(current.0.to_string());
+        Self { clock: Arc::clone(&world.clock), file, previous, current }
     }
-    Generation(next)
-}
 
-/// Returns the generation that was given out last; 0 if that is unknown.
-pub(super) fn last(world: &World, data: &Path) -> Generation {
-    Generation(read(world, &data.join(FILE)).unwrap_or(0))
-}
-
-/// Returns the generation of the last start, or 0 if there is none.
-fn read(world: &World, path: &Path) -> io::Result<u64> {
-    match world.disk.read(path, BYTES_MAX) {
-        Ok(bytes) => parse(&bytes).ok_or_else(|| io::Error::other("not a number")),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
-        Err(error) => Err(error),
+    /// Begins another one while the node runs, without waiting for the disk.
+    pub(super) fn advance(&mut self) -> Generation {
+        self.current = after(self.current, &*self.clock);
+        self.file.set(self.current.0.to_string());
+        self.current
     }
 }
 
-fn since_epoch_ms(world: &World) -> u64 {
-    let since = world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or_default()
+fn after(last: Generation, clock: &dyn Clock) -> Generation {
+    let since = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Generation(u64::try_from(since.as_millis()).unwrap_or_default().max(last.0.saturating_add(1)))
 }
 
-fn parse(bytes: &[u8]) -> Option<u64> {
-    std::str::from_utf8(bytes).ok()?.trim().parse().ok()
-}
-
-/// The name of the file in the data directory.
-const FILE: &str = "generation";
 const BYTES_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::path::Path;
     use std::time::Duration;
 
+    use graticule_node_runtime::task::Threads;
+
     use super::*;
+
+    fn next(world: &World, path: &Path) -> Generation {
+        let data = DataDirectory::new(world, path, Threads::This);
+        data.claim("atlas", "node-1");
+        Generations::begin(world, &data).current
+    }
 
     #[test]
     fn every_start_has_a_higher_generation() {

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use graticule_node_config::config::NodeConfig;
+use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
 use graticule_node_policy::document::{Lives, LoadedDocuments, Publishing};
 use graticule_node_policy::policy::{Life, Policy, Tenant, TenantId};
 use graticule_node_reader::diagnostics::Diagnostics;
@@ -11,49 +12,32 @@ use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_runtime::world::World;
 
-/// The lives that this node knows, and their file. All calls block.
+/// The lives that this node knows, and their file. New documents never wait until it is written.
 pub(super) struct LivesFile {
     world: World,
-    data: PathBuf,
+    file: StateFile,
     publishing: Publishing,
     secrets: Option<PathBuf>,
     client_certificates: Option<PathBuf>,
     lives: Lives,
-    /// Whether the last write has failed.
-    is_failing: bool,
 }
 
 impl LivesFile {
-    pub(super) fn open(world: &World, config: &NodeConfig) -> Self {
+    pub(super) fn open(world: &World, config: &NodeConfig, data: &DataDirectory) -> Self {
         let publishing = if config.history.is_some() { Publishing::History } else { Publishing::Directory };
         Self {
             secrets: config.backends.secrets.clone(),
             client_certificates: config.backends.client_certificates.clone(),
-            ..Self::in_directory(world, &config.data, publishing)
+            ..Self::in_directory(world, data, publishing)
         }
     }
 
     /// Like [`open`](Self::open), for a node without secret files.
-    pub(super) fn in_directory(world: &World, data: &Path, publishing: Publishing) -> Self {
-        let path = data.join(FILE);
-        let lives = match world.disk.read(&path, Lives::BYTES_MAX) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Lives::default()),
-            read => read
-                .and_then(|bytes| Lives::decode(&String::from_utf8_lossy(&bytes)).map_err(io::Error::other)),
-        };
-        let lives = lives.unwrap_or_else(|error| {
-            tracing::error!(path = %path.display(), %error, "cannot read the lives of tenants; only `# life:` in documents tells them apart");
-            Lives::default()
-        });
-        Self {
-            world: world.clone(),
-            data: data.to_owned(),
-            publishing,
-            secrets: None,
-            client_certificates: None,
-            lives,
-            is_failing: false,
-        }
+    pub(super) fn in_directory(world: &World, data: &DataDirectory, publishing: Publishing) -> Self {
+        let file = data.state_file(StoreKind::Lives);
+        let lives =
+            file.load_or_default(Lives::BYTES_MAX, |text| Lives::decode(text).map_err(|_| Invalid::Damaged));
+        Self { world: world.clone(), file, publishing, secrets: None, client_certificates: None, lives }
     }
 
     /// Gives the tenants of the next documents their lives.
@@ -79,7 +63,9 @@ impl LivesFile {
             && roots.all(|root| self.exists(root))
             && lives.settle_files(|tenant, life| self.foreign_directory(tenant, life).is_none());
         self.lives = lives;
-        self.save();
+        if self.lives.take_unsaved() {
+            self.file.set(self.lives.encode(self.publishing));
+        }
         is_released
     }
 
@@ -130,27 +116,8 @@ impl LivesFile {
     fn exists(&self, path: &Path) -> bool {
         !self.world.disk.stamp(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     }
-
-    fn save(&mut self) {
-        if !self.lives.take_unsaved() && !self.is_failing {
-            return;
-        }
-        let disk = &self.world.disk;
-        let path = self.data.join(FILE);
-        let written = disk
-            .create_directory(&self.data)
-            .and_then(|()| disk.replace(&path, self.lives.encode(self.publishing).as_bytes()));
-        if let Err(error) = &written
-            && !self.is_failing
-        {
-            tracing::warn!(path = %path.display(), %error, "cannot save the lives of tenants; retrying");
-        }
-        self.is_failing = written.is_err();
-    }
 }
 
-/// The name of the file in the data directory.
-const FILE: &str = "lives";
 /// The file in a tenant's directory with which an operator says whose the others are.
 const CONFIRMATION: &str = "life";
 const CONFIRMATION_BYTES_MAX: usize = 1_024;

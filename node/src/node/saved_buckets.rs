@@ -2,46 +2,40 @@
 //! prevents either of them.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::RegionIndex;
 use graticule_node_config::config::NodeConfig;
+use graticule_node_data::{Change, DataDirectory, Invalid, Store, StoreKind};
 use graticule_node_policy::policy::Policy;
-use graticule_node_routing::budget::{Budgets, SavedBuckets};
+use graticule_node_routing::budget::{Budgets, SavedBuckets, SavedBucketsError};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_runtime::task::{Background, Threads};
-use graticule_node_runtime::world::{Clock, Disk, World};
+use graticule_node_runtime::world::{Clock, World};
+use graticule_node_state::NodeState;
 use tokio::time::timeout;
 
 /// The file with a node's saved buckets.
 #[derive(Debug, Clone)]
 pub(super) struct BucketFile {
-    disk: Arc<dyn Disk>,
+    store: Store,
     clock: Arc<dyn Clock>,
-    path: PathBuf,
     node: String,
-    threads: Threads,
 }
 
 impl BucketFile {
-    pub(super) fn new(world: &World, config: &NodeConfig, threads: Threads) -> Self {
+    pub(super) fn new(world: &World, config: &NodeConfig, data: &DataDirectory) -> Self {
         Self {
-            disk: Arc::clone(&world.disk),
+            store: data.store(StoreKind::Buckets),
             clock: Arc::clone(&world.clock),
-            path: config.data.join(FILE),
             node: config.name.to_string(),
-            threads,
         }
     }
 
     /// Returns the limiters for the node's first policy, with the saved buckets if there are any. Blocks.
     pub(super) fn restore(&self, policy: &Policy) -> Budgets {
-        let saved = self.read().unwrap_or_else(|error| {
-            tracing::warn!(path = %self.path.display(), %error, "cannot restore rate limits; they start afresh");
-            None
-        });
+        let saved =
+            self.store.load_usable("", SavedBuckets::BYTES_MAX, |bytes| self.decode(&bytes)).flatten();
         let now = self.clock.now();
         match saved {
             Some(saved) => saved.restore(policy, now),
@@ -51,12 +45,11 @@ impl BucketFile {
     }
 
     /// Empties the file if it has contents, so that they do not outlast the rules that permitted them.
-    pub(super) fn clear(&self) {
-        if self.disk.read(&self.path, 0).is_err_and(|error| error.kind() == io::ErrorKind::FileTooLarge)
-            && let Err(error) = self.disk.replace(&self.path, &[]).or_else(|_| self.disk.remove(&self.path))
-        {
-            tracing::warn!(path = %self.path.display(), %error, "cannot empty the file of saved rate limits");
+    pub(super) fn clear(&self, shared: &Arc<NodeState>) {
+        if self.store.read("", 0).is_err_and(|error| error.kind() == io::ErrorKind::FileTooLarge) {
+            self.store.queue("", Change::Redact(Vec::new()));
         }
+        self.store.on_erasure(shared, |_, store, _| async move { store.flush().await });
     }
 
     /// Writes the buckets that are worth saving, if there are any. The workers must have stopped.
@@ -64,35 +57,36 @@ impl BucketFile {
         if !snapshot.budgets.all().is_empty()
             && let Err(error) = self.write_in_background(snapshot).await
         {
-            tracing::warn!(path = %self.path.display(), %error, "cannot save rate limits; they may start afresh");
+            tracing::warn!(%error, "cannot save rate limits; they may start afresh");
         }
     }
 
-    fn read(&self) -> io::Result<Option<SavedBuckets>> {
-        match self.disk.read(&self.path, SavedBuckets::BYTES_MAX) {
-            Ok(bytes) if bytes.is_empty() => Ok(None),
-            Ok(bytes) => {
-                SavedBuckets::decode(&bytes, &self.node, self.wall()).map(Some).map_err(io::Error::other)
+    fn decode(&self, bytes: &[u8]) -> Result<Option<SavedBuckets>, Invalid> {
+        match SavedBuckets::decode(bytes, &self.node, self.wall()) {
+            Ok(saved) => Ok(Some(saved)),
+            Err(_) if bytes.is_empty() => Ok(None),
+            Err(SavedBucketsError::Damaged) => Err(Invalid::Damaged),
+            Err(SavedBucketsError::Version(_)) => Err(Invalid::Newer),
+            Err(SavedBucketsError::OtherNode) => Err(Invalid::Foreign),
+            Err(error @ SavedBucketsError::ClockSetBack(_)) => {
+                tracing::warn!(%error, "cannot restore rate limits; they start afresh");
+                Ok(None)
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
         }
     }
 
     async fn write_in_background(&self, snapshot: &Snapshot) -> io::Result<()> {
-        let thread = Background::start_urgent("buckets", self.threads)?;
         let file = self.clone();
         let budgets = Arc::clone(&snapshot.budgets);
         let policy = Arc::clone(&snapshot.policy);
         let here = snapshot.here.region;
-        let written = timeout(SAVE_TIMEOUT, thread.run(move || file.write(&budgets, &policy, here))).await?;
-        written.ok_or_else(|| io::Error::other("the thread that writes the file panicked"))?
+        timeout(SAVE_TIMEOUT, self.store.run(move |_| file.write(&budgets, &policy, here))).await?
     }
 
     fn write(&self, budgets: &Budgets, policy: &Policy, here: RegionIndex) -> io::Result<()> {
         let wall = self.wall();
         let Some(saved) = SavedBuckets::of(budgets, policy, here, self.clock.now()) else { return Ok(()) };
-        self.disk.replace(&self.path, &saved.encode(&self.node, wall))
+        self.store.replace("", &saved.encode(&self.node, wall))
     }
 
     fn wall(&self) -> Duration {
@@ -100,7 +94,5 @@ impl BucketFile {
     }
 }
 
-/// The name of the file in the data directory.
-const FILE: &str = "buckets";
 /// How long a stopping node waits for its disk.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,18 +1,12 @@
 //! The last good text of each feed, in `feeds/NAME` of the data directory, after a line that says where it is from.
 
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_data::{Change, Invalid, Store};
 use graticule_node_policy::policy::{Digest, Feed, FeedName, NetworkList, parse_feed};
-use graticule_node_runtime::world::Disk;
 
 #[derive(Debug, Clone)]
-pub(super) struct SavedFeeds {
-    disk: Arc<dyn Disk>,
-    directory: PathBuf,
-}
+pub(super) struct SavedFeeds(pub(super) Store);
 
 /// From where and when a list was fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,30 +39,22 @@ impl Origin {
 }
 
 impl SavedFeeds {
-    pub(super) fn new(disk: Arc<dyn Disk>, data: &Path) -> Self {
-        Self { disk, directory: data.join("feeds") }
-    }
-
-    pub(super) fn save(&self, name: &FeedName, origin: Origin, text: &[u8]) -> io::Result<()> {
+    /// Does not wait for the disk, so that a new list applies at once.
+    pub(super) fn save(&self, name: &FeedName, origin: Origin, text: &[u8]) {
         let heading = format!("{HEADING}{:016x} {}\n", origin.url_tag, origin.fetched_s);
-        self.disk.create_directory(&self.directory)?;
-        self.disk.replace(&self.directory.join(name.as_str()), &[heading.as_bytes(), text].concat())
+        self.0.queue(name.as_str(), Change::Replace([heading.as_bytes(), text].concat()));
     }
 
-    pub(super) fn load(&self, name: &FeedName) -> io::Result<(Origin, NetworkList)> {
-        let contents =
-            self.disk.read(&self.directory.join(name.as_str()), Feed::BYTES_MAX + HEADING_BYTES_MAX)?;
-        let mut parts = contents.splitn(2, |byte| *byte == b'\n');
-        let origin = parts.next().and_then(Origin::parse);
-        let origin = origin.ok_or_else(|| io::Error::other("its first line has an unknown format"))?;
-        Ok((origin, parse_feed(parts.next().unwrap_or_default()).map_err(io::Error::other)?))
+    pub(super) fn load(&self, name: &FeedName) -> Option<(Origin, NetworkList)> {
+        self.0.load_usable(name.as_str(), Feed::BYTES_MAX + HEADING_BYTES_MAX, |contents| {
+            let mut parts = contents.splitn(2, |byte| *byte == b'\n');
+            let origin = parts.next().and_then(Origin::parse).ok_or(Invalid::Damaged)?;
+            Ok((origin, parse_feed(parts.next().unwrap_or_default()).map_err(|_| Invalid::Damaged)?))
+        })
     }
 
-    pub(super) fn remove(&self, name: &FeedName) -> io::Result<()> {
-        match self.disk.remove(&self.directory.join(name.as_str())) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        }
+    pub(super) fn remove(&self, name: &FeedName) {
+        self.0.queue(name.as_str(), Change::Remove);
     }
 }
 

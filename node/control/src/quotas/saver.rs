@@ -1,8 +1,7 @@
 //! Saves the accounts of quotas on a thread of its own, and keeps them in memory while the disk fails.
 
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -10,8 +9,7 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::Erasures;
 use graticule_node_consensus::quota::{Bookkeeper, SavedAccount};
-use graticule_node_runtime::task::{Background, Threads};
-use graticule_node_runtime::world::Disk;
+use graticule_node_data::{Store, StoreKind};
 use graticule_node_storage::quotas::{QuotaStore, QuotaStoreError, StoredAccounts};
 use tokio::time::{sleep, timeout};
 
@@ -19,16 +17,13 @@ use super::QuotaSetup;
 use crate::peers::Mesh;
 
 pub(super) struct Saver {
-    threads: Threads,
-    /// Started by the first job; `None` if that fails.
-    thread: OnceCell<Option<Background>>,
-    /// Only jobs of `thread` take the lock.
+    file: Store,
+    /// Only jobs on the file's thread take the lock.
     writer: Arc<Mutex<Writer>>,
 }
 
 struct Writer {
-    disk: Arc<dyn Disk>,
-    data: PathBuf,
+    file: Store,
     node: NodeName,
     /// `None` after an error.
     store: Option<QuotaStore>,
@@ -37,14 +32,9 @@ struct Writer {
 
 impl Saver {
     pub(super) fn new(setup: &QuotaSetup, node: NodeName) -> Self {
-        let writer = Writer {
-            disk: Arc::clone(&setup.world.disk),
-            data: setup.data.clone(),
-            node,
-            store: None,
-            unwritten: BTreeMap::new(),
-        };
-        Self { threads: setup.threads, thread: OnceCell::new(), writer: Arc::new(Mutex::new(writer)) }
+        let file = setup.data.store(StoreKind::Quotas);
+        let writer = Writer { file: file.clone(), node, store: None, unwritten: BTreeMap::new() };
+        Self { file, writer: Arc::new(Mutex::new(writer)) }
     }
 
     /// Returns a bookkeeper with the saved accounts; without them if they cannot be read in time.
@@ -57,10 +47,11 @@ impl Saver {
             writer.store = Some(store);
             Ok(Bookkeeper::new(writer.node.clone(), generation, &accounts, now))
         });
-        let restored = timeout(OPEN_TIMEOUT, restoring).await;
-        restored.unwrap_or_else(|_| Err("the disk does not respond".to_owned())).unwrap_or_else(|error| {
-            let path = setup.data.join(QuotaStore::FILE);
-            tracing::error!(path = %path.display(), error, "cannot read the counts of quotas; continuing without them");
+        let patience = if setup.data.is_hanging() { Duration::ZERO } else { OPEN_TIMEOUT };
+        let restored = timeout(patience, restoring).await;
+        restored.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot read the counts of quotas; continuing without them");
+            self.file.report_failure(&error);
             Bookkeeper::new(node, generation, &[], now)
         })
     }
@@ -68,32 +59,32 @@ impl Saver {
     /// Removes erased tenants from the file when the node asks for that, also if no document has a quota. Never returns.
     pub(super) async fn erase(&self, mesh: &Mesh) {
         let control = &mesh.shared().erasure;
+        let mut orders = self.file.erasure_orders();
         loop {
-            let order = control.quotas.next().await;
+            let order = orders.next().await;
             let known = control.known.subscribe();
             let erased = self.with_writer(move |writer| {
                 let erasures = known.borrow().clone();
                 writer.erase(&erasures)
             });
-            order.finish(erased.await.map_err(|error| format!("{}: {error}", QuotaStore::FILE)));
+            order.finish(erased.await);
         }
     }
 
     /// Saves periodically. Never returns.
     pub(super) async fn run(&self, mesh: &Mesh) {
         loop {
-            sleep(if mesh.shared().quotas.is_store_failing() { RETRY_INTERVAL } else { SAVE_INTERVAL }).await;
+            sleep(if self.file.is_failing() { RETRY_INTERVAL } else { SAVE_INTERVAL }).await;
             self.save(mesh).await;
         }
     }
 
     /// Writes the accounts that have changed.
     pub(super) async fn save(&self, mesh: &Mesh) {
-        let is_failing = &mesh.shared().quotas.is_store_failing;
         loop {
             let take = |bookkeeper: &mut Bookkeeper| bookkeeper.take_unsaved(ACCOUNTS_PER_WRITE_MAX);
             let mut accounts = mesh.quotas.bookkeeper.borrow_mut().as_mut().map(take).unwrap_or_default();
-            if accounts.is_empty() && !is_failing.load(Ordering::Relaxed) {
+            if accounts.is_empty() && !self.file.is_failing() {
                 return;
             }
             let is_last = accounts.len() < ACCOUNTS_PER_WRITE_MAX;
@@ -106,15 +97,8 @@ impl Saver {
                 writer.write(accounts)
             });
             let written = writing.await;
-            match (&written, is_failing.swap(written.is_err(), Ordering::Relaxed)) {
-                (Err(error), false) => tracing::error!(
-                    file = QuotaStore::FILE,
-                    error,
-                    "cannot save the counts of quotas; keeping them in memory and retrying"
-                ),
-                (Ok(()), true) => tracing::info!("the counts of quotas are saved again"),
-                _ => {}
-            }
+            self.file.report(&written);
+            mesh.shared().quotas.is_store_failing.store(written.is_err(), Ordering::Relaxed);
             if is_last || written.is_err() {
                 return;
             }
@@ -124,24 +108,19 @@ impl Saver {
     async fn with_writer<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut Writer) -> Result<T, QuotaStoreError> + Send + 'static,
-    ) -> Result<T, String> {
-        let thread = self.thread.get_or_init(|| {
-            let started = Background::start_urgent("quotas", self.threads);
-            started
-                .inspect_err(|error| tracing::error!(%error, "cannot start the thread that saves quotas"))
-                .ok()
-        });
-        let thread = thread.as_ref().ok_or("there is no thread for it")?;
+    ) -> io::Result<T> {
         let writer = Arc::clone(&self.writer);
-        let result =
-            thread.run(move || job(&mut writer.lock().unwrap_or_else(PoisonError::into_inner))).await;
-        result.ok_or("the job has panicked")?.map_err(|error| error.to_string())
+        let locked = move || job(&mut writer.lock().unwrap_or_else(PoisonError::into_inner));
+        self.file.run(|file| file.watch(locked).map_err(io::Error::other)).await
     }
 }
 
 impl Writer {
     fn open(&self) -> Result<(QuotaStore, StoredAccounts), QuotaStoreError> {
-        QuotaStore::open(&*self.disk, &self.data, self.node.as_str())
+        self.file.open_database(
+            |disk, data| QuotaStore::open(disk, data, self.node.as_str()),
+            QuotaStoreError::is_damage,
+        )
     }
 
     fn write(&mut self, accounts: Vec<SavedAccount>) -> Result<(), QuotaStoreError> {
@@ -156,13 +135,12 @@ impl Writer {
     fn erase(&mut self, erasures: &Erasures) -> Result<(), QuotaStoreError> {
         let is_erased = |key: &[u8]| Bookkeeper::is_erased(key, erasures);
         self.unwritten.retain(|key, _| !is_erased(key));
-        let stamp = self.disk.stamp(&self.data.join(QuotaStore::FILE));
-        if stamp.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+        if !self.file.exists("")? {
             return Ok(());
         }
         let store = self.take_store()?;
-        self.store =
-            Some(store.without(Arc::clone(&self.disk), &self.data, self.node.as_str(), is_erased)?);
+        let (disk, data) = self.file.location();
+        self.store = Some(store.without(disk, data, self.node.as_str(), is_erased)?);
         Ok(())
     }
 

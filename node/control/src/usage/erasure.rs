@@ -1,25 +1,57 @@
 //! Erases tenants from the usage records of a running node, in steps between which it goes on saving.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
-use graticule_node_runtime::task::Background;
-use graticule_node_runtime::world::Disk;
+use graticule_node_data::{DataDirectory, ErasureRound, Store, StoreKind};
 use graticule_node_state::NodeState;
-use graticule_node_storage::usage::{ErasureCursor, UsageError};
+use graticule_node_storage::usage::{ErasureCursor, UsageError, UsageStore};
 
 use super::UsageLog;
 
+/// Has erasures reach the usage records: those of `log`, those from before `[usage]` was removed, and those put aside.
+pub fn register_erasure(data: &DataDirectory, shared: &Arc<NodeState>, log: Option<&UsageLog>) {
+    // The writer has the store, so a strong reference from there would keep its file open for ever.
+    let parts =
+        log.map(|log| (Arc::clone(&log.queue), Arc::downgrade(&log.writer), Arc::clone(&log.background)));
+    data.store(StoreKind::Usage).on_erasure(shared, move |shared, file, round| {
+        let log = parts.clone().and_then(|(queue, writer, background)| {
+            Some(UsageLog { queue, writer: writer.upgrade()?, background })
+        });
+        async move {
+            if let Some(log) = &log {
+                log.erase(&shared, &file, &round).await.map_err(io::Error::other)?;
+            }
+            let unused = log.is_none().then(|| file.clone());
+            round
+                .run(move || {
+                    file.retired()?.iter().chain(&unused).try_for_each(|file| erase_unused(file, &shared))
+                })
+                .await
+        }
+    });
+}
+
+fn erase_unused(file: &Store, shared: &NodeState) -> io::Result<()> {
+    if !file.exists("")? {
+        return Ok(());
+    }
+    let erased = shared.erased_lives();
+    let (disk, _) = file.location();
+    let erasing = file.open_database(
+        |_, data| UsageStore::erase_unused(Arc::clone(&disk), data, &|id, life| erased.covers(id, life)),
+        UsageError::is_damage,
+    );
+    erasing.map_err(io::Error::other)
+}
+
 impl UsageLog {
-    /// Removes the totals of erased tenants and the consumers from their records, also from the free pages of the file
-    /// in the directory `data`. That is copied on `thread`.
-    pub async fn erase(
+    /// Removes the totals of erased tenants and the consumers from their records, also from the free pages of the file.
+    async fn erase(
         &self,
         shared: &Arc<NodeState>,
-        disk: Arc<dyn Disk>,
-        data: &Path,
-        thread: &Background,
+        file: &Store,
+        round: &ErasureRound,
     ) -> Result<(), UsageError> {
         let own = Arc::clone(shared);
         let saving = self.with_writer(move |writer| {
@@ -41,8 +73,9 @@ impl UsageLog {
             next = step.await.ok_or_else(panicked)??;
         }
         let snapshot = self.with_store(|store| store.snapshot()).await.ok_or_else(panicked)??;
+        let (disk, data) = file.location();
         let data = data.to_owned();
-        let copy = thread.run(move || snapshot.copy(disk, &data)).await.ok_or_else(panicked)??;
+        let copy = round.thread.run(move || snapshot.copy(disk, &data)).await.ok_or_else(panicked)??;
         self.with_store(move |store| store.replace_file(copy)).await.ok_or_else(panicked)?
     }
 

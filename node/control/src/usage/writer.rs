@@ -1,11 +1,11 @@
 //! Moves usage from the queue to the store, and keeps it while the disk fails.
 
-use std::path::{Path, PathBuf};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::{fmt, io};
 
-use graticule_node_runtime::world::{Disk, World};
+use graticule_node_data::{Retirement, Store};
+use graticule_node_runtime::world::World;
 use graticule_node_state::{NodeState, UsageQueue};
 use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
 use graticule_node_telemetry::usage::{Amounts, PlanChanges};
@@ -14,8 +14,7 @@ use rand::rngs::SmallRng;
 
 /// Owns the store of a running node. Its calls block until the disk responds.
 pub(super) struct Writer {
-    disk: Arc<dyn Disk>,
-    data: PathBuf,
+    file: Store,
     queue: Arc<UsageQueue>,
     origin: Origin,
     records_max: u64,
@@ -40,14 +39,13 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(
         world: &World,
-        data: &Path,
+        file: Store,
         queue: Arc<UsageQueue>,
         origin: Origin,
         records_max: u64,
     ) -> Self {
         Self {
-            disk: Arc::clone(&world.disk),
-            data: data.to_owned(),
+            file,
             queue,
             origin,
             records_max,
@@ -74,17 +72,12 @@ impl Writer {
             let policy = self.shared.as_ref().map(|shared| Arc::clone(&shared.snapshot().policy));
             let divisions = policy.map(|policy| self.plans.follow(&policy, now_s)).unwrap_or_default();
             let usage = self.plans.divide(usage, now_s);
-            self.unconfirmed = Some(Batch { id: self.random.next_u64(), usage, divisions, now_s });
+            let passed_s = self.shared.as_ref().map_or(0, |shared| shared.time.passed_s()).min(now_s);
+            self.unconfirmed = Some(Batch { id: self.random.next_u64(), usage, divisions, now_s, passed_s });
             self.write_unconfirmed()
         });
-        match (&saved, self.queue.is_failing.swap(saved.is_err(), Ordering::Relaxed)) {
-            (Err(error), false) => tracing::error!(
-                path = %self.data.join(UsageStore::FILE).display(), %error,
-                "cannot save usage; keeping it in memory and retrying"
-            ),
-            (Ok(()), true) => tracing::info!("usage is saved again"),
-            _ => {}
-        }
+        self.file.report(&saved);
+        self.queue.is_failing.store(saved.is_err(), Ordering::Relaxed);
         self.log_limits();
     }
 
@@ -118,7 +111,7 @@ impl Writer {
         call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError>,
     ) -> Result<T, UsageError> {
         let mut store = self.take_store()?;
-        let result = call(&mut store);
+        let result = self.file.watch(|| call(&mut store));
         if matches!(result, Ok(_) | Err(UsageError::UnknownCursor)) {
             self.keep_store(store);
         }
@@ -128,7 +121,7 @@ impl Writer {
     fn write_unconfirmed(&mut self) -> Result<(), UsageError> {
         let mut store = self.take_store()?;
         if let Some(batch) = &self.unconfirmed {
-            self.queue.lose(store.write(batch, &self.origin, &mut self.random)?);
+            self.queue.lose(self.file.watch(|| store.write(batch, &self.origin, &mut self.random))?);
         }
         self.unconfirmed = None;
         self.keep_store(store);
@@ -140,37 +133,27 @@ impl Writer {
         if let Some(store) = self.store.take() {
             return Ok(store);
         }
-        self.disk.create_directory(&self.data)?;
-        let mut store = self.open_own_store()?;
-        if !self.has_recovered {
-            // The file may be a backup, whose open records were exported later. If they got more usage,
-            // their ids would mark it as a duplicate.
-            store.complete_all()?;
-            self.has_recovered = true;
-        }
-        Ok(store)
-    }
-
-    /// Opens the store. One that was copied from another node is put aside: that node exports its records, and
-    /// adds to those that are open.
-    fn open_own_store(&self) -> Result<UsageStore, UsageError> {
         loop {
-            let mut store = UsageStore::open(&*self.disk, &self.data, self.records_max)?;
-            let Some(stored_node) = store.bind(&self.origin.node)? else { return Ok(store) };
+            let (store, other_node) = self.file.open_database(
+                |disk, data| {
+                    let mut store = UsageStore::open(disk, data, self.records_max)?;
+                    let other_node = store.bind(&self.origin.node)?;
+                    if other_node.is_none() && !self.has_recovered {
+                        // The file may be a backup, whose open records were exported later. If they got more usage,
+                        // their ids would mark it as a duplicate.
+                        store.complete_all()?;
+                    }
+                    Ok((store, other_node))
+                },
+                UsageError::is_damage,
+            )?;
+            let Some(other_node) = other_node else {
+                self.has_recovered = true;
+                return Ok(store);
+            };
+            // That node exports these records, and adds to those that are open.
             drop(store);
-            let is_free = |directory: &PathBuf| self.disk.stamp(&directory.join(UsageStore::FILE)).is_err();
-            let mut directories =
-                (1..=ASIDE_MAX).map(|number| self.data.join(format!("other-node-{number}")));
-            let directory = directories
-                .find(is_free)
-                .ok_or_else(|| io::Error::other("remove the directories other-node-*"))?;
-            self.disk.create_directory(&directory)?;
-            self.disk.rename(&self.data.join(UsageStore::FILE), &directory.join(UsageStore::FILE))?;
-            tracing::error!(
-                owner = stored_node, directory = %directory.display(),
-                "put the usage records of another node aside; delete them if this machine is a clone, or run \
-                 `graticule usage export FILE --data DIRECTORY` if the node was renamed"
-            );
+            self.file.retire(Retirement::Foreign, &format!("it belongs to `{other_node}`"))?;
         }
     }
 
@@ -203,12 +186,9 @@ impl Writer {
 
 impl fmt::Debug for Writer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Writer").field("data", &self.data).finish_non_exhaustive()
+        f.debug_struct("Writer").field("file", &self.file).finish_non_exhaustive()
     }
 }
-
-/// The maximum number of stores of other nodes that are kept.
-const ASIDE_MAX: usize = 100;
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! Opens the small transactional databases of the data directory.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use redb::{Builder, Database, WriteTransaction};
@@ -43,6 +44,17 @@ pub(crate) fn begin_write(database: &Database) -> Result<WriteTransaction, redb:
     Ok(writing)
 }
 
+/// Returns whether an error comes from the contents of a file, so that it does not pass.
+pub(crate) fn is_damage(error: &redb::Error) -> bool {
+    match error {
+        // Reported by redb for files that it has not written, and for truncated ones.
+        redb::Error::Io(error) => matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof),
+        redb::Error::PreviousIo => false,
+        _ => true,
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "`Store::open_database` of the data directory leads here")]
 fn open_file(
     disk: &dyn Disk,
     path: &Path,

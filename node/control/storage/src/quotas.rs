@@ -21,13 +21,19 @@ pub type StoredAccounts = Vec<(Vec<u8>, Vec<u8>)>;
 pub enum QuotaStoreError {
     #[error("has format {0}, but this version of graticule supports only {FORMAT}; install a newer version")]
     Newer(u64),
-    #[error("{0}; if the file is damaged, delete it")]
+    #[error(transparent)]
     Database(redb::Error),
 }
 
 impl<E: Into<redb::Error>> From<E> for QuotaStoreError {
     fn from(error: E) -> Self {
         Self::Database(error.into())
+    }
+}
+
+impl QuotaStoreError {
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Database(error) if database::is_damage(error))
     }
 }
 
@@ -38,7 +44,6 @@ impl QuotaStore {
     /// Opens or creates the store of `node` in the directory `data`. One that was copied from another node is
     /// emptied, because that node reports its counts itself.
     pub fn open(disk: &dyn Disk, data: &Path, node: &str) -> Result<(Self, StoredAccounts), QuotaStoreError> {
-        disk.create_directory(data)?;
         let create = |writing: &WriteTransaction| create(writing, node);
         let (database, accounts) =
             database::open(disk, &data.join(Self::FILE), create, |database| read(database, node))?;
@@ -156,6 +161,6 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         std::fs::write(data.path().join(QuotaStore::FILE), [7; 5_000]).unwrap();
         let error = QuotaStore::open(&*World::system().disk, data.path(), "eu-1").unwrap_err();
-        assert!(error.to_string().contains("delete it"), "{error}");
+        assert!(error.is_damage(), "{error}");
     }
 }

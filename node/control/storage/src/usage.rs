@@ -55,6 +55,8 @@ pub struct Batch {
     pub divisions: Vec<Division>,
     /// The time up to which all usage is in this batch or in earlier ones.
     pub now_s: u64,
+    /// The time by which totals expire, which has passed even if the node's clock is wrong.
+    pub passed_s: u64,
 }
 
 impl UsageStore {
@@ -123,7 +125,7 @@ impl UsageStore {
             if !is_due {
                 return Ok((lost, None));
             }
-            tables.remove_old_totals(batch.now_s)?;
+            tables.remove_old_totals(batch.passed_s)?;
             Ok((lost, Some(tables.complete_until(batch.now_s)?)))
         })?;
         self.next_end_s = next_end_s.unwrap_or(self.next_end_s);

@@ -52,7 +52,7 @@ pub use call_buffer::{BatchedCall, CallBatch, CallBuffer, FinishedCall};
 pub use capacity::Capacity;
 pub use documents_in_use::DocumentsInUse;
 pub use drain_control::DrainControl;
-pub use erasure_control::{ErasedLives, ErasureControl, ErasureOrder, ErasureOrders, ErasureProgress};
+pub use erasure_control::{ErasedLives, ErasureControl, ErasureProgress};
 pub use evidence_queue::{AppliedRule, ClientRule, EvidenceQueue, Handling, Tally, TallyBatch};
 pub use export_queue::{ExportCounts, ExportQueue};
 pub use feed_status::{FeedStatus, FeedStatuses};

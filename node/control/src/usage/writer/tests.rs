@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::UsageRecord;
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_policy::policy::Life;
-use graticule_node_runtime::world::{Clock, DiskFile};
+use graticule_node_runtime::task::Threads;
+use graticule_node_runtime::world::{Clock, Disk, DiskFile};
 use graticule_node_shared::Moment;
 use graticule_node_telemetry::usage::{ModelAmounts, UnsavedUsage, UsageKey};
 use rand::rngs::SmallRng;
@@ -122,7 +125,7 @@ impl Machine {
         let queue = Arc::new(UsageQueue::new(self.clock.clone(), HOUR));
         Writer::new(
             &self.world,
-            self.data.path(),
+            DataDirectory::new(&self.world, self.data.path(), Threads::This).store(StoreKind::Usage),
             queue,
             Origin { node: "eu-1".to_owned(), region: "eu".to_owned() },
             records_max,

@@ -3,6 +3,7 @@
 use std::io;
 
 use super::format::FORMAT;
+use crate::database::is_damage;
 
 /// The reason why a call of the store has failed.
 #[derive(Debug, thiserror::Error)]
@@ -14,7 +15,7 @@ pub enum UsageError {
     #[error("has format {0}, but this version of graticule supports only {FORMAT}; install a newer version")]
     Newer(u64),
     /// The file is damaged, or another program has written it.
-    #[error("damaged, or not a file of usage records: {0}; move it away, and the node creates a new one")]
+    #[error("damaged, or not a file of usage records: {0}")]
     Damaged(String),
     /// The disk reported an error, for example because it is full.
     #[error(transparent)]
@@ -27,14 +28,16 @@ pub enum UsageError {
 impl<E: Into<redb::Error>> From<E> for UsageError {
     fn from(error: E) -> Self {
         match error.into() {
-            redb::Error::Io(error) => match error.kind() {
-                io::ErrorKind::ResourceBusy => Self::InUse,
-                // Reported by redb for files that it has not written, and for truncated ones.
-                io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => Self::Damaged(error.to_string()),
-                _ => Self::Io(error),
-            },
-            redb::Error::PreviousIo => Self::Io(io::Error::other("an earlier write failed")),
-            error => Self::Damaged(error.to_string()),
+            error if is_damage(&error) => Self::Damaged(error.to_string()),
+            redb::Error::Io(error) if error.kind() == io::ErrorKind::ResourceBusy => Self::InUse,
+            redb::Error::Io(error) => Self::Io(error),
+            _ => Self::Io(io::Error::other("an earlier write failed")),
         }
+    }
+}
+
+impl UsageError {
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged(_))
     }
 }

@@ -45,7 +45,7 @@ fn write(store: &mut UsageStore, now_s: u64, names: &[&str]) {
     let mut usage = UnsavedUsage::default();
     let mut random = World::system().random.generator();
     assert!(names.iter().all(|name| usage.add(Period::containing(now_s, HOUR), key(name), ONE)));
-    let batch = Batch { id: random.next_u64(), usage, divisions: Vec::new(), now_s };
+    let batch = Batch { id: random.next_u64(), usage, divisions: Vec::new(), now_s, passed_s: now_s };
     assert_eq!(store.write(&batch, &origin(), &mut random).unwrap(), Amounts::default());
 }
 
@@ -60,7 +60,7 @@ fn each_life_has_its_own_records_and_totals() {
     let mut usage = UnsavedUsage::default();
     let successor = UsageKey { life: "2".parse().unwrap(), ..key("acme/app") };
     assert!(usage.add(Period::containing(START_S, HOUR), successor, ONE));
-    let batch = Batch { id: 1, usage, divisions: Vec::new(), now_s: START_S + HOUR_S };
+    let batch = Batch { id: 1, usage, divisions: Vec::new(), now_s: START_S + HOUR_S, passed_s: 0 };
     store.write(&batch, &origin(), &mut World::system().random.generator()).unwrap();
     let totals = store.totals("2026-12", Some(&"acme".parse().unwrap())).unwrap().totals;
     let lives: Vec<_> =
@@ -146,7 +146,13 @@ fn totals_are_by_month_and_outlive_the_export_for_400_days() {
     };
     assert_eq!(acme(&store, "2026-12"), [(None, 2), (Some("app".to_owned()), 2)]);
     assert_eq!(store.totals("2026-12", None).unwrap().totals.len(), 3);
-    write(&mut store, START_S + 401 * 24 * HOUR_S, &[]);
+    let now_s = START_S + 401 * 24 * HOUR_S;
+    let wrong_clock =
+        Batch { id: 1, usage: UnsavedUsage::default(), divisions: Vec::new(), now_s, passed_s: START_S };
+    store.write(&wrong_clock, &origin(), &mut World::system().random.generator()).unwrap();
+    assert_eq!(acme(&store, "2026-12").len(), 2);
+    write(&mut store, START_S + 3 * HOUR_S, &["other"]);
+    write(&mut store, now_s, &[]);
     assert_eq!(acme(&store, "2026-12"), []);
     assert_eq!(acme(&store, "2027-01"), [(None, 1), (Some("app".to_owned()), 1)]);
 }
@@ -208,7 +214,7 @@ fn file_of_release_0_2_0_stays_whole_and_keeps_its_format_until_a_model_is_used(
         assert!(usage.add(Period::containing(START_S, HOUR), UsageKey { model, ..key("acme") }, amounts));
         store
             .write(
-                &Batch { id, usage, divisions: Vec::new(), now_s: START_S },
+                &Batch { id, usage, divisions: Vec::new(), now_s: START_S, passed_s: 0 },
                 &origin(),
                 &mut World::system().random.generator(),
             )
@@ -238,7 +244,7 @@ fn new_plan_ends_the_records_of_its_tenant_and_totals_are_divided_only_on_reques
     let upgraded = UsageKey { plan: "pro".parse().ok(), ..key("acme/app") };
     let division = Division { tenant: upgraded.tenant.clone(), life: Life::UNNAMED, at_s };
     assert!(usage.add(Period { start_s: at_s, end_s: START_S + HOUR_S }, upgraded, ONE));
-    let batch = Batch { id: 1, usage, divisions: vec![division], now_s: at_s };
+    let batch = Batch { id: 1, usage, divisions: vec![division], now_s: at_s, passed_s: 0 };
     store.write(&batch, &origin(), &mut World::system().random.generator()).unwrap();
     assert_eq!(store.unexported(), 1);
 

@@ -4,7 +4,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
+use graticule_node_data::DataDirectory;
 use graticule_node_link::testing::{FLEET, tenant};
+use graticule_node_runtime::task::Threads;
 use graticule_node_tls::identity::testing::{authority, identity};
 use tempfile::TempDir;
 
@@ -30,7 +32,7 @@ impl Reloading {
             watcher: DocumentFiles::watcher(&documents, &world),
             lives: LivesFile::in_directory(
                 &world,
-                &home.path().join("data"),
+                &DataDirectory::new(&world, &home.path().join("data"), Threads::This),
                 document::Publishing::Directory,
             ),
             world,
