@@ -27,6 +27,20 @@ tests:
               runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#region-lost
       - {eval_time: 21m, alertname: GraticuleProblem, exp_alerts: *region_lost}
       - {eval_time: 31m, alertname: GraticuleProblem, exp_alerts: []}
+  - name: a failing store alerts, with its node and runbook
+    interval: 15s
+    input_series:
+      - series: graticule_problems{job="graticule",kind="store-failing",severity="warning",affected_node="eu-1",affected_region="eu",runbook="store-fails"}
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: GraticuleProblem
+        exp_alerts:
+          - exp_labels: {job: graticule, kind: store-failing, node: eu-1, region: eu, severity: warning, runbook: store-fails}
+            exp_annotations:
+              summary: store-failing, node eu-1, region eu
+              action: graticule status shows the cause, and what to do first.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#store-fails
   - name: a lasting warning alerts; a short one, a notice, a customer's DNS, one refusal and a slow model do not
     interval: 15s
     input_series:
