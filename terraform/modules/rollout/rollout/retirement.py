@@ -93,9 +93,10 @@ def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> N
             print(f"{node.name}: there are no usage records in {data}")
         # A later node on this machine would offer the records again.
         node.host.shell("xargs -0 rm -f --", "\0".join(stores).encode())
-    state = " ".join(f"{quote(data)}/{name}" for name in ("history.redb*", "buckets", "cordons", "dials", "members"))
+    state = " ".join(f"{quote(data)}/{name}" for name in ("history.redb*", "buckets", "cordons", "dials", "members", "owner"))
     # No erasure of a tenant reaches this machine any more, and a later node cannot continue this one's evidence.
-    directories = " ".join(f"{quote(data)}/{name}" for name in ("acme", "calls", "portal-names", EVIDENCE))
+    aside = "*.damaged", "damaged-*", "other-node-*/calls", f"other-node-*/{EVIDENCE}"
+    directories = " ".join(f"{quote(data)}/{name}" for name in ("acme", "calls", "portal-names", EVIDENCE, *aside))
     node.host.shell(f"rm -f {state}; rm -rf {directories}")
     shipped = [f"{CONFIGURATION}/{name}" for name in ("documents", "files", "files.new", "ingress", "node.toml", "renew.env")]
     # An interrupted write can have left a copy of the key.
@@ -129,9 +130,11 @@ def export(node: Node, store: str, file: Path, scratch: Path) -> None:
 
 def save_evidence(host: Host, data: str, archive: Path) -> None:
     """Copies the evidence of a stopped node, without which every month that it has run in is incomplete."""
-    if not host.test(f"[ -d {quote(data)}/{EVIDENCE} ]"):
+    if not host.test(f"ls -d {quote(data)}/{EVIDENCE} {quote(data)}/*-*/{EVIDENCE} 2>/dev/null | grep -q ."):
         return
-    contents = host.shell_binary(f"tar -cf - -C {quote(data)} {EVIDENCE}")
+    # The node may have put earlier chains aside.
+    chains = f"$(ls -d {EVIDENCE} damaged-*/{EVIDENCE} other-node-*/{EVIDENCE} 2>/dev/null)"
+    contents = host.shell_binary(f"cd {quote(data)} && tar -cf - {chains}")
     archive.parent.mkdir(parents=True, exist_ok=True)
     with os.fdopen(os.open(archive, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         file.write(contents)
