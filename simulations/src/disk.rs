@@ -144,6 +144,7 @@ impl Disk for MemoryDisk {
         Ok(())
     }
 
+    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
     fn rename(&self, path: &Path, new: &Path) -> io::Result<()> {
         let contents = self.files().file(path)?.contents.clone();
         self.replace(new, &contents)?;
@@ -307,6 +308,8 @@ fn absent(path: &Path) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::disallowed_methods, reason = "they test the disk")]
+
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
 

@@ -56,6 +56,7 @@ impl FaultyDisk {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it passes calls on")]
 impl Disk for FaultyDisk {
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
         self.disk.read(path, bytes_max)

@@ -112,6 +112,7 @@ impl ServeOptions {
                 display_path(&self.dir.join("node.toml"))
             )));
         };
+        #[expect(clippy::disallowed_methods, reason = "a document is not a store")]
         let replaced = World::system().disk.replace(&path, self.tenant(version.saturating_add(1)).as_bytes());
         replaced.map_err(|error| Failure::with_cause(format!("cannot write {}", display_path(&path)), error))
     }

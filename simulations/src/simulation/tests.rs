@@ -129,6 +129,7 @@ fn the_seed_determines_what_a_crash_leaves_of_unsynced_changes() {
         let contents = Simulation::run(seed, |simulation| async move {
             let host = host(&simulation, 1);
             let path = Path::new("file");
+            #[expect(clippy::disallowed_methods, reason = "it tests the disk")]
             let file = host.disk().open(path).unwrap();
             file.set_length(100).unwrap();
             file.sync().unwrap();

@@ -30,6 +30,7 @@ impl ExportFile {
                 Failure::with_cause(format!("cannot open {name}"), error)
             }
         };
+        #[expect(clippy::disallowed_methods, reason = "an export is not a store")]
         let file = disk.open(path).map_err(cannot_open)?;
         let mut start = vec![0; file.length().map_err(cannot_open)?.min(LINE_BYTES_MAX as u64) as usize];
         file.read_exact_at(&mut start, 0).map_err(cannot_open)?;

@@ -90,6 +90,7 @@ impl DocumentsDisk {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it passes calls on")]
 impl Disk for DocumentsDisk {
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
         Ok(self.read_signed(path, bytes_max)?.0)

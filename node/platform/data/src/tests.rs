@@ -1,4 +1,4 @@
-//! Tests of the rules themselves. `node/tests/stores.rs` applies them to every store of a running node.
+//! Tests of the rules themselves. `node/tests/stores` applies them to every store of a running node.
 
 use std::fs;
 use std::sync::Arc;

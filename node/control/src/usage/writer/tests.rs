@@ -33,6 +33,7 @@ impl<T> Failing<T> {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it passes calls on")]
 impl Disk for Failing<Arc<dyn Disk>> {
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
         self.inner.read(path, bytes_max)

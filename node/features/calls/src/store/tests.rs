@@ -31,6 +31,7 @@ struct FillingDisk {
 
 struct HalfWriter(Box<dyn Write + Send>);
 
+#[expect(clippy::disallowed_methods, reason = "it passes calls on")]
 impl Disk for FillingDisk {
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
         self.inner.read(path, bytes_max)

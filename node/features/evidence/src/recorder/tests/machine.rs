@@ -206,6 +206,7 @@ impl FailingDisk {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it passes calls on")]
 impl Disk for FailingDisk {
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
         self.real.read(path, bytes_max)

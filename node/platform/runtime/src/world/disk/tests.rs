@@ -1,5 +1,7 @@
 //! Tests of access to the file system.
 
+#![expect(clippy::disallowed_methods, reason = "they test the disk")]
+
 use std::os::unix::fs::symlink;
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
