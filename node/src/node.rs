@@ -11,6 +11,7 @@ use graticule_node_admin::StartLog;
 use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::usage::UsageLog;
+use graticule_node_data::DataDirectory;
 use graticule_node_evidence::Recorder;
 use graticule_node_export::{AccessLog, Exporter};
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
@@ -38,6 +39,7 @@ mod resources;
 mod saved_buckets;
 mod shutdown;
 mod start;
+mod unreadable_files;
 mod warnings;
 mod worker;
 
@@ -79,6 +81,7 @@ pub struct Node {
     /// Written after the last request.
     bucket_file: BucketFile,
     starts: Arc<StartLog>,
+    data: DataDirectory,
 }
 
 #[derive(Debug)]
@@ -143,6 +146,10 @@ impl Node {
     /// Returns the state that the node's runtimes share.
     pub fn shared(&self) -> &Arc<NodeState> {
         &self.shared
+    }
+
+    pub fn data_directory(&self) -> &DataDirectory {
+        &self.data
     }
 
     /// Returns the control for draining and shutting down the node.
@@ -233,6 +240,9 @@ impl Node {
         if let Some(log) = self.access_log.take() {
             log.finish().await;
         }
+        if timeout(FLUSH_TIMEOUT, self.data.flush()).await.is_err() {
+            tracing::warn!("stopping before all files are saved");
+        }
         self.bucket_file.save(&self.shared.snapshot()).await;
         if let Some(exporter) = self.exporter.take() {
             exporter.finish().await;
@@ -267,3 +277,5 @@ impl GossipCodec {
 /// Maximum time for the workers to stop. Each waits for its peers, and for the whole
 /// [`TUNNEL_CLOSE_TIMEOUT`] if one of them is unreachable.
 const STOP_TIMEOUT: Duration = TUNNEL_CLOSE_TIMEOUT.saturating_mul(2);
+/// How long a stopping node waits for the changes that its stores have queued.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);

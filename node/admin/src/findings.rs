@@ -6,7 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::{Budget, Finding};
 use graticule_node_control::own_certificates::OwnCertificates;
-use graticule_node_diagnosis::local::{self, Certificate, KeyOutside};
+use graticule_node_data::StoreFault;
+use graticule_node_diagnosis::local::{self, Certificate, FailingStore, KeyOutside};
 use graticule_node_diagnosis::{SkewedClock, SpilledTenant, degraded_region, dialled_region};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::decide::Snapshot;
@@ -72,6 +73,12 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     if evidence.is_some_and(|queue| queue.is_failing.load(Ordering::Relaxed)) {
         findings.push(local::evidence(state.peers.node.as_str(), state.peers.region.as_str()));
     }
+    let stores = state.data.faults().map(|(kind, fault)| FailingStore {
+        path: kind.path(),
+        cause: fault.to_string(),
+        is_harmless: matches!(fault, StoreFault::Foreign(_)),
+    });
+    findings.extend(local::stores(state.peers.node.as_str(), state.peers.region.as_str(), stores.collect()));
     findings.extend(clock(state));
     findings
 }

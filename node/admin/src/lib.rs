@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
@@ -18,10 +17,11 @@ use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::problems::problem;
 use graticule_node_control::service::supervise;
 use graticule_node_control::usage::UsageLog;
+use graticule_node_data::DataDirectory;
 use graticule_node_evidence::reports::Evidence;
 use graticule_node_export::ProblemMetrics;
 use graticule_node_portal::PortalServer;
-use graticule_node_runtime::task::{Background, Task, Threads};
+use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::{Clock, Listener, World};
 use graticule_node_state::{DrainControl, NodeState};
 use graticule_node_tenant_api::TenantApiState;
@@ -114,6 +114,7 @@ pub struct AdminState {
     pub metrics: MetricsPage,
     pub problem_metrics: Arc<ProblemMetrics>,
     pub starts: Arc<StartLog>,
+    pub data: DataDirectory,
     /// Set on a name server that resolvers can reach, which checks all of them.
     pub delegation: Option<DelegationCheck>,
     pub source_reader: SourceReader,
@@ -174,14 +175,13 @@ pub fn serve(
     Box::pin(async move { Server::new(router(state), tls, LIMITS).serve(listener).await })
 }
 
-/// Starts the services that observe what the lists and problems show. `data` is the data directory.
-pub fn start_observers(state: &Arc<AdminState>, data: PathBuf, threads: Threads) -> Vec<Task> {
+/// Starts the services that observe what the lists and problems show.
+pub fn start_observers(state: &Arc<AdminState>) -> Vec<Task> {
+    let data = state.data.clone();
     let mut tasks = vec![
         supervise("rates", state.observer(), lists::sample_rates),
         supervise("problem metrics", Arc::clone(state), lists::export_problems),
-        supervise("symptoms", state.observer(), async move |observer| {
-            symptoms::keep(observer, &data, threads).await
-        }),
+        supervise("symptoms", state.observer(), async move |observer| symptoms::keep(observer, &data).await),
         supervise("backend probes", state.observer(), backend_probes::notice_repairs),
     ];
     if let Some(check) = state.delegation.clone() {

@@ -2,21 +2,17 @@
 //! Otherwise a restart would end problems whose causes last.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_api::UsualTraffic;
-use graticule_node_control::state_file::StateFile;
+use graticule_node_data::{DataDirectory, ErasureOrder, StoreKind};
 use graticule_node_policy::policy::ModelTarget;
 use graticule_node_routing::pool::Member;
-use graticule_node_runtime::task::Threads;
 use graticule_node_shared::Streak;
-use graticule_node_state::ErasureOrder;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Observer, models, pools};
 
@@ -59,13 +55,17 @@ struct FailingModel {
 }
 
 /// Restores the symptoms, and then saves them until the future is dropped.
-pub(super) async fn keep(observer: &Arc<Observer>, data: &Path, threads: Threads) {
-    let path = data.join(FILE);
+pub(super) async fn keep(observer: &Arc<Observer>, data: &DataDirectory) {
+    let file = data.state_file(StoreKind::Symptoms);
+    let mut orders = file.store().erasure_orders();
+    let symptoms: Symptoms = file.load_json(BYTES_MAX).await;
+    if symptoms.len() > 0 && symptoms.is_outdated(observer) {
+        // It may be this node's clock that is wrong.
+        sleep(FLEET_TIME_WAIT).await;
+    }
     let own = Arc::clone(observer);
-    let (text, mut pending) = observer.background.run(move || restore(&own, &path)).await.unwrap_or_default();
-    let file = StateFile::new(Arc::clone(&observer.world.disk), data, FILE, text, threads);
+    let mut pending = observer.background.run(move || restore(&own, symptoms)).await.unwrap_or_default();
     let resolved_by = Instant::now() + RESOLUTION_TIME_MAX;
-    let mut has_warned = false;
     let mut erasure: Option<ErasureOrder> = None;
     loop {
         if Instant::now() >= resolved_by {
@@ -81,40 +81,21 @@ pub(super) async fn keep(observer: &Arc<Observer>, data: &Path, threads: Threads
         };
         let Some((text, entries, rest)) = observer.background.run(update).await else { return };
         pending = rest;
-        let saved = file.save(|| text).await;
+        file.set(text);
         if let Some(order) = erasure {
-            order.finish(saved.as_ref().copied().map_err(|error| format!("{FILE}: {error}")));
-        }
-        if let Err(error) = saved
-            && !std::mem::replace(&mut has_warned, true)
-        {
-            let path = file.path().display();
-            tracing::warn!(%path, %error, "cannot save the symptoms of problems; a restart may hide some");
+            order.finish(file.store().flush().await);
         }
         let tenants = observer.shared.snapshot().policy.tenants.len() as u32;
         let interval =
             INTERVAL_MIN.max(INTERVAL_PER_ENTRY * entries as u32).max(INTERVAL_PER_TENANT * tenants);
-        erasure = timeout(interval, observer.shared.erasure.symptoms.next()).await.ok();
+        erasure = timeout(interval, orders.next()).await.ok();
     }
 }
 
-/// Returns the text of the file, and the backends that remain to be restored.
-fn restore(observer: &Observer, path: &Path) -> (String, Vec<FailingBackend>) {
-    let read = observer.world.disk.read(path, BYTES_MAX).and_then(|bytes| {
-        let text = String::from_utf8_lossy(&bytes).into_owned();
-        let symptoms = if text.is_empty() { Symptoms::default() } else { serde_json::from_str(&text)? };
-        Ok((text, symptoms))
-    });
-    let (text, symptoms) = match read {
-        Ok(read) => read,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Default::default(),
-        Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "cannot read the symptoms of problems; observing anew");
-            return (error.to_string(), Vec::new());
-        }
-    };
-    if symptoms.format != FORMAT || symptoms.saved_h.abs_diff(now_h(observer)) > AGE_H_MAX {
-        return (text, Vec::new());
+/// Returns the backends that remain to be restored.
+fn restore(observer: &Observer, symptoms: Symptoms) -> Vec<FailingBackend> {
+    if symptoms.is_outdated(observer) {
+        return Vec::new();
     }
     let now = observer.world.clock.now();
     let policy = &observer.shared.snapshot().policy;
@@ -132,7 +113,7 @@ fn restore(observer: &Observer, path: &Path) -> (String, Vec<FailingBackend>) {
             observer.shared.models.meters.get(&tenant.id, &target).restore_failure(cause, now);
         }
     }
-    (text, symptoms.backends)
+    symptoms.backends
 }
 
 /// Suspects the backends again, each count once. This is repeated, because names are resolved after the start, and the
@@ -215,6 +196,10 @@ impl Symptoms {
         }
     }
 
+    fn is_outdated(&self, observer: &Observer) -> bool {
+        self.saved_h.abs_diff(now_h(observer)) > AGE_H_MAX
+    }
+
     fn len(&self) -> usize {
         self.tenants.len() + self.backends.len() + self.models.len()
     }
@@ -226,11 +211,11 @@ impl Symptoms {
 }
 
 fn now_h(observer: &Observer) -> u64 {
-    observer.world.clock.wall_s() / 3_600
+    observer.shared.time.now_s(&*observer.world.clock) / 3_600
 }
 
-/// The name of the file in the data directory.
-const FILE: &str = "symptoms";
+/// After this time, a node that has started has read the clock of a peer.
+const FLEET_TIME_WAIT: Duration = Duration::from_secs(5);
 const FORMAT: u32 = 1;
 const BYTES_MAX: usize = 4 << 20;
 /// The maximum number of tenants, of backends, and of models.

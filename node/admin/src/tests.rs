@@ -91,18 +91,17 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     };
     let tunnels = vec![status(0, None), status(1, Some("no answer"))];
     let shared = Arc::new(shared);
-    let store = MemberStore::open(
-        &World::system(),
-        &shared,
-        "atlas".parse().unwrap(),
-        "/nonexistent".as_ref(),
-        Threads::Own,
-    );
+    let store = MemberStore::open(&shared, "atlas".parse().unwrap(), &no_data());
     let view = watch::channel(Arc::new(View { members })).1;
     let tunnels = watch::channel(Arc::new(tunnels)).1;
     let (peers, calls) =
         Peers::new(Arc::clone(&shared), "eu".parse().unwrap(), Arc::clone(&store), view, tunnels);
     (admin_state(shared, peers, store), calls)
+}
+
+/// Returns a directory in which nothing can be written.
+fn no_data() -> DataDirectory {
+    DataDirectory::new(&World::system(), "/dev/null".as_ref(), Threads::Own)
 }
 
 fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Background>) -> TenantApiState {
@@ -121,11 +120,10 @@ fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Backgroun
             uploads: graticule_node_acme::Uploads::new(graticule_node_acme::UploadsSetup {
                 world: &World::system(),
                 shared,
-                data: "/dev/null".as_ref(),
+                data: &no_data(),
                 region: "eu".parse().unwrap(),
                 certificates: None,
                 has_history: false,
-                threads: Threads::Own,
             }),
             name_server: Arc::default(),
         }),
@@ -151,15 +149,9 @@ fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Backgroun
 
 fn portal(tenants: &Arc<TenantApiState>) -> PortalServer {
     let TenantApiState { shared, world, peers, background, portal_secrets, .. } = &**tenants;
-    let names = NameStore::new(
-        Arc::clone(shared),
-        world.clone(),
-        peers.clone(),
-        Arc::clone(background),
-        "/nonexistent".into(),
-        Threads::Own,
-    );
-    let applications = Applications { names: Arc::new(names), publisher: tenants.clone() };
+    let names =
+        NameStore::new(Arc::clone(shared), world.clone(), peers.clone(), Arc::clone(background), &no_data());
+    let applications = Applications { names, publisher: tenants.clone() };
     PortalServer::new(
         Arc::clone(shared),
         world.clone(),
@@ -178,37 +170,23 @@ fn admin_state(shared: Arc<NodeState>, peers: Peers, store: Arc<MemberStore>) ->
         domains: Arc::clone(&tenants.domains),
         evidence: Arc::clone(&tenants.evidence),
         portal: Arc::new(portal(&tenants)),
-        purger: Arc::new(Purger::open(
-            Arc::clone(&shared),
-            World::system(),
-            peers.clone(),
-            "/nonexistent".as_ref(),
-            Threads::Own,
-            false,
-        )),
-        webhooks: Arc::new(Webhooks::new(WebhooksSetup {
+        purger: Purger::open(Arc::clone(&shared), World::system(), peers.clone(), &no_data(), false),
+        webhooks: Webhooks::new(WebhooksSetup {
             shared: Arc::clone(&shared),
             world: World::system(),
             peers: peers.clone(),
             history: None,
-            background: Arc::clone(&background),
             config: None,
-            data: "/nonexistent".into(),
-            threads: Threads::Own,
+            data: no_data(),
             reports: Arc::default(),
-        })),
+        }),
         tenants,
         peers,
         background,
 
         world: World::system(),
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
-        cordons: graticule_node_control::cordons::CordonStore::open(
-            &World::system(),
-            &shared,
-            "/nonexistent".as_ref(),
-            Threads::Own,
-        ),
+        cordons: graticule_node_control::cordons::CordonStore::open(&World::system(), &shared, &no_data()),
         members: store,
         shared,
         clock: World::system().clock,
@@ -218,7 +196,8 @@ fn admin_state(shared: Arc<NodeState>, peers: Peers, store: Arc<MemberStore>) ->
         documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
         problem_metrics: Arc::default(),
-        starts: Arc::new(StartLog::begin(&World::system(), "/nonexistent".as_ref(), Threads::Own)),
+        data: no_data(),
+        starts: Arc::new(StartLog::begin(&World::system(), &no_data())),
         delegation: None,
         source_reader: super::SourceReader(Box::new(|| {
             Ok(vec![("fleet.toml".into(), "version = 1".into())])

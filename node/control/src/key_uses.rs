@@ -2,25 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
 use graticule_gossip_core::NodeName;
+use graticule_node_data::{DataDirectory, ErasureOrder, StoreKind};
 use graticule_node_policy::policy::{Consumers, Life, TenantId};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_runtime::task::{Background, Task, Threads};
+use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::World;
-use graticule_node_state::{ErasureOrder, KeyHours, KeyUse, KeyUseTable, NodeState};
+use graticule_node_state::{KeyHours, KeyUse, KeyUseTable, NodeState};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
 use crate::peer_calls::{Absent, Access, Audience, CallRefusal, CallRouter, Deadline, Pace, PeerCall, Peers};
 use crate::regional::find_tenant;
 use crate::service::supervise;
-use crate::state_file::StateFile;
 
 /// What the service needs that keeps the last uses.
 #[derive(Debug)]
@@ -28,9 +27,7 @@ pub struct KeyUseKeeper {
     pub shared: Arc<NodeState>,
     pub world: World,
     pub background: Arc<Background>,
-    /// The data directory.
-    pub data: PathBuf,
-    pub threads: Threads,
+    pub data: DataDirectory,
 }
 
 /// Asks for the last uses of a consumer's keys.
@@ -39,7 +36,7 @@ struct LastKeyUses {
     consumer: String,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Saved {
     format: u32,
     tenants: Vec<SavedTenant>,
@@ -89,21 +86,21 @@ pub fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>) {
 async fn keep(keeper: &Arc<KeyUseKeeper>) {
     let uses = &keeper.shared.key_uses;
     let mut queue = uses.reports.lock().await;
+    let file = keeper.data.state_file(StoreKind::KeyUses);
+    let mut erasures = file.store().erasure_orders();
+    let saved: Saved = file.load_json(BYTES_MAX).await;
+    let is_empty = saved.tenants.is_empty();
     let own = Arc::clone(keeper);
-    let text = keeper.background.run(move || restore(&own)).await.unwrap_or_default();
+    keeper.background.run(move || restore(&own, saved)).await;
     let mut reports = Vec::new();
-    let erasures = &keeper.shared.erasure.key_uses;
-    if text.is_empty() {
+    if is_empty {
         while let Either::Right((order, _)) =
             select(pin!(queue.recv_many(&mut reports, 1)), pin!(erasures.next())).await
         {
-            order.finish(Ok(()));
+            order.finish(io::Result::Ok(()));
         }
     }
-    let file = StateFile::new(Arc::clone(&keeper.world.disk), &keeper.data, FILE, text, keeper.threads);
     let mut checked = std::sync::Weak::new();
-    let mut is_saved = false;
-    let mut has_warned = false;
     let mut erasure: Option<ErasureOrder> = None;
     loop {
         uses.set_time(keeper.world.clock.wall_s());
@@ -112,27 +109,22 @@ async fn keep(keeper: &Arc<KeyUseKeeper>) {
         let policy = Arc::downgrade(&snapshot.policy);
         let is_new_policy = !policy.ptr_eq(&std::mem::replace(&mut checked, policy.clone()));
         let began = Instant::now();
-        if is_new_policy || !is_saved || !reports.is_empty() {
+        if is_new_policy || !reports.is_empty() {
             let own = Arc::clone(keeper);
             let reports = std::mem::take(&mut reports);
+            let own_file = file.clone();
             let updating = keeper.background.run(move || {
-                let is_changed = update(&own, &snapshot, reports, is_new_policy);
-                (is_changed || !is_saved).then(|| encode(&own))
-            });
-            if let Some(text) = updating.await.flatten() {
-                let result = file.save(|| text).await;
-                is_saved = result.is_ok();
-                if let Err(error) = result
-                    && !std::mem::replace(&mut has_warned, true)
-                {
-                    tracing::warn!(path = %file.path().display(), %error, "cannot save the last uses of keys");
+                if update(&own, &snapshot, reports, is_new_policy) {
+                    own_file.set(encode(&own));
                 }
-            }
+            });
+            updating.await;
         } else {
             drop(snapshot);
         }
+        let saved = file.store().flush().await;
         if let Some(order) = erasure {
-            order.finish(if is_saved { Ok(()) } else { Err(format!("{FILE} cannot be saved")) });
+            order.finish(saved);
         }
         let pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
         erasure = timeout(pause, erasures.next()).await.ok();
@@ -238,37 +230,19 @@ fn encode(keeper: &KeyUseKeeper) -> String {
     if table.is_empty() { String::new() } else { serde_json::to_string(&saved).unwrap_or_default() }
 }
 
-/// Reads the file into the table. Returns its text, or another one that is not empty if it has to be replaced.
-fn restore(keeper: &KeyUseKeeper) -> String {
-    let path = keeper.data.join(FILE);
-    let read = keeper.world.disk.read(&path, BYTES_MAX).and_then(|bytes| {
-        let saved = (!bytes.is_empty()).then(|| serde_json::from_slice::<Saved>(&bytes)).transpose()?;
-        Ok((String::from_utf8_lossy(&bytes).into_owned(), saved))
-    });
-    let (text, saved) = match read {
-        Ok(read) => read,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return String::new(),
-        Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "cannot read the last uses of keys; observing anew");
-            return error.to_string();
-        }
-    };
-    let tenants = saved.into_iter().filter(|saved| saved.format == FORMAT).flat_map(|saved| saved.tenants);
+fn restore(keeper: &KeyUseKeeper, saved: Saved) {
     let entry = |SavedTenant { id, life, hours }| {
         let life = life.map_or(Some(Life::UNNAMED), |name| name.parse().ok())?;
         Some(((id.parse::<TenantId>().ok()?, life), Arc::new(hours)))
     };
-    let table: KeyUseTable = tenants.filter_map(entry).collect();
+    let table: KeyUseTable = saved.tenants.into_iter().filter_map(entry).collect();
     keeper.shared.key_uses.table.store(Arc::new(table));
-    text
 }
 
 /// Stands in the place of the consumer.
 const ALL_CONSUMERS: &str = "*";
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The name of the file in the data directory.
-const FILE: &str = "key-uses";
 const FORMAT: u32 = 1;
 /// Enough for 7 million keys.
 const BYTES_MAX: usize = 256 << 20;

@@ -124,7 +124,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
     tasks.extend(services.start(&setup, &fleet));
-    tasks.extend(admin::start_observers(&admin, setup.resources.config.data.clone(), threads));
+    tasks.extend(admin::start_observers(&admin));
     let local = LocalTasks { tracking: fleet.tracking, gossip, announcement, admin, background: pool_thread };
     let shared = Arc::clone(&setup.resources.shared);
     let policies = watch::Sender::new(Arc::clone(&shared.snapshot().policy));

@@ -3,22 +3,32 @@
 //! Each round removes all erased tenants from all stores, so many erasures share one. The file `erased` is written last,
 //! so a round that was interrupted is repeated after a restart.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_consensus::history::{Erasure, Erasures};
+use graticule_node_consensus::history::{DocumentPath, Erasure, Erasures};
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::service::supervise;
+use graticule_node_control::usage::UsageLog;
+use graticule_node_data::{DataDirectory, ErasureRound, Invalid, StateFile, StoreKind};
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_runtime::task::{Background, Task};
-use graticule_node_state::ErasureProgress;
+use graticule_node_runtime::world::World;
+use graticule_node_state::{ErasureProgress, NodeState};
 use tokio::time::{sleep, timeout};
 
-mod stores;
-
-pub(super) use stores::Stores;
-use stores::{Round, Store};
+/// Everything in which a node keeps data of a tenant after its removal. All else has to follow the policy.
+pub(super) struct Stores {
+    pub(super) shared: Arc<NodeState>,
+    pub(super) world: World,
+    pub(super) data: DataDirectory,
+    /// The directory of the documents.
+    pub(super) documents: PathBuf,
+    pub(super) usage: Option<UsageLog>,
+}
 
 pub(super) fn start(stores: Stores, history: HistoryHandle) -> Task {
     supervise("eraser", Arc::new(stores), async move |stores| run(stores, &history).await)
@@ -31,11 +41,11 @@ async fn run(stores: &Arc<Stores>, history: &HistoryHandle) {
     drop(known.wait_for(|erasures| !erasures.is_empty()).await);
     // A history from a backup may lack the successors whose data the other files have.
     history.started().await;
-    let thread = match Background::start("erasure", stores.threads) {
+    let thread = match Background::start("erasure", stores.data.threads()) {
         Ok(thread) => Arc::new(thread),
         Err(error) => return fail(stores, format!("cannot start a thread: {error}; restart it")),
     };
-    let eraser = Eraser { stores, thread };
+    let eraser = Eraser { stores, thread, file: stores.data.state_file(StoreKind::Erased) };
     eraser.restore().await;
     loop {
         let wanted = known.borrow_and_update().clone();
@@ -52,17 +62,18 @@ async fn run(stores: &Arc<Stores>, history: &HistoryHandle) {
 struct Eraser<'e> {
     stores: &'e Arc<Stores>,
     thread: Arc<Background>,
+    file: StateFile,
 }
 
 impl Eraser<'_> {
     /// Finds out whether an earlier process has completed all erasures.
     async fn restore(&self) {
         let control = &self.stores.shared.erasure;
-        let disk = Arc::clone(&self.stores.world.disk);
-        let path = self.path();
-        let saved = self.thread.run(move || disk.read(&path, FILE_BYTES_MAX).ok()).await.flatten();
+        let file = self.file.clone();
+        let decode = |text: &str| text.starts_with(HEADING).then(|| text.to_owned()).ok_or(Invalid::Damaged);
+        let saved = self.thread.run(move || file.load_or_default(FILE_BYTES_MAX, decode)).await;
         let done = control.erasures();
-        if saved == Some(text(&done).into_bytes()) {
+        if saved == Some(text(&done)) {
             control.progress.send_replace(ErasureProgress { done, failure: None });
         }
     }
@@ -71,16 +82,11 @@ impl Eraser<'_> {
     async fn erase(&self, wanted: Erasures) {
         let control = &self.stores.shared.erasure;
         let Some(tenants) = self.until_out_of_force(&wanted).await else { return };
-        let round = Round { stores: self.stores, thread: &self.thread, tenants };
-        let mut remaining = Store::ALL.to_vec();
+        let round = ErasureRound { thread: Arc::clone(&self.thread), tenants };
+        let mut remaining = StoreKind::ALL.to_vec();
         let mut pause = RETRY_PAUSE_MIN;
-        loop {
-            let erased = match round.erase(&mut remaining).await {
-                Ok(()) => self.save(&wanted).await,
-                failed => failed,
-            };
-            let Err(failure) = erased else { break };
-            fail(self.stores, failure);
+        while let Err(error) = self.attempt(&round, &mut remaining).await {
+            fail(self.stores, error.to_string());
             let mut known = control.known.subscribe();
             let has_more =
                 timeout(pause, known.wait_for(|known| known.digest() != wanted.digest())).await.is_ok();
@@ -89,20 +95,23 @@ impl Eraser<'_> {
             }
             pause = RETRY_PAUSE_MAX.min(2 * pause);
         }
+        // Without the file, the next start only repeats the round.
+        drop(self.file.save(text(&wanted)).await);
         tracing::info!(tenants = round.tenants.len(), "erased tenants");
         control.progress.send_replace(ErasureProgress { done: wanted, failure: None });
     }
 
     /// Waits until the erased tenants get no more requests, and returns those that are new since the last round.
     /// Returns `None` if the caller has to try again.
-    async fn until_out_of_force(&self, wanted: &Erasures) -> Option<Arc<[TenantId]>> {
+    async fn until_out_of_force(&self, wanted: &Erasures) -> Option<Arc<BTreeSet<String>>> {
         let policy = Arc::clone(&self.stores.shared.snapshot().policy);
         let done = self.stores.shared.erasure.progress.borrow().done.clone();
         let wanted = wanted.clone();
         let finding = self.thread.run(move || {
             let new = wanted.since(&done).filter_map(|(id, erasure)| Some((id.parse().ok()?, erasure)));
-            new.map(|(id, erasure)| (!is_in_force(&policy, &id, erasure)).then_some(id))
-                .collect::<Option<Arc<_>>>()
+            new.map(|(id, erasure)| (!is_in_force(&policy, &id, erasure)).then(|| id.to_string()))
+                .collect::<Option<BTreeSet<_>>>()
+                .map(Arc::new)
         });
         let tenants = finding.await.flatten();
         sleep(if tenants.is_some() { LAST_COUNTS_TIME } else { POLICY_POLL_INTERVAL }).await;
@@ -115,24 +124,65 @@ impl Eraser<'_> {
         if !usage.needs_erasure().await {
             return;
         }
-        let round = Round { stores: self.stores, thread: &self.thread, tenants: Arc::default() };
-        if let Err(error) = round.erase(&mut vec![Store::Usage]).await {
-            tracing::error!(error, "cannot erase the exported usage of erased tenants; retrying");
+        let round = ErasureRound { thread: Arc::clone(&self.thread), tenants: Arc::default() };
+        if let Err(error) = self.stores.data.store(StoreKind::Usage).erase(&round).await {
+            tracing::error!(%error, "cannot erase the exported usage of erased tenants; retrying");
             sleep(RETRY_PAUSE_MAX).await;
         }
     }
 
-    async fn save(&self, done: &Erasures) -> Result<(), String> {
-        let disk = Arc::clone(&self.stores.world.disk);
-        let path = self.path();
-        let text = text(done);
-        let written = self.thread.run(move || disk.replace(&path, text.as_bytes())).await;
-        written.ok_or(stores::PANICKED)?.map_err(|error| format!("{FILE}: {error}"))
+    /// Erases each of the stores, and leaves those in the list that have failed. The error is that of the first.
+    async fn attempt(&self, round: &ErasureRound, remaining: &mut Vec<StoreKind>) -> io::Result<()> {
+        let Stores { shared, world, data, .. } = &**self.stores;
+        shared.cache.sweep_once(&*world.clock, || shared.snapshot()).await;
+        let stores = Arc::clone(self.stores);
+        let tenants = Arc::clone(&round.tenants);
+        let erasing = round.run(move || {
+            erase_metrics(&stores.shared, &tenants);
+            erase_documents(&stores, &tenants)
+        });
+        let mut result = erasing.await;
+        for kind in std::mem::take(remaining) {
+            let erased = data.store(kind).erase(round).await;
+            if erased.is_err() {
+                remaining.push(kind);
+            }
+            result = result.and(erased.map_err(io::Error::other));
+        }
+        result
     }
+}
 
-    fn path(&self) -> PathBuf {
-        self.stores.data.join(FILE)
+fn erase_metrics(shared: &NodeState, tenants: &BTreeSet<String>) {
+    let erased = shared.erased_lives();
+    shared.accounting.consumers().forget_replaced(|id, life| erased.covers(id.as_str(), life));
+    shared.accounting.operations().forget(|id, life| erased.covers(id.as_str(), life));
+    // These have no lives, so those of a successor begin again.
+    let is_erased = |tenant: &TenantId| tenants.contains(tenant.as_str());
+    shared.models.meters.forget(is_erased);
+    shared.firewall.forget(is_erased);
+}
+
+/// Deletes the documents from before the history. Those outside the data directory are the operator's.
+fn erase_documents(
+    Stores { world, data, documents, .. }: &Stores,
+    tenants: &BTreeSet<String>,
+) -> io::Result<()> {
+    if !documents.starts_with(data.path()) {
+        return Ok(());
     }
+    for id in tenants.iter().flat_map(|id| id.parse::<TenantId>()) {
+        if let Err(error) = world.disk.remove(&documents.join(DocumentPath::tenant(&id).as_str()))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            // The name of the file may be the id of another tenant than the caller's.
+            return Err(io::Error::other(format!(
+                "cannot delete a file in {}: {error}",
+                documents.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn is_in_force(policy: &Policy, id: &TenantId, erasure: &Erasure) -> bool {
@@ -150,11 +200,10 @@ fn fail(stores: &Stores, failure: String) {
 }
 
 fn text(done: &Erasures) -> String {
-    format!("graticule-erased 1\n{:016x}\n", done.digest())
+    format!("{HEADING}{:016x}\n", done.digest())
 }
 
-/// The name of the file in the data directory.
-const FILE: &str = "erased";
+const HEADING: &str = "graticule-erased 1\n";
 const FILE_BYTES_MAX: usize = 1_024;
 /// How long workers take to end the requests of a removed tenant, and to hand over their counts.
 const LAST_COUNTS_TIME: Duration = Duration::from_millis(500);

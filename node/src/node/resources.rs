@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use graticule_gossip_core::Generation;
 use graticule_node_acme::{Acme, AcmeSetup, Uploads, UploadsSetup};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::cordons::CordonStore;
@@ -11,6 +10,7 @@ use graticule_node_control::feeds::Feeds;
 use graticule_node_control::members::MemberStore;
 use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::replication::{self, DriverParts};
+use graticule_node_data::DataDirectory;
 use graticule_node_dns::NameServer;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_policy::policy::{Policy, TenantId};
@@ -28,9 +28,10 @@ use graticule_node_tls::identity::Identity;
 use quinn::Endpoint;
 use tokio::sync::mpsc;
 
+use super::generation::Generations;
 use super::guarded_net::GuardedNet;
 use super::reload::ReloadSetup;
-use super::{StartError, generation, worker};
+use super::{StartError, worker};
 
 pub(super) mod certificates;
 mod files;
@@ -45,6 +46,7 @@ pub(super) struct Resources {
     /// The network of `world`.
     pub(super) net: Arc<GuardedNet>,
     pub(super) config: Arc<NodeConfig>,
+    pub(super) data: DataDirectory,
     pub(super) threads: Threads,
     pub(super) identity: Identity,
     pub(super) shared: Arc<NodeState>,
@@ -64,9 +66,7 @@ pub(super) struct Resources {
     pub(super) name_server: Arc<NameServer>,
     pub(super) admin_certificates: Option<Certificates>,
     pub(super) sockets: ControlSockets,
-    pub(super) generation: Generation,
-    /// The last generation of the process before this one.
-    pub(super) previous_generation: Generation,
+    pub(super) generations: Generations,
     pub(super) pools: PoolContext,
     /// The backends at which requests fail.
     pub(super) failing: mpsc::Receiver<(MemberId, StreakEvent)>,
@@ -91,13 +91,16 @@ impl Resources {
         let identity = load_identity(&world, &config)?;
         let net = Arc::new(GuardedNet::new(world.net, config.destination_rules()));
         let world = World { net: net.clone(), ..world };
-        let mut loader = Loader { world, net, config: Arc::new(config), identity, threads };
+        let data = DataDirectory::new(&world, &config.data, threads);
+        data.claim(identity.own().mesh.as_str(), config.name.as_str());
+        let mut loader =
+            Loader { world, net, data: data.clone(), config: Arc::new(config), identity, threads };
         let (parsed, history) = loader.open_documents().await?;
         let files = loader.clone().complete_in_background(parsed).await?;
         let mut resources = Self::bind(loader, files, history)?;
         Box::pin(resources.uploads.load()).await;
         let Self { world, config, shared, .. } = &resources;
-        let feeds = Box::pin(Feeds::open(world, shared, &config.data, &config.documents, threads)).await;
+        let feeds = Box::pin(Feeds::open(world, shared, &data, &config.documents, threads)).await;
         resources.feeds = Some(Box::new(feeds));
         let Self { world, config, shared, identity, certificates, uploads, .. } = &resources;
         if let Some((acme, certificates)) = config.acme.as_ref().zip(certificates.clone()) {
@@ -109,10 +112,11 @@ impl Resources {
                 region: identity.own().region,
                 certificates,
                 uploads: Arc::clone(uploads),
-                threads,
+                data: &data,
             };
             resources.acme = Some(Box::pin(Acme::open(setup)).await.map_err(StartError::Acme)?);
         }
+        graticule_node_acme::register_erasure(&data, &resources.shared, resources.acme.as_ref());
         Ok(resources)
     }
 
@@ -131,15 +135,14 @@ impl Resources {
             config,
             worker::workers(config),
         );
-        let previous_generation = generation::last(world, &config.data);
-        let generation = generation::next(world, &config.data);
+        let generations = Generations::begin(world, &loader.data);
         let sockets = loader.bind_sockets(&shared)?;
         let certificates =
             load_certificates(world, config, &read.files.loaded, &loader.identity.own().region)?;
         let admin_certificates = load_admin_certificates(world, config, certificates.as_ref())?;
         let (reports, failing) = mpsc::channel(FAILING_MAX);
         let pools = PoolContext { failing: reports, trust: loader.trust(&read.files.loaded.policy, &shared) };
-        let Loader { world, net, config, identity, threads } = loader;
+        let Loader { world, net, data, config, identity, threads } = loader;
         let files = ReloadSetup {
             world: world.clone(),
             identity: identity.clone(),
@@ -159,14 +162,13 @@ impl Resources {
             uploads: Uploads::new(UploadsSetup {
                 world: &world,
                 shared: &shared,
-                data: &config.data,
+                data: &data,
                 region: identity.own().region,
                 certificates: certificates.clone(),
                 has_history: history.is_some(),
-                threads,
             }),
-            cordons: CordonStore::open(&world, &shared, &config.data, threads),
-            members: MemberStore::open(&world, &shared, identity.own().mesh, &config.data, threads),
+            cordons: CordonStore::open(&world, &shared, &data),
+            members: MemberStore::open(&shared, identity.own().mesh, &data),
             world,
             net,
             config,
@@ -181,8 +183,8 @@ impl Resources {
             name_server: Arc::default(),
             admin_certificates,
             sockets,
-            generation,
-            previous_generation,
+            data,
+            generations,
             pools,
             failing,
             history,
@@ -193,6 +195,7 @@ impl Resources {
 /// Opens the resources of a node whose identity is known.
 #[derive(Clone)]
 struct Loader {
+    data: DataDirectory,
     world: World,
     net: Arc<GuardedNet>,
     config: Arc<NodeConfig>,
@@ -216,7 +219,7 @@ impl Loader {
             &self.config,
             history,
             &self.identity,
-            self.threads,
+            &self.data,
             parse,
         ));
         let mut opened = opening.await.map_err(StartError::History)?;

@@ -8,7 +8,7 @@ use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::own_certificates::OwnCertificates;
-use graticule_node_control::usage::UsageLog;
+use graticule_node_control::usage::{self, UsageLog};
 use graticule_node_evidence::{Recorder, RecorderSetup};
 use graticule_node_export::{AccessLog, Export, ExportSenders};
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason};
@@ -83,10 +83,11 @@ impl Started {
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, calls, evidence, export, .. } = recording;
         let shared = Arc::clone(&resources.shared);
-        let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
+        let bucket_file = BucketFile::new(&resources.world, &resources.config, &resources.data);
         // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
-        bucket_file.clear();
-        let starts = Arc::new(StartLog::begin(&resources.world, &resources.config.data, resources.threads));
+        bucket_file.clear(&shared);
+        let data = resources.data.clone();
+        let starts = Arc::new(StartLog::begin(&resources.world, &data));
         let expects_peers = expects_peers(&resources);
         let (reload, reloads) = reload_channels();
         let endpoint_guard = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
@@ -123,6 +124,7 @@ impl Started {
             evidence,
             bucket_file,
             starts,
+            data,
         };
         node.start_lifecycle(ending, history, expects_peers);
         Ok(node)
@@ -183,14 +185,14 @@ impl Recording {
     async fn start(resources: &Resources) -> Result<Self, StartError> {
         let opened = resources.config.otlp.as_ref().map(|otlp| Export::open(&resources.world, otlp));
         let (export, senders) = opened.transpose()?.unzip();
-        Ok(Self {
-            access_log: open_access_log(resources)?,
-            usage: start_accounting(resources)?,
-            calls: start_call_log(resources)?,
-            evidence: Box::pin(start_evidence(resources)).await?,
-            export,
-            senders: senders.unwrap_or_default(),
-        })
+        let Resources { world, config, shared, data, .. } = resources;
+        let access_log = open_access_log(resources)?;
+        let usage = start_accounting(resources)?;
+        usage::register_erasure(data, shared, usage.as_ref());
+        let calls = CallLog::start(world, shared, data, config.calls.map(|calls| calls.bytes_max));
+        let evidence = Box::pin(start_evidence(resources)).await?;
+        graticule_node_evidence::register_erasure(data, shared, evidence.as_ref());
+        Ok(Self { access_log, usage, calls, evidence, export, senders: senders.unwrap_or_default() })
     }
 
     /// Returns the recorders of one worker.
@@ -207,19 +209,13 @@ fn open_access_log(resources: &Resources) -> Result<Option<AccessLog>, StartErro
     log.map(Some).map_err(|error| StartError::AccessLog(path.clone(), error))
 }
 
-fn start_call_log(resources: &Resources) -> Result<Option<Arc<CallLog>>, StartError> {
-    let Resources { world, config, shared, threads, .. } = resources;
-    let bytes_max = config.calls.map(|calls| calls.bytes_max);
-    CallLog::start(world, shared, &config.data, bytes_max, *threads).map_err(StartError::thread)
-}
-
 /// Prepares the metrics of consumers, and the usage records if they are enabled.
 fn start_accounting(resources: &Resources) -> Result<Option<UsageLog>, StartError> {
-    let Resources { world, config, shared, identity, threads, .. } = resources;
+    let Resources { world, config, shared, identity, data, .. } = resources;
     *shared.accounting.consumers() = ConsumerSeries::new(config.metrics.consumers_max as usize);
     let Some(settings) = config.usage else { return Ok(None) };
     let origin = Origin { node: config.name.to_string(), region: identity.own().region.to_string() };
-    let log = UsageLog::new(world, &config.data, settings, origin, *threads);
+    let log = UsageLog::new(world, data, settings, origin);
     let log = log.map_err(StartError::thread)?;
     shared.accounting.usage.get_or_init(|| Arc::clone(log.queue()));
     Ok(Some(log))
@@ -237,15 +233,15 @@ async fn start_evidence(resources: &Resources) -> Result<Option<Arc<Recorder>>, 
     let starting = Recorder::start(RecorderSetup {
         world,
         shared,
-        data: &config.data,
+        data: &resources.data,
         config: settings,
         otlp: config.otlp.as_ref(),
         identity: identity.clone(),
         keys: key_source(certificates, resources.acme.clone()),
         workers: worker::workers(config),
-        generation: resources.generation,
-        previous_generation: resources.previous_generation,
-        threads: resources.threads,
+        generation: resources.generations.current,
+        previous_generation: resources.generations.previous,
+        expects_peers: expects_peers(resources),
     });
     starting.await.map(Some).map_err(StartError::thread)
 }

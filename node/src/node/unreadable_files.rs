@@ -10,7 +10,7 @@ use graticule_node_state::NodeState;
 use tokio::time::sleep;
 
 /// Runs until the future is dropped.
-pub(super) async fn review(data: DataDirectory, shared: Arc<NodeState>) {
+pub(super) async fn review(data: &DataDirectory, shared: &NodeState) {
     // The documents with which a node starts may be much older than its files.
     drop(shared.readiness.outdated.subscribe().wait_for(|is_outdated| !is_outdated).await);
     let mut applied = Weak::new();

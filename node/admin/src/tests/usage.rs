@@ -15,7 +15,8 @@ async fn start_with_usage() -> (Server, TempDir) {
     let data = tempfile::tempdir().unwrap();
     let config = UsageConfig { period: Duration::from_hours(1), records_max: 10 };
     let origin = Origin { node: "node-1".into(), region: "eu".into() };
-    let log = UsageLog::new(&world, data.path(), config, origin, Threads::This).unwrap();
+    let log = UsageLog::new(&world, &DataDirectory::new(&world, data.path(), Threads::This), config, origin)
+        .unwrap();
     let key = UsageKey {
         tenant: "acme".parse().unwrap(),
         life: Life::UNNAMED,

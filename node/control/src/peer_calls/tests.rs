@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, NodeName, View};
 use graticule_node_api::UnconfirmedNode;
+use graticule_node_data::DataDirectory;
 use graticule_node_link::testing::policy;
 use graticule_node_mesh::framing::AdminCall;
 use graticule_node_mesh::roster::Roster;
@@ -34,11 +35,9 @@ fn peers() -> (Peers, mpsc::Receiver<RemoteCall>) {
     });
     let view = watch::channel(Arc::new(View { members: members.into() })).1;
     let store = MemberStore::open(
-        &World::system(),
         &shared,
         "atlas".parse().unwrap(),
-        "/nonexistent".as_ref(),
-        Threads::This,
+        &DataDirectory::new(&World::system(), "/nonexistent".as_ref(), Threads::This),
     );
     let roster = "graticule-members 1 atlas\nleft left-1 7 0 us 192.0.2.1:7400 2 6 0.4.0\n";
     store.merge(&Roster::parse(roster, store.mesh()).unwrap());

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use graticule_node_control::key_uses;
 use graticule_node_control::peer_calls::CallRouter;
@@ -205,7 +204,7 @@ impl Actor {
 }
 
 fn now_ms(store: &NameStore) -> u64 {
-    store.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+    store.shared.time.since_1970(&*store.world.clock).as_millis() as u64
 }
 
 #[cfg(test)]

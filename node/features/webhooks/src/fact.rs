@@ -49,6 +49,8 @@ pub(super) struct Fact {
 pub(super) struct Now {
     pub(super) elapsed: Duration,
     pub(super) wall_s: u64,
+    /// The time by which events expire, which has passed even if this node's clock is wrong.
+    pub(super) passed_s: u64,
 }
 
 /// The documents that a node has at one moment.

@@ -1,10 +1,8 @@
 //! Saves the books of outboxes in files that are replaced as a whole, so that nothing stays of an erased tenant.
 
+use graticule_node_data::Store;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use graticule_node_runtime::world::Disk;
 use serde::{Deserialize, Serialize};
 
 use crate::fact::Owner;
@@ -12,10 +10,7 @@ use crate::outbox::Book;
 
 /// The directory `webhooks` of a node's data, with files named `DESTINATION.PART`. All calls block.
 #[derive(Debug, Clone)]
-pub(super) struct Files {
-    disk: Arc<dyn Disk>,
-    directory: PathBuf,
-}
+pub(super) struct Files(pub(super) Store);
 
 #[derive(Serialize, Deserialize)]
 struct Part<T> {
@@ -24,42 +19,26 @@ struct Part<T> {
 }
 
 impl Files {
-    pub(super) fn new(disk: Arc<dyn Disk>, data: &Path) -> Self {
-        Self { disk, directory: data.join("webhooks") }
-    }
-
-    /// Returns the books of each destination. Deletes all other files, and those that are damaged.
+    /// Returns the books of each destination. Deletes the files of other destinations.
     pub(super) fn load(&self, destinations: &[&str]) -> io::Result<Vec<Vec<(Owner, Book)>>> {
         let mut books: Vec<_> = destinations.iter().map(|_| Vec::new()).collect();
-        let paths = match self.disk.list(&self.directory) {
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-                Vec::new()
-            }
-            listed => listed?,
-        };
-        for path in paths {
-            let name = path.file_name().and_then(|name| name.to_str()?.split_once('.'));
-            let name = name.filter(|(_, part)| part.parse::<u8>().is_ok());
-            let Some(at) = name.and_then(|(name, _)| destinations.iter().position(|known| *known == name))
-            else {
-                self.disk.remove(&path)?;
-                continue;
-            };
-            match serde_json::from_slice::<Part<Vec<(Owner, Book)>>>(&self.disk.read(&path, BYTES_MAX)?) {
-                Ok(part) if part.format == FORMAT => books[at].extend(part.books),
-                _ => {
-                    tracing::error!(path = %path.display(), "cannot read saved events; raising those again that are still true");
-                    self.disk.remove(&path)?;
-                }
+        for name in self.0.list("")? {
+            let loaded = self.0.load(&name, BYTES_MAX, |bytes| {
+                Ok(serde_json::from_slice::<Part<Vec<(Owner, Book)>>>(&bytes)?)
+            })?;
+            let Some(part) = loaded.current() else { continue };
+            let parts = name.split_once('.').filter(|(_, part)| part.parse::<u8>().is_ok());
+            match parts.and_then(|(name, _)| destinations.iter().position(|known| *known == name)) {
+                Some(at) => books[at].extend(part.books),
+                None => _ = self.0.remove(&name)?,
             }
         }
         Ok(books)
     }
 
     pub(super) fn save(&self, destination: &str, part: u8, books: &[(&Owner, &Book)]) -> io::Result<()> {
-        self.disk.create_directory(&self.directory)?;
         let contents = serde_json::to_vec(&Part { format: FORMAT, books })?;
-        self.disk.replace(&self.directory.join(format!("{destination}.{part}")), &contents)
+        self.0.replace(&format!("{destination}.{part}"), &contents)
     }
 }
 

@@ -1,13 +1,13 @@
 //! Owns the outboxes of a node, which are used only on a thread of their own.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_node_api::{WebhookStatus, WebhookTest};
 use graticule_node_config::config::WebhooksConfig;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::peer_calls::Peers;
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
@@ -26,9 +26,8 @@ pub struct Webhooks {
     pub(super) world: World,
     pub(super) peers: Peers,
     pub(super) history: Option<HistoryHandle>,
-    background: Arc<Background>,
     config: Option<WebhooksConfig>,
-    data: PathBuf,
+    files: Files,
     threads: Threads,
     pub reports: Arc<WebhookReports>,
     opened: OnceCell<Opened>,
@@ -45,11 +44,8 @@ pub struct WebhooksSetup {
     pub world: World,
     pub peers: Peers,
     pub history: Option<HistoryHandle>,
-    pub background: Arc<Background>,
     pub config: Option<WebhooksConfig>,
-    /// The data directory.
-    pub data: PathBuf,
-    pub threads: Threads,
+    pub data: DataDirectory,
     pub reports: Arc<WebhookReports>,
 }
 
@@ -79,25 +75,25 @@ pub(super) struct Outboxes {
 
 impl Webhooks {
     /// Prepares the webhooks of a node. Nothing is started or read yet.
-    pub fn new(setup: WebhooksSetup) -> Self {
-        let WebhooksSetup { shared, world, peers, history, background, config, data, threads, reports } =
-            setup;
+    pub fn new(setup: WebhooksSetup) -> Arc<Self> {
+        let WebhooksSetup { shared, world, peers, history, config, data, reports } = setup;
         let (tests, test_orders) = mpsc::channel(TESTS_MAX);
-        Self {
+        let webhooks = Arc::new(Self {
             shared,
             world,
             peers,
             history,
-            background,
             config: config.filter(|config| !config.destinations.is_empty()),
-            data,
-            threads,
+            files: Files(data.store(StoreKind::Webhooks)),
+            threads: data.threads(),
             reports,
             opened: OnceCell::new(),
             has_pending: watch::Sender::new(false),
             tests,
             test_orders: tokio::sync::Mutex::new(test_orders),
-        }
+        });
+        webhooks.files.0.on_erasure(&webhooks, |webhooks, _, _| async move { webhooks.erase().await });
+        webhooks
     }
 
     /// Returns `None` without destinations.
@@ -106,12 +102,15 @@ impl Webhooks {
     }
 
     /// Forgets the tenants that are erased or succeeded, and returns when no file has them any more.
-    pub async fn erase(self: &Arc<Self>) -> io::Result<()> {
+    pub(super) async fn erase(self: &Arc<Self>) -> io::Result<()> {
         if self.config.is_some() {
             return self.record(Vec::new(), true).await;
         }
-        let files = Files::new(Arc::clone(&self.world.disk), &self.data);
-        self.background.run(move || files.load(&[]).map(drop)).await.ok_or_else(panicked)?
+        let files = self.files.clone();
+        Background::start("webhooks", self.threads)?
+            .run(move || files.load(&[]).map(drop))
+            .await
+            .ok_or_else(panicked)?
     }
 
     /// Raises the events for new facts, and saves them. Forgets what is outdated if it `prunes`.
@@ -146,7 +145,11 @@ impl Webhooks {
         job: impl FnOnce(&mut Outboxes, Now) -> T + Send + 'static,
     ) -> io::Result<T> {
         let opened = self.opened.get_or_try_init(|| self.open()).await?;
-        let now = Now { elapsed: opened.began.elapsed(), wall_s: self.shared.time.now_s(&*self.world.clock) };
+        let now = Now {
+            elapsed: opened.began.elapsed(),
+            wall_s: self.shared.time.now_s(&*self.world.clock),
+            passed_s: self.shared.time.passed_s(),
+        };
         let outboxes = Arc::clone(&opened.outboxes);
         let reports = Arc::clone(&self.reports);
         let has_pending = self.has_pending.clone();
@@ -164,7 +167,7 @@ impl Webhooks {
 
     async fn open(&self) -> io::Result<Opened> {
         let thread = Background::start("webhooks", self.threads)?;
-        let files = Files::new(Arc::clone(&self.world.disk), &self.data);
+        let files = self.files.clone();
         let destinations = self.config.as_ref().map(|config| config.destinations.clone()).unwrap_or_default();
         let loading = thread.run(move || {
             let names: Vec<_> = destinations.iter().map(|destination| destination.name.as_str()).collect();
@@ -199,6 +202,7 @@ impl Outboxes {
             let name = outbox.status().destination;
             outbox.save(|part, books| files.save(&name, part, &books))
         });
+        files.0.report(&saved);
         let since_s = self.disk_failure.take().map_or(now.wall_s, |(_, since_s)| since_s);
         self.disk_failure = saved
             .as_ref()

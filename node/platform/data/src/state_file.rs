@@ -3,6 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
+use serde::de::DeserializeOwned;
+
 use crate::format::{Invalid, Loaded};
 use crate::store::{Change, Store};
 
@@ -44,6 +46,15 @@ impl StateFile {
         decode: impl FnOnce(&str) -> Result<T, Invalid>,
     ) -> T {
         self.load(bytes_max, decode).map_or(None, Loaded::current).unwrap_or_default()
+    }
+
+    /// Like [`load_or_default`](Self::load_or_default), for a file that has JSON or nothing. It does not block.
+    pub async fn load_json<T: DeserializeOwned + Default + Send + 'static>(&self, bytes_max: usize) -> T {
+        let file = self.clone();
+        let decode =
+            |text: &str| Ok(if text.is_empty() { T::default() } else { serde_json::from_str(text)? });
+        let loading = self.store.run(move |_| Ok(file.load_or_default(bytes_max, decode)));
+        loading.await.inspect_err(|error| self.store.report_failure(error)).unwrap_or_default()
     }
 
     /// Has the text written in the background, until that succeeds or another one follows.

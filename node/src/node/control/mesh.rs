@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::FleetState;
 use crate::node::announce::{self, announcement};
 use crate::node::resources::Resources;
-use crate::node::{StartError, generation, worker};
+use crate::node::{StartError, worker};
 
 /// Running gossip with its queues to and from the mesh, and the first announcement.
 pub(super) struct GossipHandles {
@@ -60,17 +60,17 @@ pub(super) async fn start_gossip(
     let own = resources.identity.own();
     let config = &resources.config;
     let advertised = MeshAddress { base: config.mesh.advertise, workers: worker::workers(config) as u16 };
-    let announcement = announcement(&resources.shared.snapshot(), &own, resources.generation, advertised);
+    let announcement =
+        announcement(&resources.shared.snapshot(), &own, resources.generations.current, advertised);
     let (to_mesh, outbound) = mpsc::channel(GOSSIP_QUEUE_MAX);
     let (inbound, from_mesh) = mpsc::channel(GOSSIP_QUEUE_MAX);
-    let world = resources.world.clone();
-    let data = config.data.clone();
+    let mut generations = resources.generations.clone();
     let config = GossipConfig {
         mesh: own.mesh,
         announcement: announcement.clone(),
         seeds: seeds.iter().map(|seed| seed.alias).collect(),
         timing: Timing::default(),
-        next_generation: Box::new(move || generation::next(&world, &data)),
+        next_generation: Box::new(move || generations.advance()),
     };
     let carrier = Carrier { outbound: to_mesh, inbound: from_mesh };
     let gossip = Gossip::start(config, codec, carrier).await.map_err(StartError::Gossip)?;
@@ -128,14 +128,16 @@ pub(super) fn start(
     let load = peers::measure(world.clone(), Arc::clone(shared), tracking, cores, in_flight_max);
     let quota_setup = QuotaSetup {
         world: world.clone(),
-        data: config.data.clone(),
-        generation: resources.generation,
-        threads: resources.threads,
+        data: resources.data.clone(),
+        generation: resources.generations.current,
     };
     [
         task::spawn("mesh", Rc::clone(&mesh).run()),
         task::spawn("gossip carrier", peers::send_gossip(Rc::clone(&mesh), gossip)),
-        task::spawn("leases", leases::run(Rc::clone(&mesh), Arc::clone(&world.clock), resources.generation)),
+        task::spawn(
+            "leases",
+            leases::run(Rc::clone(&mesh), Arc::clone(&world.clock), resources.generations.current),
+        ),
         task::spawn("quotas", quotas::run(Rc::clone(&mesh), quota_setup)),
         task::spawn("remote admin calls", peers::send_calls(mesh, calls)),
         task::spawn("load", load),

@@ -9,6 +9,7 @@ use graticule_node_control::issuers::Dialer;
 use graticule_node_control::key_uses::KeyUseKeeper;
 use graticule_node_control::missing_endpoints::EndpointWatcher;
 use graticule_node_control::own_certificates::OwnCertificates;
+use graticule_node_control::service::supervise;
 use graticule_node_evidence::reports::Evidence;
 use graticule_node_portal::secrets::PortalSecrets;
 use graticule_node_portal::{Applications, NameStore, PortalServer};
@@ -19,8 +20,8 @@ use graticule_node_tenant_api::{TenantApiState, TenantPublisher};
 use graticule_node_webhooks::{WebhookReports, Webhooks, WebhooksSetup};
 
 use super::{ControlSetup, FleetState};
-use crate::node::eraser;
 use crate::node::resources::Resources;
+use crate::node::{eraser, unreadable_files};
 
 /// The services that the admin API calls too.
 pub(super) struct Services {
@@ -30,7 +31,6 @@ pub(super) struct Services {
     pub(super) purger: Arc<Purger>,
     pub(super) webhooks: Arc<Webhooks>,
     pub(super) portal: Arc<PortalServer>,
-    portal_names: Arc<NameStore>,
 }
 
 impl Services {
@@ -41,49 +41,35 @@ impl Services {
         publisher: Option<TenantPublisher>,
         reports: Arc<WebhookReports>,
     ) -> Self {
-        let Resources { world, config, shared, members, threads, .. } = &setup.resources;
+        let Resources { world, config, shared, members, data, .. } = &setup.resources;
         let FleetState { peers, history, .. } = fleet;
         let tenants = Arc::new(tenant_api(setup, fleet, &background, publisher));
-        let purger = Arc::new(Purger::open(
-            Arc::clone(shared),
-            world.clone(),
-            peers.clone(),
-            &config.data,
-            *threads,
-            members.has_peers(),
-        ));
-        let webhooks = Arc::new(Webhooks::new(WebhooksSetup {
+        let purger =
+            Purger::open(Arc::clone(shared), world.clone(), peers.clone(), data, members.has_peers());
+        let webhooks = Webhooks::new(WebhooksSetup {
             shared: Arc::clone(shared),
             world: world.clone(),
             peers: peers.clone(),
             history: history.clone(),
-            background: Arc::clone(&background),
             config: Some(config.webhooks.clone()),
-            data: config.data.clone(),
-            threads: *threads,
+            data: data.clone(),
             reports,
-        }));
-        let portal_names = Arc::new(NameStore::new(
-            Arc::clone(shared),
-            world.clone(),
-            peers.clone(),
-            Arc::clone(&background),
-            config.data.clone(),
-            *threads,
-        ));
+        });
+        let names =
+            NameStore::new(Arc::clone(shared), world.clone(), peers.clone(), Arc::clone(&background), data);
         let portal = Arc::new(PortalServer::new(
             Arc::clone(shared),
             world.clone(),
             peers.clone(),
             Arc::clone(&tenants.portal_secrets),
-            Applications { names: Arc::clone(&portal_names), publisher: tenants.clone() },
+            Applications { names, publisher: tenants.clone() },
             tenants.clone(),
         ));
-        Self { background, tenants, purger, webhooks, portal, portal_names }
+        Self { background, tenants, purger, webhooks, portal }
     }
 
     pub(super) fn start(&self, setup: &ControlSetup, fleet: &FleetState) -> Vec<Task> {
-        let Resources { world, config, shared, net, threads, .. } = &setup.resources;
+        let Resources { world, config, shared, net, data, .. } = &setup.resources;
         let mut tasks = graticule_node_tenant_api::start(&self.tenants);
         tasks.extend(self.purger.start());
         tasks.extend(self.portal.start(Dialer::new(world.clone(), net.unguarded(), net.clone())));
@@ -98,8 +84,7 @@ impl Services {
             shared: Arc::clone(shared),
             world: world.clone(),
             background: Arc::clone(&self.background),
-            data: config.data.clone(),
-            threads: *threads,
+            data: data.clone(),
         };
         let endpoints = EndpointWatcher {
             shared: Arc::clone(shared),
@@ -108,35 +93,27 @@ impl Services {
             background: Arc::clone(&self.background),
         };
         tasks.extend([key_uses.start(), endpoints.start()]);
+        tasks.push(supervise("stores", data.clone(), async |data| data.run().await));
+        let reviewed = data.clone();
+        tasks.push(supervise("unreadable files", Arc::clone(shared), async move |shared| {
+            unreadable_files::review(&reviewed, shared).await;
+        }));
         if let Some(history) = &fleet.history {
             let rules = RuleConfirmer {
                 shared: Arc::clone(shared),
                 world: world.clone(),
                 peers: fleet.peers.clone(),
             };
-            tasks.extend([rules.start(history.clone()), eraser::start(self.stores(setup), history.clone())]);
+            let stores = eraser::Stores {
+                shared: Arc::clone(shared),
+                world: world.clone(),
+                data: data.clone(),
+                documents: config.documents.clone(),
+                usage: setup.usage.clone(),
+            };
+            tasks.extend([rules.start(history.clone()), eraser::start(stores, history.clone())]);
         }
         tasks
-    }
-
-    fn stores(&self, setup: &ControlSetup) -> eraser::Stores {
-        let Resources { world, config, shared, identity, acme, uploads, threads, .. } = &setup.resources;
-        eraser::Stores {
-            shared: Arc::clone(shared),
-            world: world.clone(),
-            region: identity.own().region,
-            data: config.data.clone(),
-            documents: config.documents.clone(),
-            threads: *threads,
-            acme: acme.clone(),
-            uploads: Arc::clone(uploads),
-            calls: setup.calls.clone(),
-            evidence: setup.evidence.clone(),
-            usage: setup.usage.clone(),
-            webhooks: Arc::clone(&self.webhooks),
-            portal_names: Arc::clone(&self.portal_names),
-            purger: Arc::clone(&self.purger),
-        }
     }
 }
 

@@ -69,7 +69,7 @@ impl Loader {
         cache: DocumentCache,
     ) -> Result<(Snapshot, LoadedFiles), StartError> {
         loaded.warnings.iter().for_each(|warning| tracing::warn!(%warning, "documents"));
-        let mut lives = LivesFile::open(&self.world, &self.config);
+        let mut lives = LivesFile::open(&self.world, &self.config, &self.data);
         lives.follow(&mut loaded);
         let databases = DatabaseFiles::watcher(&self.config.geo, &self.world);
         let snapshot = self.first_snapshot(&loaded)?;
@@ -85,7 +85,7 @@ impl Loader {
         let CheckedPolicy { policy, pools } =
             CheckedPolicy::unchecked(policy, &own.region, Pools::new(self.net.clone()), world.clock.now());
         let request_counters = RequestCounters::new(&policy, worker::workers(config));
-        let budgets = Arc::new(BucketFile::new(world, config, self.threads).restore(&policy));
+        let budgets = Arc::new(BucketFile::new(world, config, &self.data).restore(&policy));
         Ok(Snapshot {
             policy,
             locator: Arc::new(locator),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use graticule_gossip_core::{Generation, Member, MeshAddress};
+use graticule_node_data::DataDirectory;
 use graticule_node_link::testing::{LOOPBACK, Pair, pair, policy, run};
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_mesh::mesh::{Exceptions, ExceptionsDigest, Report};
@@ -46,13 +47,8 @@ fn mesh() -> Rc<Mesh> {
     let port = MeshPort { address: LOOPBACK, number: 0, detours: &shared.detours };
     let server = identity.server_config().unwrap();
     let (endpoint, _) = port.bind(&world, server, &identity.tunnel_secret(), TunnelPurpose::Control).unwrap();
-    let members = crate::members::MemberStore::open(
-        &world,
-        &shared,
-        identity.own().mesh,
-        "/nonexistent".as_ref(),
-        threads,
-    );
+    let data = DataDirectory::new(&world, "/nonexistent".as_ref(), threads);
+    let members = crate::members::MemberStore::open(&shared, identity.own().mesh, &data);
     let view = watch::channel(Arc::default()).1;
     let (peers, _) = Peers::new(
         Arc::clone(&shared),
@@ -62,7 +58,7 @@ fn mesh() -> Rc<Mesh> {
         tracking.tunnels(),
     );
     let parts = MeshParts {
-        cordons: crate::cordons::CordonStore::open(&world, &shared, "/nonexistent".as_ref(), threads),
+        cordons: crate::cordons::CordonStore::open(&world, &shared, &data),
         members,
         world,
         shared,

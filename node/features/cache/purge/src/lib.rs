@@ -1,7 +1,6 @@
 //! Purges a tenant's stored responses at all nodes of its regions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -12,8 +11,9 @@ use graticule_node_control::peer_calls::{Audience, CallRouter, Deadline, Pace, P
 use graticule_node_control::problems::{panicked, problem, tenant_index};
 use graticule_node_control::service::supervise;
 use graticule_node_control::tokens::AdminTokens;
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_policy::policy::{Cache, Gate, HostPattern, Tenant, TenantId};
-use graticule_node_runtime::task::{self, Task, Threads};
+use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
@@ -53,12 +53,21 @@ impl Purger {
         shared: Arc<NodeState>,
         world: World,
         peers: Peers,
-        data: &Path,
-        threads: Threads,
+        data: &DataDirectory,
         has_kept_data: bool,
-    ) -> Self {
-        let missed_purges = MissedPurgeStore::open(&world, data, threads, has_kept_data);
-        Self { shared, world, peers, retries: PurgeRetries::default(), missed_purges }
+    ) -> Arc<Self> {
+        let missed_purges = MissedPurgeStore::open(&world, data, has_kept_data);
+        let purger = Arc::new(Self { shared, world, peers, retries: PurgeRetries::default(), missed_purges });
+        data.store(StoreKind::Purges).on_erasure(&purger, |purger, _, round| async move {
+            let own = Arc::clone(&purger);
+            let forgetting = round.run(move || {
+                own.forget_erased();
+                Ok(())
+            });
+            forgetting.await?;
+            purger.missed_purges.save().await
+        });
+        purger
     }
 
     pub fn add_calls(self: &Arc<Self>, router: &mut CallRouter) {
@@ -76,17 +85,12 @@ impl Purger {
         ]
     }
 
-    /// Drops the purges of erased tenants from memory. Call this on a background thread, and then [`save`](Self::save).
-    pub fn forget_erased(&self) {
+    /// Drops the purges of erased tenants from memory.
+    fn forget_erased(&self) {
         let erased = self.shared.erased_lives();
         let is_erased = |tenant: &TenantId| erased.covers_id(tenant.as_str());
         self.retries.forget(is_erased);
         self.missed_purges.table().remove(|record| record.tenant.as_ref().is_some_and(is_erased));
-    }
-
-    /// Returns when the missed purges are durable.
-    pub async fn save(&self) -> Result<(), String> {
-        self.missed_purges.save().await
     }
 }
 

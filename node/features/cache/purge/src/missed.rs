@@ -1,16 +1,14 @@
 //! Keeps the purges that nodes have missed, in memory and in a file, and has peers copy them.
 
 use std::io;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
 use graticule_node_cache_core::{MissedPurge, MissedPurges};
 use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
-use graticule_node_control::state_file::StateFile;
-use graticule_node_runtime::task::Threads;
+use graticule_node_data::{DataDirectory, Invalid, Loaded, StateFile, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_shared::Moment;
 use rand::RngExt;
@@ -25,7 +23,6 @@ pub(super) struct MissedPurgeStore {
     pub(super) added: Notify,
     file: StateFile,
     saved_version: AtomicU64,
-    is_failing: AtomicBool,
     clock: Arc<dyn Clock>,
     /// When the node has started, if it may have lost what it knew before.
     pub(super) known_since: Option<Moment>,
@@ -33,18 +30,16 @@ pub(super) struct MissedPurgeStore {
 
 impl MissedPurgeStore {
     /// Reads the file in the directory `data`. `has_kept_data` says whether the node has run with that directory before.
-    pub(super) fn open(world: &World, data: &Path, threads: Threads, has_kept_data: bool) -> Self {
+    pub(super) fn open(world: &World, data: &DataDirectory, has_kept_data: bool) -> Self {
         let now = world.clock.now();
-        let path = data.join(FILE);
-        let text = match world.disk.read(&path, MissedPurges::BYTES_MAX) {
-            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => MissedPurge::write(&[], now),
-            Err(error) => error.to_string(),
+        let file = StateFile::new(data.store(StoreKind::Purges), MissedPurge::write(&[], now));
+        let records = match file
+            .load(MissedPurges::BYTES_MAX, |text| MissedPurge::read(text, now).ok_or(Invalid::Damaged))
+        {
+            Ok(Loaded::Current(records)) => Some(records),
+            Ok(Loaded::Absent) => Some(Vec::new()),
+            Ok(Loaded::Discarded | Loaded::Newer) | Err(_) => None,
         };
-        let records = MissedPurge::read(&text, now);
-        if records.is_none() {
-            tracing::warn!(path = %path.display(), "cannot read the missed purges; nodes that were away empty their caches");
-        }
         let known_since = (!has_kept_data || records.is_none()).then_some(now);
         let mut table = MissedPurges::default();
         for record in records.unwrap_or_default() {
@@ -53,9 +48,8 @@ impl MissedPurgeStore {
         Self {
             table: Mutex::new(table),
             added: Notify::new(),
-            file: StateFile::new(Arc::clone(&world.disk), data, FILE, text, threads),
+            file,
             saved_version: AtomicU64::new(0),
-            is_failing: AtomicBool::new(false),
             clock: Arc::clone(&world.clock),
             known_since,
         }
@@ -66,22 +60,12 @@ impl MissedPurgeStore {
     }
 
     /// Returns when the table is durable. A failure is logged.
-    pub(crate) async fn save(&self) -> Result<(), String> {
+    pub(crate) async fn save(&self) -> io::Result<()> {
         let version = self.table().version();
-        if self.saved_version.load(Ordering::Relaxed) == version {
-            return Ok(());
+        if self.saved_version.swap(version, Ordering::Relaxed) != version {
+            self.file.set(MissedPurge::write(self.table().records(), self.clock.now()));
         }
-        let saved = self.file.save(|| MissedPurge::write(self.table().records(), self.clock.now())).await;
-        let was_failing = self.is_failing.swap(saved.is_err(), Ordering::Relaxed);
-        if let Err(error) = saved {
-            if !was_failing {
-                let path = self.file.path().display();
-                tracing::warn!(%path, %error, "cannot save the missed purges; after a restart, only peers have them");
-            }
-            return Err(format!("{FILE}: {error}"));
-        }
-        self.saved_version.fetch_max(version, Ordering::Relaxed);
-        Ok(())
+        self.file.store().flush().await
     }
 }
 
@@ -114,6 +98,3 @@ pub(super) fn add(purger: &Purger, purge: MissedPurge) -> Vec<u64> {
     store.added.notify_one();
     ids
 }
-
-/// The name of the file in the data directory.
-const FILE: &str = "purges";

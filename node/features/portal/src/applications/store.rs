@@ -4,16 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::regional::permits_all_data;
+use graticule_node_data::{DataDirectory, Invalid, Loaded, Store, StoreFault, StoreKind};
 use graticule_node_editing::key_id;
 use graticule_node_policy::policy::{Consumers, Digest, Life, Policy, Tenant, TenantId};
-use graticule_node_portal_core::names::{Names, NamesError, Topic};
-use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_portal_core::names::{Names, Topic};
+use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
 use tokio::sync::Notify;
@@ -29,10 +29,7 @@ pub struct NameStore {
     pub(super) peers: Peers,
     /// The thread for the work that needs no file.
     pub(super) background: Arc<Background>,
-    /// The data directory.
-    data: PathBuf,
-    threads: Threads,
-    thread: OnceLock<Option<Background>>,
+    files: Store,
     /// The index of the files. Only background threads take the lock, and hold it while they use the disk.
     slots: Mutex<Option<BTreeMap<Owner, Slot>>>,
     /// Whether files have changed since they were last compared with their keepers.
@@ -73,38 +70,47 @@ impl NameStore {
         world: World,
         peers: Peers,
         background: Arc<Background>,
-        data: PathBuf,
-        threads: Threads,
-    ) -> Self {
-        Self {
+        data: &DataDirectory,
+    ) -> Arc<Self> {
+        let store = Arc::new(Self {
             shared,
             world,
             peers,
             background,
-            data,
-            threads,
-            thread: OnceLock::new(),
+            files: data.store(StoreKind::PortalNames),
             slots: Mutex::default(),
             has_changed: AtomicBool::new(false),
             first_use: Notify::new(),
-        }
+        });
+        store
+            .files
+            .on_erasure(&store, |store, _, round| async move { round.run(move || store.erase()).await });
+        store
     }
 
-    /// Deletes the names of all erased tenants, and what crashes have left.
-    pub fn erase(&self) -> Result<(), String> {
+    /// Deletes the names of all erased tenants.
+    fn erase(&self) -> io::Result<()> {
         let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
         let erased = self.shared.erased_lives();
         let is_erased = |owner: &Owner| erased.covers(owner.tenant.as_str(), &owner.life);
         if let Some(slots) = &mut *slots {
             slots.retain(|owner, _| !is_erased(owner));
         }
-        let removing = paths(self).and_then(|mut paths| {
-            paths.retain(|path| {
-                Owner::of_file(path).map_or_else(|| is_temporary(path), |owner| is_erased(&owner))
-            });
-            paths.iter().try_for_each(|path| remove(self, path))
-        });
-        removing.map_err(|error| format!("{DIRECTORY}: {error}"))
+        for owner in self.owners()?.into_iter().filter(is_erased) {
+            self.files.remove(&owner.file_name())?;
+        }
+        Ok(())
+    }
+
+    fn owners(&self) -> io::Result<Vec<Owner>> {
+        Ok(self.files.list("")?.iter().filter_map(|name| Owner::of_file(name)).collect())
+    }
+
+    /// Returns the names in a file, and their digest.
+    fn load(&self, owner: &Owner) -> io::Result<Loaded<(Names, Digest)>> {
+        self.files.load(&owner.file_name(), Names::BYTES_MAX, |bytes| {
+            Ok((Names::decode(&bytes).map_err(|_| Invalid::Damaged)?, Digest::of(&bytes)))
+        })
     }
 }
 
@@ -113,15 +119,11 @@ pub(super) async fn with_files<T: Send + 'static>(
     store: &Arc<NameStore>,
     job: impl FnOnce(&mut Files<'_>) -> io::Result<T> + Send + 'static,
 ) -> Option<T> {
-    let start = || {
-        let started = Background::start(DIRECTORY, store.threads);
-        started
-            .inspect_err(|error| tracing::error!(%error, "cannot start the thread for the names of portals"))
-            .ok()
-    };
-    let thread = store.thread.get_or_init(start).as_ref()?;
+    if store.files.fault() == Some(StoreFault::Hanging) {
+        return None;
+    }
     let own = Arc::clone(store);
-    let running = thread.run(move || {
+    let running = store.files.run(move |_| {
         let mut slots = own.slots.lock().unwrap_or_else(PoisonError::into_inner);
         let slots = match &mut *slots {
             Some(slots) => slots,
@@ -129,15 +131,12 @@ pub(super) async fn with_files<T: Send + 'static>(
         };
         job(&mut Files { store: &own, slots })
     });
-    let result = running.await?;
-    result
-        .inspect_err(|error| tracing::warn!(%error, directory = DIRECTORY, "cannot use the names of portals"))
-        .ok()
+    running.await.inspect_err(|error| tracing::warn!(%error,  "cannot use the names of portals")).ok()
 }
 
 /// Returns whether the node has no file of names.
 pub(super) fn is_empty(store: &NameStore) -> bool {
-    paths(store).is_ok_and(|paths| paths.is_empty())
+    store.owners().is_ok_and(|owners| owners.is_empty())
 }
 
 impl Files<'_> {
@@ -157,10 +156,7 @@ impl Files<'_> {
         if !self.slots.contains_key(owner) {
             return Ok(None);
         }
-        match self.store.world.disk.read(&owner.path(self.store), Names::BYTES_MAX) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            read => read.map(Some),
-        }
+        self.store.files.read(&owner.file_name(), Names::BYTES_MAX)
     }
 
     /// Adds records to a file, and returns when they are durable. A damaged file is replaced.
@@ -172,12 +168,8 @@ impl Files<'_> {
             .filter(|tenant| permits_all_data(&snapshot.policy, tenant, &store.peers.region));
         let tenant =
             tenant.ok_or_else(|| io::Error::other(format!("`{}` has left this region", owner.tenant)))?;
-        let old = self.bytes(owner)?;
-        let mut names = match old.as_deref().map(Names::decode) {
-            Some(Ok(names)) => names,
-            Some(Err(error @ NamesError::LaterFormat(_))) => return Err(owner.invalid(error)),
-            Some(Err(NamesError::Damaged)) | None => Names::default(),
-        };
+        let (names, old) = store.load(owner)?.current().unzip();
+        let mut names = names.unwrap_or_default();
         names.merge(new);
         let none = Consumers::default();
         names.prune(
@@ -188,11 +180,12 @@ impl Files<'_> {
         if bytes.len() > Names::BYTES_MAX {
             return Err(owner.invalid(format!("it would exceed {} bytes", Names::BYTES_MAX)));
         }
-        if old.as_ref() != Some(&bytes) {
-            store.world.disk.create_directory(&directory(store))?;
-            store.world.disk.replace(&owner.path(store), &bytes)?;
-        }
         let digest = Digest::of(&bytes);
+        if old != Some(digest) {
+            let written = store.files.replace(&owner.file_name(), &bytes);
+            store.files.report(&written);
+            written?;
+        }
         let slot = self.slots.entry(owner.clone()).or_insert_with(|| Slot::new(digest));
         slot.digest = digest;
         slot.pins += 1;
@@ -202,7 +195,7 @@ impl Files<'_> {
     }
 
     pub(super) fn remove(&mut self, owner: &Owner) -> io::Result<()> {
-        remove(self.store, &owner.path(self.store))?;
+        self.store.files.remove(&owner.file_name())?;
         self.slots.remove(owner);
         Ok(())
     }
@@ -224,12 +217,12 @@ impl Owner {
         io::Error::new(ErrorKind::InvalidData, format!("the file of `{}`: {problem}", self.tenant))
     }
 
-    fn path(&self, store: &NameStore) -> PathBuf {
-        directory(store).join(format!("{}+{}.json", self.tenant, self.life))
+    fn file_name(&self) -> String {
+        format!("{}+{}.json", self.tenant, self.life)
     }
 
-    fn of_file(path: &Path) -> Option<Self> {
-        let (tenant, life) = path.file_name()?.to_str()?.strip_suffix(".json")?.split_once('+')?;
+    fn of_file(name: &str) -> Option<Self> {
+        let (tenant, life) = name.strip_suffix(".json")?.split_once('+')?;
         Some(Self { tenant: tenant.parse().ok()?, life: life.parse().ok()? })
     }
 }
@@ -249,42 +242,12 @@ fn existing_topics(consumers: &Consumers) -> impl Fn(&Topic) -> bool {
     }
 }
 
-/// Reads the index, and deletes what crashes have left. A file that cannot be read is listed too, so that it is deleted
-/// when its tenant moves.
+/// Reads the index. A file that cannot be read is listed too, so that nobody takes it for an absent one.
 fn load(store: &NameStore) -> io::Result<BTreeMap<Owner, Slot>> {
-    let mut slots = BTreeMap::new();
-    for path in paths(store)? {
-        if let Some(owner) = Owner::of_file(&path) {
-            let digest = store.world.disk.digest(&path, Names::BYTES_MAX).unwrap_or_default();
-            slots.insert(owner, Slot::new(Digest(digest)));
-        } else if is_temporary(&path) {
-            remove(store, &path)?;
-        }
-    }
-    Ok(slots)
+    let slot = |owner| match store.load(&owner) {
+        Ok(Loaded::Current((_, digest))) => Some((owner, Slot::new(digest))),
+        Ok(Loaded::Newer) | Err(_) => Some((owner, Slot::new(Digest([0; 32])))),
+        Ok(Loaded::Absent | Loaded::Discarded) => None,
+    };
+    Ok(store.owners()?.into_iter().filter_map(slot).collect())
 }
-
-fn directory(store: &NameStore) -> PathBuf {
-    store.data.join(DIRECTORY)
-}
-
-fn paths(store: &NameStore) -> io::Result<Vec<PathBuf>> {
-    match store.world.disk.list(&directory(store)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        listed => listed,
-    }
-}
-
-fn is_temporary(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".tmp"))
-}
-
-fn remove(store: &NameStore, path: &Path) -> io::Result<()> {
-    match store.world.disk.remove(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
-}
-
-/// The name of the directory in the data directory.
-const DIRECTORY: &str = "portal-names";

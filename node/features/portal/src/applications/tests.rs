@@ -6,6 +6,7 @@ use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, View}
 use graticule_node_control::members::MemberStore;
 use graticule_node_control::peer_calls::{CallRouter, Peers};
 use graticule_node_control::tokens::AdminTokens;
+use graticule_node_data::DataDirectory;
 use graticule_node_link::testing::{policy, tenant};
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_portal_core::names::{Record, Topic};
@@ -36,12 +37,12 @@ async fn node() -> (Arc<NameStore>, TempDir) {
     });
     let view = watch::channel(Arc::new(View { members: members.into() })).1;
     let world = World::system();
-    let members = MemberStore::open(&world, &shared, "atlas".parse().unwrap(), data.path(), Threads::Own);
+    let directory = DataDirectory::new(&world, data.path(), Threads::Own);
+    let members = MemberStore::open(&shared, "atlas".parse().unwrap(), &directory);
     let tunnels = watch::channel(Arc::default()).1;
     let (peers, _) = Peers::new(Arc::clone(&shared), "eu".parse().unwrap(), members, view, tunnels);
     let background = Arc::new(Background::start("responses", Threads::Own).unwrap());
-    let store =
-        Arc::new(NameStore::new(shared, world, peers, background, data.path().to_owned(), Threads::Own));
+    let store = NameStore::new(shared, world, peers, background, &directory);
     assert_eq!(copies::save(&store, &acme(), shop()).await, Some(Vec::new()));
     (store, data)
 }

@@ -146,7 +146,7 @@ impl Book {
     }
 
     fn has_expired(&self, subject: Subject, mark: &Mark, now: Now) -> bool {
-        mark.keep_until_s < now.wall_s && self.position(subject).is_none()
+        mark.keep_until_s < now.passed_s && self.position(subject).is_none()
     }
 
     fn removed_domains(&self, standing: Standing<'_>) -> Vec<Subject> {
@@ -248,7 +248,7 @@ impl Book {
         event.attempts = event.attempts.saturating_add(1);
         self.is_unsaved |= event.attempts.is_power_of_two();
         let is_abandoned =
-            event.attempts >= ATTEMPTS_MIN && now.wall_s >= event.noticed_s.saturating_add(AGE_S_MAX);
+            event.attempts >= ATTEMPTS_MIN && now.passed_s >= event.noticed_s.saturating_add(AGE_S_MAX);
         if is_abandoned {
             self.remove(subject);
         }

@@ -7,7 +7,7 @@ use super::*;
 use crate::fact::Condition;
 
 fn at(seconds: u64) -> Now {
-    Now { elapsed: Duration::from_secs(seconds), wall_s: 1_000_000 + seconds }
+    Now { elapsed: Duration::from_secs(seconds), wall_s: 1_000_000 + seconds, passed_s: 1_000_000 + seconds }
 }
 
 fn outbox() -> Outbox {
