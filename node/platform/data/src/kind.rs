@@ -137,6 +137,11 @@ impl StoreKind {
         Some(named.unwrap_or(Subject::AnyTenant))
     }
 
+    /// Returns whether the owner loads a file before each use, and deletes it by its name. An I/O error then ends by itself.
+    pub(crate) fn is_loaded_on_demand(self) -> bool {
+        matches!(self, Self::Calls | Self::PortalNames)
+    }
+
     /// Returns the folders within the store's own.
     pub(crate) fn subfolders(self) -> &'static [&'static str] {
         if self == Self::Evidence { &["records", "tenants"] } else { &[] }

@@ -72,6 +72,20 @@ async fn erasure_and_residency_delete_only_the_unreadable_files_of_their_tenants
     assert_eq!([store.list("").unwrap(), damaged_names(&store)], [[".tmpa.json"]; 2]);
 }
 
+#[tokio::test]
+async fn passing_error_of_the_call_log_deletes_nothing_and_ends_by_itself() {
+    let home = TempDir::new().unwrap();
+    let data = claimed(&home, "eu-1");
+    let store = data.store(StoreKind::Calls);
+    let path = store.path("a+first");
+    fs::create_dir_all(&path).unwrap();
+    assert!(store.load("a+first", 100, Ok).is_err() && store.fault().is_some());
+    fs::remove_dir(&path).unwrap();
+    fs::write(&path, "calls").unwrap();
+    data.review(true, |_, _| true).await;
+    assert_eq!((path.exists(), store.fault()), (true, None));
+}
+
 #[test]
 fn directory_is_taken_over_only_after_its_owner_has_stopped() {
     let home = TempDir::new().unwrap();

@@ -60,10 +60,12 @@ impl Store {
         Ok([self.retired_as(Retirement::Damaged)?, self.retired_as(Retirement::Foreign)?].concat())
     }
 
-    /// Finds out what is aside, and which protected files the operator has deleted.
+    /// Finds out what is aside, and which protected files are gone or readable again.
     pub(crate) fn review(&self) -> io::Result<()> {
         for name in self.protected_names() {
-            if !self.exists(&name)? {
+            let is_readable =
+                || self.watch(|| self.disk().digest(&self.path(&name), u32::MAX as usize)).is_ok();
+            if !self.exists(&name)? || self.awaits_retry(&name) && is_readable() {
                 self.state().protected.remove(&name);
             }
         }
@@ -89,6 +91,11 @@ impl Store {
             self.remove(name)?;
         }
         Ok(())
+    }
+
+    pub(super) fn awaits_retry(&self, name: &str) -> bool {
+        self.0.kind.is_loaded_on_demand()
+            && matches!(self.state().protected.get(name), Some(StoreFault::Unreadable(_)))
     }
 
     pub(super) fn protected_names(&self) -> Vec<String> {

@@ -93,8 +93,10 @@ impl Store {
         if self.0.kind.row().tenants == Tenants::Records {
             return Ok(());
         }
-        for name in
-            self.protected_names().iter().filter(|name| self.0.kind.subject(name).is_some_and(must_go))
+        for name in self
+            .protected_names()
+            .iter()
+            .filter(|name| !self.awaits_retry(name) && self.0.kind.subject(name).is_some_and(must_go))
         {
             tracing::warn!(
                 store = self.0.kind.path(),
