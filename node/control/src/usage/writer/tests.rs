@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::UsageRecord;
+use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_policy::policy::Life;
-use graticule_node_runtime::world::{Clock, DiskFile};
+use graticule_node_runtime::task::Threads;
+use graticule_node_runtime::world::{Clock, Disk, DiskFile};
 use graticule_node_shared::Moment;
 use graticule_node_telemetry::usage::{ModelAmounts, UnsavedUsage, UsageKey};
 use rand::rngs::SmallRng;
@@ -30,6 +33,7 @@ impl<T> Failing<T> {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it passes calls on")]
 impl Disk for Failing<Arc<dyn Disk>> {
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
         self.inner.read(path, bytes_max)
@@ -122,7 +126,7 @@ impl Machine {
         let queue = Arc::new(UsageQueue::new(self.clock.clone(), HOUR));
         Writer::new(
             &self.world,
-            self.data.path(),
+            DataDirectory::new(&self.world, self.data.path(), Threads::This).store(StoreKind::Usage),
             queue,
             Origin { node: "eu-1".to_owned(), region: "eu".to_owned() },
             records_max,
