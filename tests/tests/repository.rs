@@ -34,8 +34,8 @@ fn features_are_named_only_by_stages_commands_admin_calls_and_wiring() {
         "node/admin",
         "node/cli",
         "node/export",
-        "node/platform/state",
         "node/proxy",
+        "node/state",
         "node/tenant-api",
         "simulations",
         "tests",
@@ -48,7 +48,11 @@ fn features_are_named_only_by_stages_commands_admin_calls_and_wiring() {
         for name in dependencies(directory) {
             let path = root["workspace"]["dependencies"][&name].get("path").and_then(toml::Value::as_str);
             let feature = path.and_then(feature_of);
-            assert!(feature.is_none() || feature == feature_of(directory), "{directory} depends on {name}");
+            let is_format = path.is_some_and(is_document_format) && !directory.starts_with("node/platform/");
+            assert!(
+                feature.is_none() || feature == feature_of(directory) || is_format,
+                "{directory} depends on {name}"
+            );
         }
     }
 }
@@ -274,10 +278,16 @@ fn crates_below(directory: &str) -> BTreeSet<String> {
 /// Returns whether a crate must perform no I/O. Time and random numbers are its arguments.
 fn is_pure(directory: &str) -> bool {
     directory.split('/').any(|name| name == "core")
+        || is_document_format(directory)
         || matches!(
             directory,
             "geo" | "node/api" | "node/admin/diagnosis" | "node/admin/editing" | "node/admin/ownership"
         )
+}
+
+/// Documents contain API descriptions and rules for fields, so whoever reads documents needs these features.
+fn is_document_format(directory: &str) -> bool {
+    directory.starts_with("node/features/openapi") || directory == "node/features/fields"
 }
 
 /// Returns the files in a directory of modules, each with the name of its top-level module.
