@@ -116,6 +116,8 @@ pub struct Mesh {
     cordons: Arc<CordonStore>,
     history: Option<HistoryHandle>,
     port_checks: Semaphore,
+    /// Peers take turns at pages of earlier texts, each of which needs several times its size in memory.
+    text_pages: Semaphore,
     on_demand: on_demand::OnDemandTunnels,
     announcements: history::Announcements,
     clocks: clocks::Clocks,
@@ -185,6 +187,7 @@ impl Mesh {
             cordons,
             history,
             port_checks: Semaphore::new(port_check::PORT_CHECKS_MAX),
+            text_pages: Semaphore::new(1),
             on_demand: on_demand::OnDemandTunnels::default(),
             announcements: history::Announcements::default(),
             handlers: RefCell::default(),

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_base::backoff::Backoff;
 use graticule_node_consensus::history::{DocumentPath, Erasure, Erasures};
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::service::supervise;
@@ -84,16 +85,17 @@ impl Eraser<'_> {
         let Some(tenants) = self.until_out_of_force(&wanted).await else { return };
         let round = ErasureRound { thread: Arc::clone(&self.thread), tenants };
         let mut remaining = StoreKind::ALL.to_vec();
-        let mut pause = RETRY_PAUSE_MIN;
+        let mut backoff = BACKOFF;
         while let Err(error) = self.attempt(&round, &mut remaining).await {
             fail(self.stores, error.to_string());
             let mut known = control.known.subscribe();
             let has_more =
-                timeout(pause, known.wait_for(|known| known.digest() != wanted.digest())).await.is_ok();
+                timeout(backoff.next_delay(), known.wait_for(|known| known.digest() != wanted.digest()))
+                    .await
+                    .is_ok();
             if has_more {
                 return;
             }
-            pause = RETRY_PAUSE_MAX.min(2 * pause);
         }
         // Without the file, the next start only repeats the round.
         drop(self.file.save(text(&wanted)).await);
@@ -210,5 +212,5 @@ const LAST_COUNTS_TIME: Duration = Duration::from_millis(500);
 const POLICY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const EXPORT_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause grows, because each attempt may fill the disk for a moment.
-const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), RETRY_PAUSE_MAX);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -33,7 +33,8 @@ impl HistoryFile {
     pub(crate) fn open(place: data::Store, node: &NodeName) -> Result<(Self, SavedHistory), String> {
         // Reading no bytes succeeds only if the file is absent or empty.
         let is_missing = place.read("", 0).is_ok();
-        let mut file = Self { place, store: None, journal: None, deleted: None, archive: TextArchive::default() };
+        let mut file =
+            Self { place, store: None, journal: None, deleted: None, archive: TextArchive::default() };
         let saved = match file.read() {
             Ok(saved) => saved,
             // On a full disk, the history is kept in memory.

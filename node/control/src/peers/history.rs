@@ -176,6 +176,10 @@ impl Mesh {
             }
             return Ok(sender.finish()?);
         }
+        let _turn = match request {
+            Request::Texts(_) => Some(timeout(HISTORY_TIMEOUT, self.text_pages.acquire()).await??),
+            _ => None,
+        };
         let response = timeout(HISTORY_TIMEOUT, history.respond(request)).await?;
         write_long(&mut sender, vec![response]).await
     }

@@ -263,8 +263,8 @@ impl SharedConsensus {
         let next_job = self.after_save.take().map(|prepare| self.read(prepare));
         let saving = thread.run(move || {
             let place = file.place.clone();
-let result = place.watch(|| job(&mut file));
-place.report(&result);
+            let result = place.watch(|| job(&mut file));
+            place.report(&result);
             if let Some(next_job) = next_job {
                 place.watch(|| next_job(&mut file));
             }

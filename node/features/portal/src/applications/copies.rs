@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
+use graticule_node_base::backoff::Backoff;
 use graticule_node_base::text::from_hex;
 use graticule_node_control::peer_calls::{
     Access, Audience, CallError, CallRefusal, CallRouter, Deadline, Empty, Opaque, Pace, PeerCall,
@@ -102,7 +103,8 @@ pub(crate) async fn keep(store: &Arc<NameStore>) {
             retry_pause = PAUSE_MIN;
         } else {
             let has_progress = settle_all(store, unsettled.unwrap_or_default()).await;
-            retry_pause = if has_progress || !is_same { PAUSE_MIN } else { PAUSE_MAX.min(2 * retry_pause) };
+            retry_pause =
+                Backoff::new(PAUSE_MIN, PAUSE_MAX).after((is_same && !has_progress).then_some(retry_pause));
             retry = Some(Instant::now() + retry_pause);
         }
         sleep(PAUSE_MAX.min(search_time * PAUSE_FACTOR)).await;
