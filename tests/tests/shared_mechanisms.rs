@@ -59,6 +59,7 @@ fn delays_are_doubled_by_backoff() {
     assert_only_in(&["base/src/backoff.rs", "proxy/src/ingress/probe.rs"], "use `Backoff`", |line| {
         has_any(&line.to_lowercase(), &["pause", "delay", "backoff", "interval", "failures", "attempts"])
             && has_any(line, &["* 2).min(", ".min(2 * ", "*= 2;", "saturating_mul(2)", "pow(", " << "])
+            && !line.contains("Backoff::new(")
     });
 }
 

@@ -14,9 +14,9 @@ impl RetryAfter {
     /// Reads a date or seconds. These may have a fraction, as some model providers send it.
     pub fn parse(value: &[u8]) -> Option<Self> {
         let text = str::from_utf8(value).ok()?.trim();
-        if let Ok(seconds) = text.parse() {
+        if let Ok(seconds) = text.parse::<u64>() {
             Some(Self::Delay(Duration::from_secs(seconds)))
-        } else if let Ok(seconds) = text.parse() {
+        } else if let Ok(seconds) = text.parse::<f64>() {
             Duration::try_from_secs_f64(seconds).ok().map(Self::Delay)
         } else {
             httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok().map(Self::Date)

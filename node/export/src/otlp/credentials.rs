@@ -23,13 +23,15 @@ pub(super) struct Credentials {
 
 /// A file that cannot be used. The error has nothing of its contents.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot use {} for the collector: {problem}", path.display())]
+#[error("cannot use {} for the collector: {source}", path.display())]
 pub struct CredentialsError {
     /// The setting that names the file.
     pub key: &'static str,
     path: PathBuf,
-    problem: String,
+    source: Cause,
 }
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 impl Credentials {
     pub(super) fn read(world: &World, target: &OtlpTarget) -> Result<Self, CredentialsError> {
@@ -55,7 +57,7 @@ fn tls(world: &World, target: &OtlpTarget) -> Result<ClientConfig, CredentialsEr
     let listed = target.ca.as_ref().map(|path| read(world, "otlp.ca", path, parse_listed)).transpose()?;
     let config = http_client::tls_config(world, &listed.unwrap_or_default()).map_err(|error| {
         let path = target.ca.clone().unwrap_or_default();
-        CredentialsError { key: "otlp.ca", path, problem: error.to_string() }
+        CredentialsError { key: "otlp.ca", path, source: error.into() }
     })?;
     let mut config = Arc::unwrap_or_clone(config);
     let protocol = if target.protocol == OtlpProtocol::Grpc { "h2" } else { "http/1.1" };
@@ -63,7 +65,7 @@ fn tls(world: &World, target: &OtlpTarget) -> Result<ClientConfig, CredentialsEr
     if let Some((certificate, key)) = &target.client_certificate {
         let chain = read(world, "otlp.certificate", certificate, |text| {
             let chain = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>().ok();
-            Ok(chain.filter(|chain| !chain.is_empty()).ok_or("expected certificates in PEM")?)
+            chain.filter(|chain| !chain.is_empty()).ok_or("expected certificates in PEM")
         })?;
         let pair = read(world, "otlp.key", key, |text| {
             let key = PrivateKeyDer::from_pem_slice(text).map_err(|_| "expected a private key in PEM")?;
@@ -75,15 +77,15 @@ fn tls(world: &World, target: &OtlpTarget) -> Result<ClientConfig, CredentialsEr
     Ok(config)
 }
 
-fn read<T>(
+fn read<T, E: Into<Cause>>(
     world: &World,
     key: &'static str,
     path: &Path,
-    parse: impl FnOnce(&[u8]) -> Result<T, String>,
+    parse: impl FnOnce(&[u8]) -> Result<T, E>,
 ) -> Result<T, CredentialsError> {
-    let contents = world.disk.read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
-    let parsed = contents.and_then(|contents| parse(&contents));
-    parsed.map_err(|problem| CredentialsError { key, path: path.to_owned(), problem })
+    let contents = world.disk.read(path, FILE_BYTES_MAX).map_err(Cause::from);
+    let parsed = contents.and_then(|contents| parse(&contents).map_err(Into::into));
+    parsed.map_err(|source| CredentialsError { key, path: path.to_owned(), source })
 }
 
 const FILE_BYTES_MAX: usize = 1 << 20;

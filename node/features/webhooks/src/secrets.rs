@@ -1,6 +1,6 @@
 //! Reads the secrets and the trusted certificates of a destination, and signs events.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aws_lc_rs::hmac;
@@ -20,6 +20,21 @@ pub(super) struct Credentials {
     pub(super) tls: Option<Arc<ClientConfig>>,
 }
 
+/// It has nothing of the contents of the files.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CredentialsError {
+    #[error("cannot use {0} for webhooks: {1}")]
+    File(PathBuf, #[source] Cause),
+    #[error(transparent)]
+    Tls(#[from] rustls::Error),
+}
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Debug, thiserror::Error)]
+#[error("expected 1 to {SECRETS_MAX} lines, each with `whsec_` and 24 to 64 random bytes in Base64")]
+struct InvalidSecrets;
+
 /// Returns an error for each destination whose files cannot be used.
 pub fn webhook_faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
     let faults = config
@@ -27,19 +42,19 @@ pub fn webhook_faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
         .destinations
         .iter()
         .filter_map(|destination| Credentials::read(world, destination).err());
-    faults.map(|fault| config.places.error(Some("webhooks.destinations"), fault)).collect()
+    faults.map(|fault| config.places.error(Some("webhooks.destinations"), fault.to_string())).collect()
 }
 
 impl Credentials {
-    /// Blocks until the disk responds. The error has nothing of the contents of the files.
-    pub(super) fn read(world: &World, destination: &WebhookDestination) -> Result<Self, String> {
+    /// Blocks until the disk responds.
+    pub(super) fn read(world: &World, destination: &WebhookDestination) -> Result<Self, CredentialsError> {
         let keys = read(world, &destination.secret_file, parse_secrets)?;
         if destination.url.is_cleartext {
             return Ok(Self { keys, tls: None });
         }
         let listed = destination.ca.as_ref().map(|path| read(world, path, parse_listed)).transpose()?;
         let tls =
-            http_client::tls_config(world, &listed.unwrap_or_default()).map_err(|error| error.to_string())?;
+            http_client::tls_config(world, &listed.unwrap_or_default())?;
         Ok(Self { keys, tls: Some(tls) })
     }
 
@@ -52,23 +67,20 @@ impl Credentials {
     }
 }
 
-fn read<T>(world: &World, path: &Path, parse: fn(&[u8]) -> Result<T, String>) -> Result<T, String> {
-    let contents = world.disk.read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
-    contents
-        .and_then(|contents| parse(&contents))
-        .map_err(|problem| format!("cannot use {} for webhooks: {problem}", path.display()))
+fn read<T, E: Into<Cause>>(world: &World, path: &Path, parse: fn(&[u8]) -> Result<T, E>) -> Result<T, CredentialsError> {
+    let unusable = |cause| CredentialsError::File(path.to_owned(), cause);
+    let contents = world.disk.read(path, FILE_BYTES_MAX).map_err(|error| unusable(error.into()))?;
+    parse(&contents).map_err(|error| unusable(error.into()))
 }
 
-fn parse_secrets(contents: &[u8]) -> Result<Vec<hmac::Key>, String> {
+fn parse_secrets(contents: &[u8]) -> Result<Vec<hmac::Key>, InvalidSecrets> {
     let parse = |line: &str| {
         let encoded = line.strip_prefix("whsec_").unwrap_or(line).trim_end_matches('=');
         let secret = STANDARD_NO_PAD.decode(encoded).ok()?;
         SECRET_BYTES.contains(&secret.len()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &secret))
     };
     let keys: Option<Vec<_>> = String::from_utf8_lossy(contents).split_whitespace().map(parse).collect();
-    keys.filter(|keys| (1..=SECRETS_MAX).contains(&keys.len())).ok_or_else(|| {
-        format!("expected 1 to {SECRETS_MAX} lines, each with `whsec_` and 24 to 64 random bytes in Base64")
-    })
+    keys.filter(|keys| (1..=SECRETS_MAX).contains(&keys.len())).ok_or(InvalidSecrets)
 }
 
 const SECRET_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
