@@ -40,15 +40,18 @@ fn refused_event_is_retried_with_back_off_and_given_up_after_a_week() {
         assert!(pauses[..7].is_sorted(), "{pauses:?}");
         assert!(pauses[6..].iter().all(|pause| (MINUTE..90 * SECOND).contains(pause)), "{pauses:?}");
 
+        // Nothing expires in the first 30 s after a start, so the second attempt decides.
         restart_with_older_event(fleet, 6 * DAY).await;
-        receiver.until_attempts(17).await;
+        receiver.until_attempts(18).await;
         assert_eq!(pending_and_abandoned(fleet).await, (1, 0));
         restart_with_older_event(fleet, DAY).await;
-        receiver.until_attempts(18).await;
+        receiver.until_attempts(19).await;
+        assert_eq!(pending_and_abandoned(fleet).await, (1, 0));
+        receiver.until_attempts(20).await;
         assert_eq!(pending_and_abandoned(fleet).await, (0, 1));
         power_failure(fleet, SECOND).await;
         sleep(2 * MINUTE).await;
-        assert_eq!(receiver.attempts.borrow().len(), 18);
+        assert_eq!(receiver.attempts.borrow().len(), 20);
     });
 }
 
