@@ -9,22 +9,28 @@ use std::{fs, io};
 pub(super) fn memory_bytes_max(root: &Path) -> io::Result<Option<u64>> {
     let groups = read(&root.join("proc/self/cgroup"))?;
     let mut limits = Vec::new();
+    // A mount that this user cannot read must not hide the limit in another one.
+    let mut failure = None;
+    let mut try_read = |path: &Path| read(path).map_err(|error| failure = Some(error)).unwrap_or_default();
     for mount in read(&root.join("proc/self/mountinfo"))?.lines() {
         let Some((mount_point, group)) = locate(mount, &groups) else { continue };
         let mount_point = root.join(mount_point.trim_start_matches('/'));
         // Version 1 reports the effective limit, also if it is that of an ancestor which the container cannot see.
-        let statistics = read(&mount_point.join(group).join("memory.stat"))?;
+        let statistics = try_read(&mount_point.join(group).join("memory.stat"));
         limits.extend(
             statistics.lines().find_map(|line| limit(line.strip_prefix("hierarchical_memory_limit ")?)),
         );
         for ancestor in group.ancestors() {
             // Above `memory.high`, the kernel throttles the process so much that peers take it for dead.
             for file in ["memory.max", "memory.high", "memory.limit_in_bytes"] {
-                limits.extend(limit(&read(&mount_point.join(ancestor).join(file))?));
+                limits.extend(limit(&try_read(&mount_point.join(ancestor).join(file))));
             }
         }
     }
-    Ok(limits.into_iter().min())
+    match failure {
+        Some(error) if limits.is_empty() => Err(error),
+        _ => Ok(limits.into_iter().min()),
+    }
 }
 
 /// Returns the mount point in a line of `mountinfo` and the process's group below it, if that group can limit memory.
@@ -93,6 +99,13 @@ mod tests {
         }
         assert_eq!(limit_with("0::/\n", V2, &[("cg/memory.max", "max\n")]), None);
         assert_eq!(memory_bytes_max(tempfile::tempdir().unwrap().path()).unwrap(), None);
+    }
+
+    #[test]
+    fn unreadable_mount_does_not_hide_the_limit() {
+        let mounts = format!("{V2}31 23 0:26 / /closed/cg rw - cgroup2 cgroup2 rw\n");
+        let files = [("cg/memory.max", "4096\n"), ("closed", "not a directory")];
+        assert_eq!(limit_with("0::/\n", &mounts, &files), Some(4_096));
     }
 
     #[test]
