@@ -40,11 +40,33 @@ pub fn get<'v>(root: &'v Json, pointer: &str) -> Option<&'v Json> {
 
 /// Returns the unescaped keys of a pointer.
 pub fn keys(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {
-    pointer.split('/').skip(1).map(|key| match Token::from_encoded(key) {
-        Ok(token) if key.contains('~') => token.decoded().into_owned().into(),
-        _ => key.into(),
-    })
+    pointer.split('/').skip(1).map(|key| if key.contains('~') { unescape(key).into() } else { key.into() })
+}
+
+/// Decodes each escape by itself, because descriptions have stray tildes, as in `~1users~1~me`.
+fn unescape(key: &str) -> String {
+    let mut unescaped = String::new();
+    for part in key.split_inclusive(['0', '1']) {
+        let (text, escape) = part.split_at(part.rfind('~').unwrap_or(part.len()));
+        unescaped.push_str(text);
+        match Token::from_encoded(escape) {
+            Ok(token) => unescaped.push_str(&token.decoded()),
+            Err(_) => unescaped.push_str(escape),
+        }
+    }
+    unescaped
 }
 
 const ENCODED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'/').remove(b'~').remove(b'-').remove(b'_').remove(b'.').remove(b'$');
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stray_tilde_stands_for_itself() {
+        let found: Vec<_> = keys("/~1users~1~me/~1~~1a/~01/a~").collect();
+        assert_eq!(found, ["/users/~me", "/~/a", "~1", "a~"]);
+    }
+}
