@@ -186,7 +186,7 @@ pub fn start_observers(state: &Arc<AdminState>) -> Vec<Task> {
     ];
     if let Some(check) = state.delegation.clone() {
         tasks.push(supervise("delegation", state.observer(), async move |observer| {
-            name_servers::check_delegation(observer, &check).await
+            name_servers::check_delegation(observer, &check).await;
         }));
     }
     tasks

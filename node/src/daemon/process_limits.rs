@@ -20,7 +20,7 @@ pub(super) fn fit(config: &mut NodeConfig) {
         }
         Ok(None) => {}
         Err(error) => {
-            tracing::warn!(%error, "cannot read the memory limit of the cgroup; assuming that it has none")
+            tracing::warn!(%error, "cannot read the memory limit of the cgroup; assuming that it has none");
         }
     }
     match Native::raise_open_files_limit() {

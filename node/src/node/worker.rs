@@ -187,7 +187,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         TunnelPurpose::Requests { congestion, route_mtu: None },
     )?;
     let backlog = Backlog::new(
-        limits.worker.backlog_bytes_max,
+        links.limits.backlog_bytes_max,
         Arc::clone(&world.clock),
         Arc::clone(&shared.counters.streams_cut),
     );

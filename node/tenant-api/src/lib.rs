@@ -151,10 +151,10 @@ pub fn start(state: &Arc<TenantApiState>) -> Vec<Task> {
     vec![
         supervise("tenant batches", history.clone(), async move |history| batches.run(history).await),
         supervise("domain proofs", handles.clone(), async |(state, history)| {
-            proofs::watch(state, history).await
+            proofs::watch(state, history).await;
         }),
         supervise("unused uploads", handles, async |(state, history)| {
-            unused_uploads::watch(state, history).await
+            unused_uploads::watch(state, history).await;
         }),
     ]
 }

@@ -147,7 +147,7 @@ impl Peers {
             Absent::Omit => {}
             Absent::CallDead => nodes.extend(dead),
             Absent::NameDead | Absent::NameDeadAndLeft => {
-                missing.extend(dead.map(|node| (node, CallError::Dead)))
+                missing.extend(dead.map(|node| (node, CallError::Dead)));
             }
         }
         if absent == Absent::NameDeadAndLeft {

@@ -1,4 +1,4 @@
-//! Checks who makes a call, and then passes it to its handler or forwards it.
+//! Checks who makes a call, and then passes it to its respond or forwards it.
 
 use std::fmt;
 use std::rc::Rc;
@@ -48,18 +48,18 @@ impl CallRouter {
     pub fn add<H: Clone + 'static, C: PeerCall>(
         &mut self,
         handles: &H,
-        handler: impl AsyncFn(&H, C) -> Result<C::Reply, CallRefusal> + 'static,
+        respond: impl AsyncFn(&H, C) -> Result<C::Reply, CallRefusal> + 'static,
     ) {
-        self.add_with_token(handles, async move |handles, call: C, _| handler(handles, call).await);
+        self.add_with_token(handles, async move |handles, call: C, _| respond(handles, call).await);
     }
 
     /// Like [`add`](Self::add), for a handler that keeps the caller's token.
     pub fn add_with_token<H: Clone + 'static, C: PeerCall>(
         &mut self,
         handles: &H,
-        handler: impl AsyncFn(&H, C, Option<String>) -> Result<C::Reply, CallRefusal> + 'static,
+        respond: impl AsyncFn(&H, C, Option<String>) -> Result<C::Reply, CallRefusal> + 'static,
     ) {
-        let bound = Rc::new((handles.clone(), handler));
+        let bound = Rc::new((handles.clone(), respond));
         let decode = move |arguments: &str, token: Option<&str>| {
             let Some(call) = C::decode(arguments) else {
                 let answer = C::reply_to_malformed()?.map(Reply::into_answer);
@@ -72,8 +72,8 @@ impl CallRouter {
                 access: call.access(),
                 forwarder_checks_token: C::FORWARDER_CHECKS_TOKEN,
                 handling: Box::pin(async move {
-                    let (handles, handler) = &*bound;
-                    handler(handles, call, token).await.map(Reply::into_answer)
+                    let (handles, respond) = &*bound;
+                    respond(handles, call, token).await.map(Reply::into_answer)
                 }),
             })
         };

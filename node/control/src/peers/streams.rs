@@ -160,8 +160,10 @@ impl Mesh {
                     self.answer_port_check(link, call)
                         .await
                         .map_or_else(CallRefusal::into_answer, Reply::into_answer)
-                } else if let Some(call) = self.admin.admit(&link.peer, &call) {
-                    self.tell_time(call).into_answer()
+                } else if let Some(time) =
+                    self.admin.admit(&link.peer, &call).map(|call| self.tell_time(call))
+                {
+                    time.into_answer()
                 } else {
                     self.on_demand.record_call(&link.peer.node);
                     self.admin.answer(&link.peer, call).await

@@ -121,7 +121,7 @@ pub(crate) async fn apply(state: &Applications, actor: &Actor, command: Command)
         publisher.check(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
         unconfirmed.extend(copies::save(&state.names, &owner, names).await.ok_or_else(Error::unsaved)?);
     }
-    let published = publisher.publish(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
+    let change = publisher.publish(&edit).await.map_err(|error| Error::of_edit(error, &actor.tenant))?;
     if let Some(decisions) = decisions {
         unconfirmed.extend(
             copies::save(&state.names, &owner, decisions)
@@ -129,7 +129,7 @@ pub(crate) async fn apply(state: &Applications, actor: &Actor, command: Command)
                 .unwrap_or_else(|| vec![state.names.peers.node.to_string()]),
         );
     }
-    let confirmed = publisher.confirm(&actor.tenant, published).await;
+    let confirmed = publisher.confirm(&actor.tenant, change).await;
     unconfirmed.extend(confirmed.map_err(|error| Error::of_edit(error, &actor.tenant))?);
     let application = edit.edit.application.clone();
     Ok(Applied { application, key, is_granted, unconfirmed_nodes: unconfirmed.into_iter().collect() })

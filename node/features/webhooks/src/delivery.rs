@@ -149,7 +149,8 @@ impl Delivery<'_> {
         let world = self.sender.world.clone();
         let destination = self.destination.clone();
         let read = self.with(move |_, _| Credentials::read(&world, &destination)).await;
-        read.and_then(|read| read.map_err(io::Error::other)).map_err(|error| Failure { reason: error.to_string(), pause: None })
+        read.and_then(|read| read.map_err(io::Error::other))
+            .map_err(|error| Failure { reason: error.to_string(), pause: None })
     }
 
     async fn with<T: Send + 'static>(

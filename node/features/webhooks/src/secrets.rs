@@ -53,8 +53,7 @@ impl Credentials {
             return Ok(Self { keys, tls: None });
         }
         let listed = destination.ca.as_ref().map(|path| read(world, path, parse_listed)).transpose()?;
-        let tls =
-            http_client::tls_config(world, &listed.unwrap_or_default())?;
+        let tls = http_client::tls_config(world, &listed.unwrap_or_default())?;
         Ok(Self { keys, tls: Some(tls) })
     }
 
@@ -67,7 +66,11 @@ impl Credentials {
     }
 }
 
-fn read<T, E: Into<Cause>>(world: &World, path: &Path, parse: fn(&[u8]) -> Result<T, E>) -> Result<T, CredentialsError> {
+fn read<T, E: Into<Cause>>(
+    world: &World,
+    path: &Path,
+    parse: fn(&[u8]) -> Result<T, E>,
+) -> Result<T, CredentialsError> {
     let unusable = |cause| CredentialsError::File(path.to_owned(), cause);
     let contents = world.disk.read(path, FILE_BYTES_MAX).map_err(|error| unusable(error.into()))?;
     parse(&contents).map_err(|error| unusable(error.into()))

@@ -122,7 +122,7 @@ impl TestNode {
         let limits = IngressLimits {
             client,
             http2: config::Http2Limits::unconfigured().unwrap(),
-            worker: config::WorkerLimits::default(),
+            growth_bytes_max: config::WorkerLimits::default().growth_bytes_max,
         };
         let (phase, phases) = watch::channel(Phase::Serving);
         let serving = ingress::run(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_config::config::{self, Http2Limits, WorkerLimits};
+use graticule_node_config::config::{self, Http2Limits};
 use graticule_node_runtime::ticker::Ticks;
 use h2::server;
 
@@ -17,7 +17,8 @@ pub struct IngressLimits {
     pub client: config::IngressLimits,
     /// Additional limits for HTTP/2.
     pub http2: Http2Limits,
-    pub worker: WorkerLimits,
+    /// By how much the windows of all clients may grow, for each protocol and direction.
+    pub growth_bytes_max: u32,
 }
 
 /// The timeouts among the limits, in ticks of the worker's clock.

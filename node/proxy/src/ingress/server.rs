@@ -26,7 +26,7 @@ impl<H: Handler> Server<H> {
     pub(super) fn new(limits: IngressLimits, handler: Rc<H>, shutdown: ShutdownSignal) -> Self {
         let deadlines = limits.deadlines();
         let http2 = limits.http2();
-        let window_budget = shared_budget(limits.worker.growth_bytes_max);
+        let window_budget = shared_budget(limits.growth_bytes_max);
         Self { limits, deadlines, http2, window_budget, handler, ticker: Ticker::default(), shutdown }
     }
 }

@@ -133,7 +133,7 @@ fn limits_with(change: impl FnOnce(&mut config::IngressLimits)) -> IngressLimits
     IngressLimits {
         client,
         http2: Http2Limits::unconfigured().unwrap(),
-        worker: config::WorkerLimits::default(),
+        growth_bytes_max: config::WorkerLimits::default().growth_bytes_max,
     }
 }
 

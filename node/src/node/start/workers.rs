@@ -175,7 +175,11 @@ fn spawn(
 pub(super) fn limits(config: &NodeConfig) -> IngressLimits {
     let mut client = config.ingress.limits;
     client.connections_max = (client.connections_max / workers(config) as u32).max(1);
-    IngressLimits { client, http2: config.ingress.http2, worker: config.worker_limits }
+    IngressLimits {
+        client,
+        http2: config.ingress.http2,
+        growth_bytes_max: config.worker_limits.growth_bytes_max,
+    }
 }
 
 pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {

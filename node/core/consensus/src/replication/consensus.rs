@@ -256,11 +256,6 @@ impl<L> Consensus<L> {
         self.disk_busy_since = since;
     }
 
-    /// Returns whether the last save that has ended was a failure.
-    pub fn has_save_failed(&self) -> bool {
-        self.has_save_failed
-    }
-
     /// Returns whether the disk reports errors, or does not respond.
     pub(super) fn is_disk_failing(&self, now: Moment) -> bool {
         self.has_save_failed || self.disk_busy_since.is_some_and(|since| now.since(since) >= SAVE_TIME_MAX)

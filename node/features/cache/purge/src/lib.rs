@@ -119,10 +119,10 @@ pub fn purge_fleet<'a>(
             + caches.map(|cache| cache.table.ttl_max).fold(Cache::DEFAULT_TTL_MAX, Ord::max);
 
         let regions = tenant.permitted_regions();
-        let mut purged = Purged::default();
+        let mut outcome = Purged::default();
         if regions.contains(snapshot.here.region) {
             orders.current.apply(purger);
-            purged.confirmed.push(purger.peers.node.clone());
+            outcome.confirmed.push(purger.peers.node.clone());
         }
         let fleet = &snapshot.policy.fleet;
         let digest = snapshot.policy.digest.to_string();
@@ -143,7 +143,7 @@ pub fn purge_fleet<'a>(
             *region == purger.peers.region
                 || view.members.values().any(|member| member.announcement.region == *region)
         };
-        purged.unknown_regions = serving.filter(|region| !is_known(region)).collect();
+        outcome.unknown_regions = serving.filter(|region| !is_known(region)).collect();
         let departed = purger.peers.departed().into_iter();
         let peers: BTreeMap<_, _> = view.members.iter().filter(|(_, member)| may_store(member)).collect();
         let audience = Audience::Nodes(peers.keys().copied().cloned().collect());
@@ -152,7 +152,7 @@ pub fn purge_fleet<'a>(
             async move { order.send(purger, &node).await }
         };
         let answers = purger.peers.ask_all(audience, Pace::AllAtOnce, Deadline::PerCall, send).await;
-        purged.confirmed.extend(answers.replies.into_iter().map(|(node, ())| node));
+        outcome.confirmed.extend(answers.replies.into_iter().map(|(node, ())| node));
         let mut absent = Vec::new();
         for (peer, failure) in &answers.missing {
             let member = peers[peer];
@@ -165,19 +165,19 @@ pub fn purge_fleet<'a>(
             } else {
                 absent.push(member);
             }
-            purged.unconfirmed.push(UnconfirmedPurge { node: peer.clone(), error });
+            outcome.unconfirmed.push(UnconfirmedPurge { node: peer.clone(), error });
         }
         if !absent.is_empty() {
-            let witnesses = witnesses(purger, &view, &purged);
+            let witnesses = witnesses(purger, &view, &outcome);
             missed::keep(purger, orders.missed_by(purger, &absent, expires), &witnesses).await;
         }
-        purged.confirmed.sort();
+        outcome.confirmed.sort();
         let is_permitted =
             |region| fleet.region_by_name(&region).is_some_and(|region| regions.contains(region));
-        purged.left_nodes =
+        outcome.left_nodes =
             departed.filter_map(|left| is_permitted(left.region).then_some(left.node)).collect();
-        tracing::info!(tenant = %id, confirmed = purged.confirmed.len(), unconfirmed = purged.unconfirmed.len(), "purged the cache");
-        Ok(purged)
+        tracing::info!(tenant = %id, confirmed = outcome.confirmed.len(), unconfirmed = outcome.unconfirmed.len(), "purged the cache");
+        Ok(outcome)
     })
 }
 
@@ -226,12 +226,12 @@ fn is_of_earlier_release(member: &Member) -> bool {
 }
 
 /// Returns the peers that keep a purge for the absent nodes too: those that have confirmed it, or have a tunnel.
-fn witnesses(purger: &Purger, view: &View, purged: &Purged) -> Vec<NodeName> {
+fn witnesses(purger: &Purger, view: &View, outcome: &Purged) -> Vec<NodeName> {
     let tunnels = Arc::clone(&purger.peers.tunnels.borrow());
     let connected = tunnels.iter().filter(|tunnel| tunnel.reason.is_none()).map(|tunnel| &tunnel.node);
-    let mut nodes: BTreeSet<_> = connected.chain(&purged.confirmed).collect();
+    let mut nodes: BTreeSet<_> = connected.chain(&outcome.confirmed).collect();
     nodes.remove(&purger.peers.node);
-    for unconfirmed in &purged.unconfirmed {
+    for unconfirmed in &outcome.unconfirmed {
         nodes.remove(&unconfirmed.node);
     }
     let is_able = |member: &Member| member.alive && !is_of_earlier_release(member);

@@ -71,9 +71,9 @@ impl MissedPurgeStore {
 
 /// Keeps purges that nodes have missed, and returns when they are durable and `witnesses` have copied them. A node that
 /// returns then gets them from the first peer that it meets.
-pub(super) async fn keep(purger: &Purger, purges: Vec<MissedPurge>, witnesses: &[NodeName]) {
+pub(super) async fn keep(purger: &Purger, records: Vec<MissedPurge>, witnesses: &[NodeName]) {
     let mut copying = Vec::new();
-    for purge in purges {
+    for purge in records {
         let token = purge.token.clone();
         copying.extend(
             add(purger, purge).into_iter().map(|id| have_copied(purger, id, token.clone(), witnesses)),

@@ -16,19 +16,15 @@ use super::{Issuer, SignInError, unexpected};
 
 /// The client of one provider. It follows no redirect, and repeats no request.
 pub(super) struct Client<'c> {
-    http_client: &'c HttpClient,
+    http: &'c HttpClient,
     issuer: &'c Issuer,
     tls: Arc<ClientConfig>,
 }
 
 impl<'c> Client<'c> {
-    pub(super) fn new(
-        world: &World,
-        http_client: &'c HttpClient,
-        issuer: &'c Issuer,
-    ) -> Result<Self, SignInError> {
+    pub(super) fn new(world: &World, http: &'c HttpClient, issuer: &'c Issuer) -> Result<Self, SignInError> {
         let tls = tls_config(world, &issuer.authorities).map_err(|_| SignInError::Internal)?;
-        Ok(Self { http_client, issuer, tls })
+        Ok(Self { http, issuer, tls })
     }
 
     pub(super) async fn get(
@@ -48,13 +44,12 @@ impl<'c> Client<'c> {
 
     async fn send(&self, url: &IssuerUrl, head: request::Builder, body: Bytes) -> Result<Bytes, SignInError> {
         let server = Server { url, tls: Some(&self.tls), networks: self.issuer.networks.as_ref() };
-        let response =
-            self.http_client.fetch(server, head, body, LIMITS).await.map_err(|error| match error {
-                HttpError::TimedOut(_) => SignInError::TimedOut { url: url.to_string() },
-                HttpError::Certificate(_) => SignInError::Untrusted { url: url.to_string() },
-                HttpError::BodyTooLong(_) => unexpected(url, "within 256 KiB"),
-                other => SignInError::Unreachable { url: url.to_string(), cause: other.to_string() },
-            })?;
+        let response = self.http.fetch(server, head, body, LIMITS).await.map_err(|error| match error {
+            HttpError::TimedOut(_) => SignInError::TimedOut { url: url.to_string() },
+            HttpError::Certificate(_) => SignInError::Untrusted { url: url.to_string() },
+            HttpError::BodyTooLong(_) => unexpected(url, "within 256 KiB"),
+            other => SignInError::Unreachable { url: url.to_string(), cause: other.to_string() },
+        })?;
         let (status, body) = (response.status(), response.into_body());
         if status == StatusCode::OK {
             return Ok(body);

@@ -37,14 +37,14 @@ impl Unsigned {
 pub(crate) fn finding(server: &PortalServer) -> Option<Finding> {
     let snapshot = server.shared.snapshot();
     let tenants = snapshot.policy.tenants.iter();
-    let mut served =
+    let mut portals =
         tenants.filter(|tenant| tenant.portal_regions().contains(snapshot.here.region)).peekable();
-    served.peek()?;
+    portals.peek()?;
     let (cause, tenants): (_, Vec<_>) = if has_fleet_secret(&server.secrets) {
         let unsigned = server.unsigned.recent(server.world.clock.now()).clone();
-        (NO_SIGNER.to_owned(), served.filter(|tenant| unsigned.contains_key(&tenant.id)).collect())
+        (NO_SIGNER.to_owned(), portals.filter(|tenant| unsigned.contains_key(&tenant.id)).collect())
     } else {
-        (NoFleetSecret.to_string(), served.collect())
+        (NoFleetSecret.to_string(), portals.collect())
     };
     let tenants: Vec<_> = tenants.iter().map(|tenant| tenant.id.to_string()).collect();
     (!tenants.is_empty())

@@ -178,7 +178,7 @@ async fn tunnel_needs_a_complete_success_of_the_proxy() {
         assert!(network.requests.lock().unwrap()[0].starts_with("CONNECT inside.test:443 HTTP/1.1\r\n"));
         match expected {
             Some(problem) => {
-                assert_eq!(error.to_string(), format!("proxy {PROXY}: its response to CONNECT {problem}"))
+                assert_eq!(error.to_string(), format!("proxy {PROXY}: its response to CONNECT {problem}"));
             }
             None => assert!(matches!(error, HttpError::Handshake(_)), "TLS begins in the tunnel: {error}"),
         }

@@ -136,6 +136,7 @@ pub struct MemoryDisk(Mutex<BTreeMap<PathBuf, (u64, Vec<u8>)>>);
 impl MemoryDisk {
     /// Writes a file.
     pub fn put(&self, path: &str, contents: impl AsRef<[u8]>) {
+        #[expect(clippy::disallowed_methods, reason = "it prepares the disk of a test")]
         self.replace(Path::new(path), contents.as_ref()).unwrap();
     }
 

@@ -87,7 +87,7 @@ impl<H> Shared<H> {
         certificates: Arc<Certificates>,
         proxy_protocol_networks: Arc<[IpNet]>,
     ) -> Self {
-        let budgets = Budgets::new(server.limits.worker.growth_bytes_max);
+        let budgets = Budgets::new(server.limits.growth_bytes_max);
         Self { server, certificates, proxy_protocol_networks, budgets }
     }
 
