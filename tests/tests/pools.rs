@@ -214,8 +214,9 @@ fn requests_fail_over_to_another_region_while_backends_fail() {
     run_timing_test(Duration::from_mins(2), async {
         let here = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting);
         let there = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well);
+        // Otherwise, requests would soon avoid the failing region, and need no failover.
         let pools = format!(
-            "[pools.eu-central]\nbackends = {}\nretry = {{ retries_max = 0 }}\n[pools.eu-west]\nbackends = {}",
+            "spill = false\n[pools.eu-central]\nbackends = {}\nretry = {{ retries_max = 0 }}\n[pools.eu-west]\nbackends = {}",
             listed([&here]),
             listed([&there])
         );
