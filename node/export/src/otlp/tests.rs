@@ -143,7 +143,8 @@ fn status(code: u16) -> Response<AnyBody> {
 }
 
 fn closed() -> SocketAddr {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    // The system could give a port that was merely free to the collector of another test.
+    "127.0.0.1:9".parse().unwrap()
 }
 
 fn rejecting(rejected_spans: i64) -> Vec<u8> {
