@@ -14,7 +14,7 @@ use graticule_node_consensus::history::{DocumentPath, Erasure, Erasures};
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::service::supervise;
 use graticule_node_control::usage::UsageLog;
-use graticule_node_data::{DataDirectory, ErasureRound, Invalid, StateFile, StoreKind};
+use graticule_node_data::{DataDirectory, ErasureRound, Invalid, Loaded, StateFile, StoreKind};
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::World;
@@ -70,9 +70,17 @@ impl Eraser<'_> {
     /// Finds out whether an earlier process has completed all erasures.
     async fn restore(&self) {
         let control = &self.stores.shared.erasure;
-        let file = self.file.clone();
         let decode = |text: &str| text.starts_with(HEADING).then(|| text.to_owned()).ok_or(Invalid::Damaged);
-        let saved = self.thread.run(move || file.load_or_default(FILE_BYTES_MAX, decode)).await;
+        let mut backoff = BACKOFF;
+        let saved = loop {
+            let file = self.file.clone();
+            match self.thread.run(move || file.load(FILE_BYTES_MAX, decode)).await.transpose() {
+                Ok(loaded) => break loaded.and_then(Loaded::current),
+                // Repeating old erasures would delete all files that the same passing error makes unreadable.
+                Err(error) => fail(self.stores, format!("cannot read {}: {error}", StoreKind::Erased.path())),
+            }
+            sleep(backoff.next_delay()).await;
+        };
         let done = control.erasures();
         if saved == Some(text(&done)) {
             control.progress.send_replace(ErasureProgress { done, failure: None });

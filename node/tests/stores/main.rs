@@ -213,6 +213,9 @@ fn newer_and_unreadable_files_are_reported_and_stay_as_they_are() {
             for kind in kept.keys() {
                 until_fault(&node, *kind).await;
             }
+            if damage == Damage::IoError {
+                until_shown(&node, "/v1/tenants/gone/erasure", "cannot read erased").await;
+            }
             node.stop(ShutdownReason::Stopped).await;
             let files = machine.files();
             for (kind, contents) in &kept {

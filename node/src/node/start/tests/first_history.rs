@@ -33,6 +33,7 @@ async fn start_with_beta(is_changed_after_signing: bool) -> (Vec<String>, bool) 
 
     let node = start_node(config).await.unwrap();
     let ids = node.shared().snapshot().policy.tenants.iter().map(|tenant| tenant.id.to_string()).collect();
+    node.data_directory().flush().await;
     let lives = std::fs::read_to_string(home.path("node-1/data/lives")).unwrap_or_default();
     (ids, lives.contains("second"))
 }
