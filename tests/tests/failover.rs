@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use graticule_local_fleet::{Region, at};
 use graticule_tests::{
     EU_CENTRAL, EU_WEST, Fleet, Load, Outcome, Plan, Step, TestRequest, US_EAST, ask, eventually, now,
     run_test_alone, run_timing_test,
@@ -78,7 +79,9 @@ fn recovered_region_is_used_again() {
 }
 
 async fn fleet() -> Fleet {
-    let fleet = Plan::new([EU_CENTRAL, EU_WEST, US_EAST])
+    // From Ashburn, Paris is only a few milliseconds nearer than Frankfurt, and a busy machine delays packets by more.
+    let eu_west = Region { city: "Saint-Pierre", coordinates: at(46.78, -56.18), ..EU_WEST };
+    let fleet = Plan::new([EU_CENTRAL, eu_west, US_EAST])
         .nodes_per_region(2)
         .backends_per_region(2)
         .over_wan()
