@@ -70,6 +70,10 @@ impl Store {
             }
         }
         for (_, path) in files.iter().filter(|(name, _)| self.0.kind.subject(name).is_some_and(must_go)) {
+            tracing::warn!(
+                store = self.0.kind.path(),
+                "erasure or residency deletes a file that was put aside"
+            );
             self.remove_at(path)?;
         }
         self.review()

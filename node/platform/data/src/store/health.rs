@@ -14,17 +14,15 @@ use super::Store;
 pub enum StoreFault {
     #[error("the disk has not responded for {} s", RESPONSE_TIME_MAX.as_secs())]
     Hanging,
-    #[error(
-        "a file has a newer format, and is kept unchanged; install the release that wrote it, or delete it"
-    )]
+    #[error("a file has a newer format, and is kept unchanged; install the release that wrote it")]
     Newer,
     #[error("a file cannot be read, and is kept unchanged: {0}; repair the disk, and restart the node")]
     Unreadable(String),
     #[error("cannot save: {0}")]
     Unwritable(String),
-    #[error("damaged data was put aside; move or delete {}", .0.display())]
+    #[error("damaged data was put aside; move {} out of the data directory", .0.display())]
     Damaged(PathBuf),
-    #[error("another node's data was put aside; move or delete {}", .0.display())]
+    #[error("another node's data was put aside; export {} if the node was renamed, then remove it", .0.display())]
     Foreign(PathBuf),
 }
 
