@@ -1,0 +1,1 @@
+//! A region's archive in object storage.
