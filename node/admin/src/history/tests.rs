@@ -50,8 +50,9 @@ fn changes_are_listed_newest_first_with_state_and_reason() {
 
 #[test]
 fn voters_are_sorted_and_do_not_include_removed_ones() {
-    let voter =
-        |id, node: &str, is_voter| Entry::Voter(VoterChange { id, node: node.parse().unwrap(), is_voter });
+    let voter = |id, node: &str, is_voter| {
+        Entry::Voter(VoterChange { id, node: node.parse().unwrap(), is_voter, wanted: None })
+    };
     let entries =
         [voter(1, "us-1", true), voter(2, "eu-1", true), voter(3, "ap-1", true), voter(2, "eu-1", false)];
     assert_eq!(described(&entries).voters, ["ap-1", "us-1"]);

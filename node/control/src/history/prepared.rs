@@ -32,7 +32,7 @@ pub fn prepare(world: &World, nodes: &[PreparedNode], documents: Vec<SignedDocum
     let mut catalogue =
         Catalogue::found(random.next_u64(), documents, BEGINNING.index, accepted.as_millis() as u64);
     for (node, id) in voters() {
-        let voter = VoterChange { id: id.0, node: node.name.clone(), is_voter: true };
+        let voter = VoterChange { id: id.0, node: node.name.clone(), is_voter: true, wanted: None };
         let added = catalogue.apply(BEGINNING.index, &Entry::Voter(voter));
         added.map_err(|rejection| rejection.to_string())?;
     }

@@ -94,7 +94,7 @@ fn new_log(context: &Context, id: VoterId, updated: Updated) -> Result<NewLog, S
 }
 
 fn new_voter(context: &Context) -> VoterChange {
-    VoterChange { id: context.random(), node: context.keys.node.clone(), is_voter: true }
+    VoterChange { id: context.random(), node: context.keys.node.clone(), is_voter: true, wanted: None }
 }
 
 /// The index of the change with which a history begins.

@@ -139,7 +139,7 @@ mod tests {
         let mut catalogue = Catalogue::found(7, vec![version(1)], 1, 0);
         assert!(!text(&catalogue, None).contains("has_leader"));
         let node: NodeName = "node-1".parse().unwrap();
-        let voter = VoterChange { id: 1, node: node.clone(), is_voter: true };
+        let voter = VoterChange { id: 1, node: node.clone(), is_voter: true, wanted: None };
         catalogue.apply(1, &Entry::Voter(voter)).unwrap();
         assert!(text(&catalogue, None).contains("graticule_history_has_leader 0\n"));
         assert!(text(&catalogue, Some(node)).contains("graticule_history_has_leader 1\n"));

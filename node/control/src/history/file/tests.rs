@@ -25,7 +25,10 @@ fn catalogue(paths: &[&str]) -> Catalogue {
     };
     let mut catalogue = Catalogue::found(7, paths.iter().map(document).collect(), 1, 0);
     catalogue
-        .apply(1, &Entry::Voter(VoterChange { id: 5, node: "eu-1".parse().unwrap(), is_voter: true }))
+        .apply(
+            1,
+            &Entry::Voter(VoterChange { id: 5, node: "eu-1".parse().unwrap(), is_voter: true, wanted: None }),
+        )
         .unwrap();
     catalogue
 }

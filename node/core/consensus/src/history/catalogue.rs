@@ -138,6 +138,23 @@ impl Catalogue {
         all.filter_map(|(_, record)| if let Record::Voter(voter) = &**record { Some(voter) } else { None })
     }
 
+    /// Returns the record of the voter with this number.
+    pub(crate) fn voter(&self, id: u64) -> Option<&VoterRecord> {
+        if let Record::Voter(voter) = &**self.records.get(&RecordKey::Voter(id))? {
+            Some(voter)
+        } else {
+            None
+        }
+    }
+
+    /// Returns how many voters there should be. After a restore, there are fewer at first.
+    pub fn voters_wanted(&self) -> u8 {
+        // A recovery modifies the lost voters at the same index as the new one.
+        let latest = self.voters().max_by_key(|voter| (voter.modified, voter.is_voter));
+        let wanted = latest.and_then(|voter| voter.wanted);
+        wanted.unwrap_or_else(|| self.voters().filter(|voter| voter.is_voter).count() as u8)
+    }
+
     /// Returns the nodes that may hold leases of budgets.
     pub fn holders(&self) -> &[NodeName] {
         match self.records.get(&RecordKey::Holders).map(AsRef::as_ref) {

@@ -123,6 +123,10 @@ pub struct VoterChange {
     /// Whether it is a voter from now on.
     #[n(2)]
     pub is_voter: bool,
+    /// The number of voters that the leader is to reach; `None` for as many as there are after this change. Releases up
+    /// to 0.4.0 ignore it.
+    #[n(3)]
+    pub wanted: Option<u8>,
 }
 
 impl Change {

@@ -114,7 +114,7 @@ pub(crate) fn immediate(revision: Revision) -> Entry {
 }
 
 pub(crate) fn voter(id: u64, name: &str, is_voter: bool) -> Entry {
-    Entry::Voter(VoterChange { id, node: node(name), is_voter })
+    Entry::Voter(VoterChange { id, node: node(name), is_voter, wanted: None })
 }
 
 pub(crate) fn node(name: &str) -> NodeName {

@@ -306,14 +306,13 @@ impl<L> Consensus<L> {
     /// Returns whether this node is a voter. One that was removed may know that only from the catalogue.
     pub(super) fn is_voter(&self) -> bool {
         let id = self.replica.id();
-        let is_removed = self.catalogue.voters().any(|voter| voter.id == id.0 && !voter.is_voter);
+        let is_removed = self.catalogue.voter(id.0).is_some_and(|voter| !voter.is_voter);
         !is_removed && self.replica.voters().voters().any(|voter| voter == id)
     }
 
     /// Returns the name of the node with this voter.
     pub(super) fn node_of(&self, voter: VoterId) -> Option<NodeName> {
-        let known = self.catalogue.voters().find(|known| known.id == voter.0);
-        known.map(|known| known.node.clone())
+        self.catalogue.voter(voter.0).map(|known| known.node.clone())
     }
 
     /// Returns whether `node` may send messages as `voter`. A node that lags behind does not know all voters

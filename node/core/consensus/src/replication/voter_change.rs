@@ -54,7 +54,7 @@ impl VoterChange {
         if has_other_history || has_failing_disk(node, failing_disks) {
             return Err(format!("`{node}` cannot follow the history; see `graticule status`"));
         }
-        Ok(Self { id, node: node.clone(), is_voter: true })
+        Ok(Self { id, node: node.clone(), is_voter: true, wanted: None })
     }
 }
 
@@ -77,7 +77,7 @@ impl<R> PendingVoterChange<R> {
         if self.0.as_ref().is_some_and(|waiting| waiting.change.id != voter.id) {
             return Err("another change of the voters is in progress".to_owned());
         }
-        Ok(VoterChange { id: voter.id, node: node.clone(), is_voter: false })
+        Ok(VoterChange { id: voter.id, node: node.clone(), is_voter: false, wanted: None })
     }
 
     /// Begins a removal by asking the voters to show that they are alive.

@@ -74,6 +74,9 @@ pub struct VoterRecord {
     /// The index of the entry that modified this record last.
     #[n(3)]
     pub(super) modified: u64,
+    /// The [`VoterChange::wanted`] of that entry.
+    #[n(4)]
+    pub(super) wanted: Option<u8>,
 }
 
 /// The signature of the operator who has continued the history.
@@ -96,8 +99,8 @@ pub(super) struct Recovery {
 impl VoterRecord {
     /// Returns the record after the entry at `index` has changed the voter.
     pub(super) fn of(change: &VoterChange, index: u64) -> Self {
-        let VoterChange { id, node, is_voter } = change.clone();
-        Self { id, node, is_voter, modified: index }
+        let VoterChange { id, node, is_voter, wanted } = change.clone();
+        Self { id, node, is_voter, modified: index, wanted }
     }
 }
 
@@ -165,7 +168,7 @@ mod tests {
     fn stored_voters_and_holders_are_restored() {
         let stored: [&[u8]; 2] = [b"\x82\x02\x81\x84\x05\x64eu-1\xf5\x03", b"\x82\x04\x82\x04\x81\x64us-1"];
         let catalogue = Catalogue::restore(7, 4, 4, stored).unwrap();
-        let expected = VoterRecord { id: 5, node: node("eu-1"), is_voter: true, modified: 3 };
+        let expected = VoterRecord { id: 5, node: node("eu-1"), is_voter: true, modified: 3, wanted: None };
         assert_eq!(catalogue.voters().collect::<Vec<_>>(), [&expected]);
         assert_eq!(catalogue.holders(), [node("us-1")]);
     }

@@ -108,7 +108,11 @@ mod tests {
     use crate::history::testing::{Author, append, founded, node, voter};
 
     fn recover(catalogue: &mut Catalogue, proof: RecoveryProof, rights: &SignerRights) -> Result<(), String> {
-        catalogue.recover(proof, &VoterChange { id: 9, node: node("survivor"), is_voter: true }, rights)
+        catalogue.recover(
+            proof,
+            &VoterChange { id: 9, node: node("survivor"), is_voter: true, wanted: None },
+            rights,
+        )
     }
 
     #[test]

@@ -59,7 +59,11 @@ fn recovered(catalogue: &Catalogue, id: u64, signed_ms: Option<u64>, replaces: &
     let mut catalogue = catalogue.clone();
     let proof = root().recovery(catalogue.recoveries() + 1, signed_ms, replaces);
     catalogue
-        .recover(proof, &VoterChange { id, node: node("survivor"), is_voter: true }, &root().rights(""))
+        .recover(
+            proof,
+            &VoterChange { id, node: node("survivor"), is_voter: true, wanted: None },
+            &root().rights(""),
+        )
         .unwrap();
     catalogue
 }
@@ -193,7 +197,7 @@ fn recovery_needs_the_signature_of_a_known_signer() {
     let common = founded(&root());
     let thief = Author::new(9);
     let mut stolen = common.clone();
-    let voter = VoterChange { id: 1, node: node("thief"), is_voter: true };
+    let voter = VoterChange { id: 1, node: node("thief"), is_voter: true, wanted: None };
     stolen.recover(thief.recovery(1, Some(100), &[]), &voter, &thief.rights("")).unwrap();
     assert_eq!(meet(&common, &stolen), conflict(ConflictKind::UnverifiedRecovery, false));
 }
