@@ -6,7 +6,7 @@ use graticule_node_base::signer_key::SignerKey;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, required, settings};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{duration, parsed, values};
+use graticule_node_reader::value_readers::{boolean, duration, parsed, values};
 
 settings! {
     /// The settings for the history of the fleet's documents.
@@ -16,6 +16,8 @@ settings! {
         root: Vec<SignerKey> = required("[\"ed25519:..\"]", keys);
         /// How long each stage of a rollout has to last without a complaint while this node is the leader.
         stage_time: Duration = default(Duration::from_secs(10), duration(STAGE_TIME_MIN..=STAGE_TIME_MAX));
+        /// Whether this node takes part in the automatic replacement of voters.
+        replace_voters: bool = default(true, boolean);
     }
 }
 

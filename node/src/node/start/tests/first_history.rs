@@ -13,7 +13,8 @@ async fn start_with_beta(is_changed_after_signing: bool) -> (Vec<String>, bool) 
     let home = Home::new(&[]);
     home.issue("node-1", "eu");
     let key = SigningKey::create(&home.path("root.key")).unwrap();
-    let history = HistoryConfig { root: vec![key.public()], stage_time: Duration::from_secs(10) };
+    let history =
+        HistoryConfig { root: vec![key.public()], stage_time: Duration::from_secs(10), replace_voters: true };
     let config = NodeConfig { history: Some(history), ..home.config("node-1", &[]) };
     let sign = |path: &str, version, text: String| {
         key.sign(&"atlas".parse().unwrap(), path.parse().unwrap(), version, Some(Contents(text.into())))
