@@ -33,7 +33,12 @@ fn consequences(state: &State, change: &Change) -> String {
         None => "The consequences are being estimated. Wait a moment.".to_owned(),
         Some(Err(error)) => format!("The consequences cannot be estimated: {error}"),
         Some(Ok(forecast)) if change.action == DrainAction::Cordon => {
-            let moves = Forecast { refused_count: 0, emptied: Vec::new(), ..forecast.clone() };
+            let moves = Forecast {
+                refused_count: 0,
+                emptied: Vec::new(),
+                endangered_majority: None,
+                ..forecast.clone()
+            };
             match forecast.refused_count {
                 0 => moves.to_string(),
                 _ => format!(

@@ -11,6 +11,7 @@ use graticule_node_control::peer_calls::{Access, CallError, CallRouter, PeerCall
 use graticule_node_mesh::shutdown::ShutdownInput;
 
 use super::AdminState;
+use super::forecast::endangered_majority;
 
 struct Drain;
 
@@ -87,7 +88,10 @@ pub(super) async fn answer(
     }
     let last_success = results.iter_mut().rev().find(|result| result.error.is_none());
     if let Some(last_success) = last_success.filter(|_| input == ShutdownInput::Drain) {
-        last_success.warning = empty_region_warning(state, &leaving);
+        let majority = endangered_majority(state, |node| leaving.contains(node));
+        let warnings = [empty_region_warning(state, &leaving), majority.as_ref().map(ToString::to_string)];
+        last_success.warning =
+            warnings.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
     }
     for Member { announcement, .. } in dead_members {
         if region.as_ref() == Some(&announcement.region) && !leaving.contains(&announcement.node) {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName, View};
 use graticule_node_api::{
-    Forecast, ForecastMove, ForecastQuery, ForecastRegion, List, Problem, Reported, Status, Traffic,
+    EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion, List, Problem, Reported,
+    Status, Traffic,
 };
 use graticule_node_base::RegionIndex;
 use graticule_node_mesh::mesh::{LOAD_SOFT_LIMIT, TenantLookup};
@@ -113,8 +114,27 @@ fn estimate(
     Forecast {
         nodes: leaving.iter().cloned().collect(),
         unknown: leaving.iter().filter(is_unknown).cloned().collect(),
+        endangered_majority: endangered_majority(state, |node| leaving.contains(node)),
         ..described(&snapshot, &nodes, &forecast)
     }
+}
+
+/// Returns the voters if some of them leave, and those that stay are no majority.
+pub(super) fn endangered_majority(
+    state: &AdminState,
+    is_leaving: impl Fn(&NodeName) -> bool,
+) -> Option<EndangeredMajority> {
+    let history = state.history.as_ref()?.state();
+    let view = state.peers.view.borrow();
+    let can_vote = |node: &NodeName| {
+        let mut unable = history.status.silent_voters.iter().chain(&history.status.failing_disks);
+        view.member(node).is_some_and(|member| member.alive && !member.announcement.draining)
+            && !unable.any(|unable| unable == node.as_str())
+    };
+    let (leaving, others): (Vec<_>, Vec<_>) = history.voters().into_iter().partition(is_leaving);
+    let (staying, absent): (Vec<_>, Vec<_>) = others.into_iter().partition(can_vote);
+    let is_endangered = !leaving.is_empty() && staying.len() <= leaving.len() + absent.len();
+    is_endangered.then_some(EndangeredMajority { leaving, absent, staying })
 }
 
 /// Returns the number of serving nodes in each region, and their average load.
@@ -156,6 +176,7 @@ fn described(snapshot: &Snapshot, nodes: &[RegionNodes], forecast: &forecast::Fo
         refused: refused.take(REFUSED_MAX).map(|tenant| tenant.id.to_string()).collect(),
         refused_count: forecast.refused.len(),
         unknown: Vec::new(),
+        endangered_majority: None,
     }
 }
 

@@ -38,6 +38,23 @@ pub struct Forecast {
     /// Nodes whose traffic is not known and therefore not included.
     #[schemars(with = "Vec<String>")]
     pub unknown: Vec<NodeName>,
+    /// Present if the voters that stay would be no majority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endangered_majority: Option<EndangeredMajority>,
+}
+
+/// The voters of a history that loses its majority, unless other nodes take over votes first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EndangeredMajority {
+    /// The voters that would leave.
+    #[schemars(with = "Vec<String>")]
+    pub leaving: Vec<NodeName>,
+    /// The other voters that are down, draining or unable to vote.
+    #[schemars(with = "Vec<String>")]
+    pub absent: Vec<NodeName>,
+    /// The voters that would remain.
+    #[schemars(with = "Vec<String>")]
+    pub staying: Vec<NodeName>,
 }
 
 /// Requests that would move to another region.
@@ -70,6 +87,9 @@ pub struct ForecastRegion {
 impl fmt::Display for Forecast {
     /// Writes each important effect in one line. Writes nothing if there is none.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(majority) = &self.endangered_majority {
+            writeln!(f, "{majority}")?;
+        }
         for ForecastMove { from, to, requests_per_s } in &self.moves {
             writeln!(f, "{requests_per_s:.1} requests/s move from {from} to {to}")?;
         }
@@ -89,6 +109,20 @@ impl fmt::Display for Forecast {
             writeln!(f, "the requests of {} are not known", nodes.join(", "))?;
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for EndangeredMajority {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let missing: Vec<_> = self.leaving.iter().chain(&self.absent).map(NodeName::as_str).collect();
+        write!(
+            f,
+            "without {}, the voters have no majority ({} of {}): unless another node takes over a vote first, no \
+             document or key can be changed; see `graticule voter list`",
+            missing.join(", "),
+            self.staying.len(),
+            self.staying.len() + missing.len()
+        )
     }
 }
 

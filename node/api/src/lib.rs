@@ -52,7 +52,7 @@ pub use drain::{DialQuery, DrainQuery, Drained};
 pub use evidence::{EvidenceDocument, EvidenceQuery};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};
 pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};
-pub use forecast::{Forecast, ForecastMove, ForecastQuery, ForecastRegion};
+pub use forecast::{EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion};
 pub use forget::{ForgetQuery, Forgotten, UnconfirmedForget};
 pub use latencies::Latencies;
 pub use models::ModelTraffic;

@@ -136,6 +136,8 @@ async fn forecast(caller: Caller<'_>, query: &DrainQuery) -> Result<Forecast, Fa
 /// Describes a forecast for a cordon, which still serves the tenants that a drain would refuse.
 fn consequences(mut forecast: Forecast) -> String {
     let mut lines = Vec::new();
+    // A cordoned node still votes.
+    forecast.endangered_majority = None;
     if forecast.refused_count > 0 {
         let tenants = forecast.refused_tenants();
         lines.push(format!(

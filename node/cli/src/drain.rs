@@ -145,6 +145,7 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
         // Warnings cover the rest.
         refused_count: if warning.is_some() { 0 } else { forecast.refused_count },
         emptied: Vec::new(),
+        endangered_majority: None,
         ..forecast
     });
     let forecast = forecast.map(|forecast| forecast.to_string().trim_end().to_owned());
