@@ -25,7 +25,7 @@ pub(super) async fn totals(
 ) -> Response {
     let totals = async {
         let log = enabled(&state)?;
-        let UsageQuery { month, tenant, by_plan } = parameters(query)?;
+        let UsageQuery { month, tenant, by_plan, .. } = parameters(query)?;
         let month = month.unwrap_or_else(|| month_of(log.queue().now_s()));
         if !is_month(&month) {
             return Err(bad_query("invalid month; expected a year and a month such as `2026-12`"));

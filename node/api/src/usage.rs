@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::gap::Gap;
+
 /// What one node has served for one tenant and consumer in one period. It never changes. Records with the
 /// same tenant, life, plan, consumer and period add up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -110,10 +112,13 @@ pub struct UsageQuery {
     /// Whether each plan that a tenant has had gets totals of its own.
     #[serde(default, skip_serializing_if = "is_default")]
     pub by_plan: bool,
+    /// The `disk` of a gap in the node's region, whose totals the node then reads from the archive instead of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
 }
 
 /// What a node has served in one month, including exported records and the current period.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsageTotals {
     /// The month in UTC, such as `2026-12`.
     pub month: String,
@@ -126,6 +131,12 @@ pub struct UsageTotals {
     pub truncated: bool,
     /// The number of records, of all tenants and months, that wait for their export.
     pub unexported: u64,
+    /// The id of the data directory that these totals are of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
+    /// What the totals of all live nodes may lack; with the parameter `disk`, what the archive lacks of that disk.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
 }
 
 /// The query of `/v1/usage/records`.
@@ -146,6 +157,9 @@ pub struct UsagePage {
     pub cursor: Option<String>,
     /// Whether more records follow.
     pub more: bool,
+    /// On the last page: the periods of the last 35 days of which records may be lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
 }
 
 /// The query of `/v1/usage/acknowledge`.

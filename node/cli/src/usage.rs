@@ -79,7 +79,7 @@ pub(super) fn run(options: UsageOptions) -> Result<(), Failure> {
     let UsageOptions { command, tenant, month, by_plan, csv, models, nodes } = options;
     match command {
         Some(UsageCommand::Export(options)) => block_on(export::run(&options))?,
-        None => block_on(show(UsageQuery { month, tenant, by_plan }, &nodes, csv, models))?,
+        None => block_on(show(UsageQuery { month, tenant, by_plan, disk: None }, &nodes, csv, models))?,
     }
 }
 
@@ -258,13 +258,7 @@ mod tests {
     }
 
     fn part(totals: Vec<Usage>) -> UsageTotals {
-        UsageTotals {
-            month: "2026-12".to_owned(),
-            totals,
-            models: Vec::new(),
-            truncated: false,
-            unexported: 1,
-        }
+        UsageTotals { month: "2026-12".to_owned(), totals, unexported: 1, ..UsageTotals::default() }
     }
 
     #[test]

@@ -136,7 +136,15 @@ fn sum(month: String, answers: Answers<Totals>) -> TenantUsage {
     let missing_nodes = answers.unconfirmed();
     let parts: Vec<_> = answers.replies.into_iter().filter_map(|(_, totals)| totals).collect();
     let UsageTotals { totals, models, .. } = add_up(parts);
-    TenantUsage { month, totals, models, complete: missing_nodes.is_empty(), missing_nodes, daily: None }
+    TenantUsage {
+        month,
+        totals,
+        models,
+        complete: missing_nodes.is_empty(),
+        missing_nodes,
+        gaps: Vec::new(),
+        daily: None,
+    }
 }
 
 fn find<'p>(policy: &'p Policy, id: &TenantId) -> Option<&'p Tenant> {

@@ -38,6 +38,7 @@ fn sample(kind: StoreKind) -> (&'static str, Marker) {
         K::Owner
         | K::Starts
         | K::Members
+        | K::Disks
         | K::Cordons
         | K::Dials
         | K::Lives
@@ -382,6 +383,7 @@ async fn prepare() -> Machine {
     let machine = Machine::new().await;
     fs::write(machine.path("owner"), "graticule-owner 1\nexample eu-1\n").unwrap();
     fs::write(machine.path("dials"), "graticule-cordons 1\n").unwrap();
+    fs::write(machine.path("disks"), r#"{"format":1,"disks":{},"losses":[]}"#).unwrap();
     for kind in StoreKind::ALL {
         assert!(machine.path(sample(*kind).0).is_file(), "there is no sample of {kind:?}");
     }

@@ -4,14 +4,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::confirmation::UnconfirmedNode;
+use crate::gap::Gap;
 
 /// What a response lacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Coverage {
-    /// Whether the data of all nodes is included.
+    /// Whether the data of all nodes is included, and there are no gaps.
     pub complete: bool,
     /// The nodes whose data is not included.
     pub missing_nodes: Vec<UnconfirmedNode>,
+    /// The periods for which data may be missing for other reasons; missing if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
     /// The number of the tenant's calls in this period that nodes could not record, for example on a full disk.
     pub lost_calls: u64,
 }

@@ -128,8 +128,7 @@ mod tests {
             ModelTotal { tenant: "acme".to_owned(), life: None, plan: None, consumer: None, usage }
         };
         let models = [("a", None), ("@b", None), ("a", Some("0.1")), ("a", Some("0.2"))].map(total).to_vec();
-        let part =
-            UsageTotals { month: String::new(), totals: Vec::new(), models, truncated: false, unexported: 0 };
+        let part = UsageTotals { models, ..UsageTotals::default() };
         let text = totals_csv("2026-12", &add_up(vec![part]).models, false);
         let rows: Vec<_> = text.lines().skip(1).collect();
         assert_eq!(rows, ["2026-12,acme,,eu,'@b,1,20,3,4,5,0,", "2026-12,acme,,eu,a,3,60,9,12,15,0,0.3"]);

@@ -29,6 +29,7 @@ stores! {
     Generation: "generation", "this start's generation", File, Nobody, Anywhere, Use;
     Starts: "starts", "the list of starts", File, Nobody, Anywhere, Delete;
     Members: "members", "the members", File, Nobody, Anywhere, Use;
+    Disks: "disks", "the list of disks", File, Nobody, Anywhere, Use;
     Cordons: "cordons", "the cordons", File, Nobody, Anywhere, Use;
     Dials: "dials", "the dials", File, Nobody, Anywhere, Use;
     Lives: "lives", "the lives of tenants", File, Nobody, Anywhere, Use;

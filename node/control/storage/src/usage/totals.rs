@@ -138,13 +138,7 @@ pub fn add_up(parts: Vec<UsageTotals>) -> UsageTotals {
 }
 
 fn listed(sums: BTreeMap<TotalNames, Amounts>) -> UsageTotals {
-    let mut totals = UsageTotals {
-        month: String::new(),
-        totals: Vec::new(),
-        models: Vec::new(),
-        truncated: false,
-        unexported: 0,
-    };
+    let mut totals = UsageTotals::default();
     for (names, amounts) in sums {
         format::push_total(&mut totals, names, amounts);
     }

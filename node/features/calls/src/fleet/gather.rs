@@ -44,7 +44,10 @@ pub(super) async fn gather<Q: Question, T: Send + 'static>(
             .into_iter()
             .map(|(node, error)| UnconfirmedNode { node, error: reason(&error) })
             .collect();
-        combine(replies, Coverage { complete: missing_nodes.is_empty(), missing_nodes, lost_calls: 0 })
+        combine(
+            replies,
+            Coverage { complete: missing_nodes.is_empty(), missing_nodes, gaps: Vec::new(), lost_calls: 0 },
+        )
     });
     combining.await.ok_or_else(panicked)
 }

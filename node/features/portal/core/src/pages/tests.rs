@@ -256,8 +256,11 @@ fn a_page_says_what_it_lacks() {
     let frame = frame("a", true);
     let listing = Listing { missing_nodes: vec!["fra-1".into()], ..listing("a") };
     let missing = json!([{ "node": "fra-1", "error": "no response" }]);
-    let coverage =
-        Coverage { complete: false, missing_nodes: serde_json::from_value(missing).unwrap(), lost_calls: 2 };
+    let coverage = Coverage {
+        missing_nodes: serde_json::from_value(missing).unwrap(),
+        lost_calls: 2,
+        ..Coverage::default()
+    };
     let traffic = pages_of_traffic("a", &frame, &coverage);
     assert!(traffic.iter().all(|page| page.contains("2 calls could not be recorded")));
     for page in [pages_of_applications("a", &frame, &listing), traffic].concat() {
