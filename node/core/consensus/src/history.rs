@@ -52,7 +52,7 @@ pub use erasures::{Erasure, Erasures};
 pub use file_limits::{ALL_FILES_BYTES_MAX, FILE_BYTES_MAX, check_size_for};
 pub use in_force::DocumentsInForce;
 pub use memo::{CallRecord, Memo};
-pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
+pub use messages::{Candidacy, Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
 pub use pages::{PageError, Pages};
 pub use peer_histories::{Offer, PeerHistories};
 pub use permission::{

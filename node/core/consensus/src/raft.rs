@@ -60,6 +60,8 @@ pub struct Replica {
     /// When an election or a heartbeat is due.
     timer: Moment,
     durability: Durability,
+    /// The learner that does not become a voter by merely catching up.
+    held_learner: Option<VoterId>,
     is_abstaining: bool,
     is_ballot_unsaved: bool,
     is_snapshot_unsaved: bool,
@@ -87,6 +89,7 @@ impl Replica {
             now,
             timer: now,
             durability: Durability::of(saved),
+            held_learner: None,
             is_abstaining: false,
             is_ballot_unsaved: false,
             is_snapshot_unsaved: false,

@@ -1,7 +1,8 @@
 //! The decisions with which a node replicates the history, as state machines that take the time as an argument.
 //!
 //! [`Consensus`] is the node's part among the voters, and [`CatchUp`] decides what it copies from other nodes.
-//! [`PendingRequests`] and [`PendingVoterChange`] decide when the leader responds, and with what.
+//! [`PendingRequests`] and [`PendingVoterChange`] decide when the leader responds, and with what. [`Succession`] replaces
+//! lost voters.
 //!
 //! Effects go to a callback, in the order in which they have to happen.
 
@@ -9,7 +10,9 @@ mod attendance;
 mod catch_up;
 mod consensus;
 mod pending;
+mod replacement;
 mod startup;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod voter_change;
@@ -17,4 +20,6 @@ mod voter_change;
 pub use catch_up::{CatchUp, Transfer};
 pub use consensus::{Consensus, Discarding, LeadershipEvent, Output, Verdict};
 pub use pending::{Awaited, PendingRequests};
+pub use replacement::Replacement;
+pub use succession::{MemberStatus, Membership, Reach, Succession};
 pub use voter_change::PendingVoterChange;

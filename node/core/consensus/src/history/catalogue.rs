@@ -139,7 +139,7 @@ impl Catalogue {
     }
 
     /// Returns the record of the voter with this number.
-    pub(crate) fn voter(&self, id: u64) -> Option<&VoterRecord> {
+    pub fn voter(&self, id: u64) -> Option<&VoterRecord> {
         if let Record::Voter(voter) = &**self.records.get(&RecordKey::Voter(id))? {
             Some(voter)
         } else {

@@ -60,6 +60,20 @@ pub struct Progress {
     /// The leader that a voter has named to the sender, if the sender does not name one itself.
     #[n(8)]
     pub reported_leader: Option<String>,
+    /// `None` if the sender takes no part in the replacement of voters, like all releases up to 0.4.0.
+    #[n(9)]
+    pub candidacy: Option<Candidacy>,
+}
+
+/// What decides whether a node gets or gives up a vote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Candidacy {
+    /// The random number under which it votes, or would vote.
+    #[n(0)]
+    pub id: u64,
+    /// Whether it is shutting down.
+    #[n(1)]
+    pub is_leaving: bool,
 }
 
 /// What is wrong with the history at one node.
@@ -318,10 +332,20 @@ mod tests {
         let expected =
             Progress { recoveries: 1, index: 9, is_needed: true, history: 7, ..Progress::default() };
         let without_silent_voters: &[u8] = b"\x82\x01\x81\x85\x01\x09\xf5\xf6\x07";
-        let of_later_release: &[u8] = b"\x82\x01\x81\x8a\x01\x09\xf5\xf6\x07\xf6\xf6\xf6\xf6\x63new";
+        let of_later_release: &[u8] = b"\x82\x01\x81\x8b\x01\x09\xf5\xf6\x07\xf6\xf6\xf6\xf6\xf6\x63new";
         for sent in [without_silent_voters, of_later_release] {
             assert_eq!(Notice::decode(sent), Ok(Notice::Progress(expected.clone())));
         }
+    }
+
+    #[test]
+    fn candidacy_keeps_its_wire_form() {
+        let progress =
+            Progress { candidacy: Some(Candidacy { id: 5, is_leaving: true }), ..Progress::default() };
+        assert_eq!(
+            Notice::Progress(progress).encode(),
+            b"\x82\x01\x81\x8a\x00\x00\xf4\xf6\x00\xf6\xf6\xf6\xf6\x82\x05\xf5"
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Adds and removes voters, one at a time.
+//! Adds, removes and replaces voters, one at a time.
 
-use noraft::{ClusterConfig, LogIndex};
+use noraft::{ClusterConfig, LogIndex, NodeId};
 
 use super::voters::is_voter;
 use super::{Position, Replica, ReplicaError, VOTERS_MAX, VoterId, VoterSet};
@@ -15,15 +15,21 @@ impl Replica {
     /// unreachable voter cannot block the others, and [`remove_voter`](Self::remove_voter) cancels the
     /// addition.
     pub fn add_voter(&mut self, id: VoterId) -> Result<(), ReplicaError> {
+        let config = self.config_to_change()?;
+        if config.voters.len() >= VOTERS_MAX && !is_voter(&config, id.into()) {
+            return Err(ReplicaError::TooManyVoters);
+        }
+        self.add_learner(id)
+    }
+
+    /// Like [`add_voter`](Self::add_voter), for one that may replace another, and so needs no free place.
+    pub(crate) fn add_learner(&mut self, id: VoterId) -> Result<(), ReplicaError> {
         let mut config = self.config_to_change()?;
         if is_voter(&config, id.into()) {
             return Err(ReplicaError::AlreadyVoter);
         }
         if self.is_changing() {
             return Err(ReplicaError::ChangeInProgress);
-        }
-        if config.voters.len() >= VOTERS_MAX {
-            return Err(ReplicaError::TooManyVoters);
         }
         config.non_voters.insert(id.into());
         self.propose_config(config)
@@ -50,13 +56,41 @@ impl Replica {
 
     /// Lets a learner vote if it has received everything that is committed.
     pub(super) fn promote_learner(&mut self) {
-        let config = self.node.config();
-        let committed = Some(self.node.commit_index());
-        let mut learners = config.non_voters.iter().copied();
-        if let Some(learner) = learners.find(|id| self.node.follower_match_index(*id) >= committed) {
+        let committed = self.node.commit_index().get();
+        let is_due = |id: &VoterId| self.held_learner != Some(*id) && self.has_saved(*id, committed);
+        if let Some(learner) = self.learner().filter(is_due) {
             // This fails while another change is in progress, and is repeated with the next reply.
-            let _ = self.propose_config(config.to_joint_consensus(&[learner], &[]));
+            let _ = self.promote(learner, None);
         }
+    }
+
+    /// Returns the learner. There is at most one.
+    pub(crate) fn learner(&self) -> Option<VoterId> {
+        self.node.config().non_voters.first().copied().map(VoterId::from)
+    }
+
+    /// Makes a learner wait for [`promote`](Self::promote), even if it has caught up.
+    pub(crate) fn hold_learner(&mut self, learner: Option<VoterId>) {
+        self.held_learner = learner;
+    }
+
+    /// Gives a learner a vote, and takes that of `replaced` in the same change.
+    pub(crate) fn promote(
+        &mut self,
+        learner: VoterId,
+        replaced: Option<VoterId>,
+    ) -> Result<(), ReplicaError> {
+        let replaced = replaced.map(NodeId::from);
+        let config = self.config_to_change()?.to_joint_consensus(&[learner.into()], replaced.as_slice());
+        if config.new_voters.len() > VOTERS_MAX {
+            return Err(ReplicaError::TooManyVoters);
+        }
+        self.propose_config(config)
+    }
+
+    /// Returns whether a follower has confirmed the entry at `index` to this leader.
+    pub(crate) fn has_saved(&self, follower: VoterId, index: u64) -> bool {
+        self.node.follower_match_index(follower.into()) >= Some(LogIndex::new(index))
     }
 
     /// Returns the last position that a candidate must have to get the vote of this voter.
@@ -84,9 +118,15 @@ impl Replica {
 
     /// Returns whether a change of the voters has begun and its end is not committed yet.
     pub fn is_changing(&self) -> bool {
+        self.learner().is_some() || self.is_deciding_on_voters()
+    }
+
+    /// Returns whether a step of such a change waits for a majority, rather than for a learner.
+    pub(crate) fn is_deciding_on_voters(&self) -> bool {
         let log = self.node.log();
         let committed = log.get_position_and_config(self.node.commit_index());
-        self.voters().is_changing() || committed.is_none_or(|(_, config)| config != log.latest_config())
+        self.node.config().is_joint_consensus()
+            || committed.is_none_or(|(_, config)| config != log.latest_config())
     }
 
     fn config_to_change(&self) -> Result<ClusterConfig, ReplicaError> {

@@ -20,6 +20,11 @@ impl Attendance {
         self.last_contact.entry(voter).and_modify(|contact| *contact = now);
     }
 
+    /// Returns how long this node has not heard from a voter; zero unless it leads.
+    pub(super) fn silence(&self, voter: u64, now: Moment) -> Duration {
+        self.last_contact.get(&voter).map_or(Duration::ZERO, |contact| now.since(*contact))
+    }
+
     /// Determines the silent voters. `leader` is the number of this voter if it leads.
     pub(super) fn update(&mut self, catalogue: &Catalogue, leader: Option<u64>, now: Moment) {
         let Some(leader) = leader else { return self.last_contact.clear() };
@@ -30,4 +35,4 @@ impl Attendance {
     }
 }
 
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(5);

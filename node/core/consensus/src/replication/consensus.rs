@@ -9,7 +9,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_shared::Moment;
 
 use super::attendance::Attendance;
-use crate::history::{Catalogue, Condition, Entry, Notice, Progress};
+use crate::history::{Candidacy, Catalogue, Condition, Entry, Notice, Progress};
 use crate::lease::{Answer, IncomingAsk, Steward};
 use crate::raft::{Position, Replica, ReplicaError, Role, Save, SnapshotMeta, VoterId, VoterMessage};
 
@@ -23,7 +23,9 @@ pub struct Consensus<L> {
     catalogue: Arc<Catalogue>,
     /// The committed entries that the catalogue lacks.
     committed: Vec<(u64, Bytes)>,
-    attendance: Attendance,
+    pub(super) attendance: Attendance,
+    /// Whether this node is shutting down; `None` if it takes no part in the replacement of voters.
+    is_leaving: Option<bool>,
     verdict: Verdict,
     steward: Steward<L>,
     /// When the save or read in progress began.
@@ -104,6 +106,7 @@ impl<L> Consensus<L> {
             catalogue,
             committed: Vec::new(),
             attendance: Attendance::default(),
+            is_leaving: None,
             verdict: Verdict::default(),
             steward: Steward::default(),
             disk_busy_since: None,
@@ -120,6 +123,7 @@ impl<L> Consensus<L> {
             && let Ok(message) = VoterMessage::decode(message)
         {
             self.attendance.record_contact(voter, now);
+            self.replica.hold_learner(self.successor());
             self.replica.receive(VoterId(voter), message, now);
         }
     }
@@ -187,11 +191,9 @@ impl<L> Consensus<L> {
         if self.committed.first().is_none_or(|(first, _)| *first > index) {
             self.replica.compact(index, usize::MAX);
         }
-        let id = self.replica.id().0;
-        let is_listed = self.catalogue.voters().any(|voter| voter.id == id && voter.is_voter);
         if self.replica.start() >= index {
             Discarding::Done
-        } else if is_listed || self.is_voter() {
+        } else if self.is_listed(self.replica.id()) || self.is_voter() {
             Discarding::NeedsLeader
         } else if self.replica.commands_after(0).first().is_some_and(|(first, _)| *first <= index) {
             Discarding::NeedsNewLog
@@ -234,6 +236,12 @@ impl<L> Consensus<L> {
     /// Forbids or permits this node to lead, until the next verdict.
     pub fn set_gives_way(&mut self, gives_way: bool) {
         self.verdict.gives_way = gives_way;
+    }
+
+    /// Announces with the next timeout whether this node is shutting down.
+    pub(super) fn set_leaving(&mut self, is_leaving: bool, now: Moment) {
+        self.is_leaving = Some(is_leaving);
+        self.next_announcement = now;
     }
 
     /// Returns what has changed in the log since the last save.
@@ -294,6 +302,7 @@ impl<L> Consensus<L> {
                 is_log_behind,
                 ..self.verdict.condition.clone()
             }),
+            candidacy: self.is_leaving.map(|is_leaving| Candidacy { id: self.replica.id().0, is_leaving }),
             ..Progress::of(&self.catalogue)
         }
     }
@@ -310,6 +319,21 @@ impl<L> Consensus<L> {
         !is_removed && self.replica.voters().voters().any(|voter| voter == id)
     }
 
+    /// Returns whether the catalogue lists this voter.
+    pub(super) fn is_listed(&self, voter: VoterId) -> bool {
+        self.catalogue.voter(voter.0).is_some_and(|known| known.is_voter)
+    }
+
+    /// Returns the learner, unless an operator has added it.
+    fn successor(&self) -> Option<VoterId> {
+        self.replica.learner().filter(|learner| !self.is_listed(*learner))
+    }
+
+    /// Returns whether a change of the voters is in progress that needs no operator to end.
+    pub fn is_changing_voters(&self) -> bool {
+        self.successor().is_some() || self.replica.is_deciding_on_voters()
+    }
+
     /// Returns the name of the node with this voter.
     pub(super) fn node_of(&self, voter: VoterId) -> Option<NodeName> {
         self.catalogue.voter(voter.0).map(|known| known.node.clone())
@@ -318,7 +342,12 @@ impl<L> Consensus<L> {
     /// Returns whether `node` may send messages as `voter`. A node that lags behind does not know all voters
     /// yet, and accepts the messages that let it catch up.
     fn is_identity_of(&self, voter: u64, node: &NodeName) -> bool {
-        self.catalogue.voters().all(|known| (known.id == voter) == (known.node == *node) || !known.is_voter)
+        // A node that has returned empty has two numbers, until the new one has replaced the old.
+        self.catalogue.voter(voter).is_some_and(|known| known.node == *node)
+            || self
+                .catalogue
+                .voters()
+                .all(|known| (known.id == voter) == (known.node == *node) || !known.is_voter)
     }
 
     /// Returns why this node must not lead, if that is so.

@@ -179,6 +179,11 @@ impl World {
                 host.replica.execute_actions(0);
             }
             22 => host.replica.set_abstaining(self.random.with(50)),
+            23 => {
+                if let Some(learner) = host.replica.learner().filter(|learner| *learner != other) {
+                    self.counts.changes += usize::from(host.replica.promote(learner, Some(other)).is_ok());
+                }
+            }
             _ => host.replica.tick(now),
         }
     }
