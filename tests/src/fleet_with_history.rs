@@ -45,6 +45,13 @@ impl FleetWithHistory {
         Self::prepare(Fleet::prepare(plan).await).await.with_stage_time(time).start_nodes().await
     }
 
+    /// Like [`Self::start_with_stage_time`], for tests in which only the operator changes the voters.
+    pub async fn start_with_fixed_voters(plan: Plan, stage_time: &str) -> Self {
+        let mut prepared = Self::prepare(Fleet::prepare(plan).await).await.with_stage_time(stage_time);
+        prepared.table += "\nreplace_voters = false";
+        prepared.start_nodes().await
+    }
+
     async fn start_nodes(mut self) -> Self {
         for node in &mut self.fleet.nodes {
             node.configure_also(&self.table);

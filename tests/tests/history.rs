@@ -18,8 +18,11 @@ const ANYWHERE: &str = "[[match]]\nhost = \"beta.test\"\n[residency]\nallow = [\
 
 /// Starts three regions with a history. Requests of acme are served in Germany only.
 async fn start() -> FleetWithHistory {
-    let plan = Plan::new([EU_CENTRAL, US_EAST, AP_SOUTHEAST]);
-    FleetWithHistory::start_with_stage_time(plan.tenant("acme", GERMANY).tenant("beta", ANYWHERE), "3s").await
+    FleetWithHistory::start_with_stage_time(plan(), "3s").await
+}
+
+fn plan() -> Plan {
+    Plan::new([EU_CENTRAL, US_EAST, AP_SOUTHEAST]).tenant("acme", GERMANY).tenant("beta", ANYWHERE)
 }
 
 fn get(host: &'static str) -> Step {
@@ -199,7 +202,7 @@ fn requests_of_a_removed_tenant_are_refused_immediately() {
 #[test]
 fn document_that_a_node_does_not_accept_keeps_its_tenant_on_the_last_good_version() {
     run_timing_test(LIMIT, async {
-        let mut published = start().await;
+        let mut published = FleetWithHistory::start_with_fixed_voters(plan(), "3s").await;
         // Only the leader knows the new root key.
         published.key = published.fleet.scratch("new.key").display().to_string();
         let created = run(["signer", "new", &published.key]).await.succeeded();
@@ -241,7 +244,7 @@ fn change_waits_for_the_election_of_a_leader() {
 #[test]
 fn voter_that_has_lost_its_disk_is_reported() {
     run_test(LIMIT, async {
-        let mut published = start().await;
+        let mut published = FleetWithHistory::start_with_fixed_voters(plan(), "3s").await;
         published.add_voters().await;
         let voter = published.fleet.node_mut("us-east-1");
         voter.kill();

@@ -79,5 +79,6 @@ mod token_budgets;
 mod upgrades;
 mod usage;
 mod validation;
+mod voters;
 mod waf;
 mod webhooks;

@@ -116,6 +116,8 @@ pub(crate) enum HistoryCall {
     Found { documents: Vec<SignedDocument>, reply: oneshot::Sender<Response> },
     /// Continues the history with this node as the only voter, after the others were lost.
     Recover { proof: Box<RecoveryProof>, reply: oneshot::Sender<Response> },
+    /// Asks for a response when the voters can do without this node, which is shutting down.
+    HandOver(oneshot::Sender<()>),
     /// What another node has responded to a request for missing records.
     Fetched(Box<Fetched>),
     /// What `node` reports about the rollout of a change.
@@ -192,6 +194,17 @@ impl HistoryHandle {
     /// Waits until this node has everything that other nodes have announced.
     pub async fn caught_up(&self) {
         self.until(|state| !state.status.is_behind).await;
+    }
+
+    /// Waits until this draining node can stop without costing a majority that another node could save.
+    pub async fn hand_over(&self) {
+        let state = self.state();
+        let is_known = state.progress.candidacy.is_some_and(|own| state.catalogue.voter(own.id).is_some());
+        let (reply, response) = oneshot::channel();
+        if is_known && self.calls.send(HistoryCall::HandOver(reply)).await.is_ok() {
+            // An error means that the history has stopped.
+            let _ = response.await;
+        }
     }
 
     /// Waits until the voters are not `voters`.

@@ -34,6 +34,7 @@ mod requests;
 mod rollouts;
 mod seeds;
 mod start;
+mod succession;
 
 use consensus::{SaveQueue, SharedConsensus};
 use context::Context;
@@ -58,6 +59,7 @@ pub struct DriverParts {
     disk: Arc<DocumentsDisk>,
     has_seeds: bool,
     stage_time: Duration,
+    replaces_voters: bool,
 }
 
 impl DriverParts {
@@ -93,13 +95,22 @@ pub async fn run(
         disk,
         has_seeds,
         stage_time,
+        replaces_voters,
     } = *parts;
     let clock = Arc::clone(&world.clock);
     let catch_up = CatchUp::new(&catalogue, &keys.node, has_seeds, clock.now());
     let consensus = Consensus::new(keys.node.clone(), replica, Arc::clone(&catalogue));
     let consensus = SharedConsensus::new(consensus, saves, Rc::clone(&mesh));
-    let context =
-        Rc::new(Context { world, background, keys, consensus, mesh, calls: channels.sender, stage_time });
+    let context = Rc::new(Context {
+        world,
+        background,
+        keys,
+        consensus,
+        mesh,
+        calls: channels.sender,
+        stage_time,
+        replaces_voters,
+    });
     let documents = Documents::new(Rc::clone(&context), catalogue, in_force, disk, reload);
     let driver = Box::new(Driver::new(Rc::clone(&context), documents, catch_up, channels.state));
     let erasure_orders = file.place.erasure_orders();

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 pub(super) async fn run(
     drain_control: Arc<DrainControl>,
     shared: Arc<NodeState>,
+    history: Option<HistoryHandle>,
     phase: watch::Sender<Phase>,
     ended: watch::Sender<Option<ShutdownReason>>,
 ) {
@@ -33,12 +34,26 @@ pub(super) async fn run(
     match ending {
         ShutdownOutcome::Finished => {
             tokio::join!(shared.leases.return_leases(), shared.quotas.leave());
+            if let Some(history) = history {
+                hand_over(&history, &drain_control).await;
+            }
         }
         ShutdownOutcome::Deadline(_) => shared.quotas.leave().await,
         ShutdownOutcome::Interrupted(_) => {}
     }
     ended.send_replace(Some(shutdown_reason(ending)));
     std::future::pending::<()>().await;
+}
+
+/// Waits for a successor if the majority of the voters needs one. The leader has been at it since the drain began.
+async fn hand_over(history: &HistoryHandle, drain_control: &DrainControl) {
+    tokio::select! {
+        biased;
+        () = history.hand_over() => {}
+        _ = timeout(HAND_OVER_TIME_MAX, drain_control.out_of_time()) => {
+            tracing::warn!("stopping without having handed over the vote; check `graticule voter list`");
+        }
+    }
 }
 
 fn announce(shared: &NodeState, deadline: Moment) {
@@ -157,6 +172,8 @@ fn unreached(snapshot: &Snapshot) -> BTreeSet<String> {
     others.filter(|(at, _)| !is_reached(*at)).map(|(_, region)| region.name.to_string()).collect()
 }
 
+/// Enough for an election and two replacements.
+const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long a starting node keeps clients waiting for the cordons of a peer.
 const CORDONS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a starting node waits for regions, which can be down.

@@ -153,7 +153,8 @@ impl Node {
     ) {
         let drain_control = Arc::clone(&self.drain_control);
         let shared = Arc::clone(&self.shared);
-        let leaving = shutdown::run(drain_control, Arc::clone(&shared), self.phase.clone(), ending);
+        let leaving =
+            shutdown::run(drain_control, Arc::clone(&shared), history.clone(), self.phase.clone(), ending);
         let joining = shutdown::join(shared, history, expects_peers);
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
         let saving = self.usage.clone().map(|usage| usage.run(Arc::clone(&self.shared)));

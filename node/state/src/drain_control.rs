@@ -1,5 +1,6 @@
 //! Controls draining and shutdown of a node on request of operators, signals and other nodes.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ pub struct DrainControl {
     shared: Arc<NodeState>,
     leaving: Mutex<ShutdownMachine>,
     commanded: Notify,
+    was_signalled: AtomicBool,
+    signalled_twice: Notify,
     deadline: Duration,
 }
 
@@ -28,7 +31,15 @@ impl DrainControl {
     pub fn new(world: &World, shared: Arc<NodeState>, settings: ShutdownSettings) -> Self {
         let leaving = Mutex::new(ShutdownMachine::new(settings));
         let clock = Arc::clone(&world.clock);
-        Self { clock, shared, leaving, commanded: Notify::new(), deadline: settings.deadline }
+        Self {
+            clock,
+            shared,
+            leaving,
+            commanded: Notify::new(),
+            was_signalled: AtomicBool::new(false),
+            signalled_twice: Notify::new(),
+            deadline: settings.deadline,
+        }
     }
 
     /// Handles an input. Returns the resulting stage, or an error if the shutdown can no longer be
@@ -36,6 +47,9 @@ impl DrainControl {
     pub fn tell(&self, input: ShutdownInput) -> Result<ShutdownStage, UndrainError> {
         let stage = self.leaving().handle_input(input, self.occupancy(), self.clock.now());
         self.commanded.notify_one();
+        if input == ShutdownInput::Signal && self.was_signalled.swap(true, Ordering::Relaxed) {
+            self.signalled_twice.notify_one();
+        }
         stage
     }
 
@@ -64,6 +78,16 @@ impl DrainControl {
                 () = self.commanded.notified() => {}
                 () = self.sleep_until(timeout) => self.leaving().handle_timeout(self.occupancy(), self.clock.now()),
             }
+        }
+    }
+
+    /// Waits for the deadline of the drain or a second signal, which also end what follows the last step.
+    pub async fn out_of_time(&self) {
+        let deadline = self.shared.drain_deadline.load_full().map(|deadline| *deadline);
+        tokio::select! {
+            biased;
+            () = self.signalled_twice.notified() => {}
+            () = self.sleep_until(deadline) => {}
         }
     }
 

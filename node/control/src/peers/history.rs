@@ -1,6 +1,7 @@
 //! Exchanges messages about the history of documents with other nodes.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,7 +9,9 @@ use graticule_gossip_core::{Member, NodeName, RegionName};
 use graticule_node_base::BodyError;
 use graticule_node_consensus::history::{Entry, Notice, Request, Response, TextQuery};
 use graticule_node_consensus::raft::MESSAGE_BYTES_MAX;
+use graticule_node_consensus::replication::{MemberStatus, Membership, Reach};
 use graticule_node_mesh::framing::StreamKind;
+use graticule_node_mesh::mesh::Condition;
 use graticule_node_policy::document::DocumentFormat;
 use graticule_node_runtime::task;
 use quinn::{Connection, RecvStream, SendStream};
@@ -75,6 +78,34 @@ impl Mesh {
         reachable
             .map(|member| (member.announcement.node.clone(), member.announcement.region.clone()))
             .collect()
+    }
+
+    /// Returns all members and regions, for the replacement of voters.
+    pub(crate) fn membership(&self) -> Membership {
+        let snapshot = self.shared.snapshot();
+        let peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
+        let suspects: BTreeSet<_> =
+            peers.filter(|peer| peer.condition == Condition::Suspect).map(|peer| &peer.node).collect();
+        let view = self.view.borrow();
+        let members = view.members.iter().map(|(node, Member { announcement, .. })| {
+            let reach = if *node != snapshot.here.node && self.links.to(node).is_none() {
+                Reach::Unreachable
+            } else if suspects.contains(node) {
+                Reach::Suspect
+            } else {
+                Reach::Connected
+            };
+            (
+                node.clone(),
+                MemberStatus {
+                    region: announcement.region.clone(),
+                    reach,
+                    has_drained: announcement.draining,
+                },
+            )
+        });
+        let regions = snapshot.policy.fleet.regions.iter().map(|region| region.name.clone());
+        Membership { members: members.collect(), regions: regions.collect() }
     }
 
     /// Returns the nodes that there are tunnels to, even if they are leaving.

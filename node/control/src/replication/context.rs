@@ -29,6 +29,8 @@ pub(super) struct Context {
     pub(super) calls: mpsc::WeakSender<HistoryCall>,
     /// The setting `history.stage_time`.
     pub(super) stage_time: Duration,
+    /// The setting `history.replace_voters`.
+    pub(super) replaces_voters: bool,
 }
 
 impl Context {

@@ -17,6 +17,7 @@ use super::founding::{self, NewLog};
 use super::publisher::Publisher;
 use super::requests::Requests;
 use super::rollouts::{REPORT_INTERVAL, RolloutConductor};
+use super::succession::VoterReplacer;
 use crate::history::{Fetched, HistoryCall, HistoryState};
 
 /// Calls its parts one at a time, so that the catalogue does not change while one of them waits for a computation.
@@ -25,6 +26,7 @@ pub(super) struct Driver {
     requests: Requests,
     fetcher: Fetcher,
     rollouts: RolloutConductor,
+    replacer: VoterReplacer,
     documents: Documents,
     publisher: Publisher,
 }
@@ -40,6 +42,7 @@ impl Driver {
             requests: Requests::new(Rc::clone(&context)),
             fetcher: Fetcher::new(Rc::clone(&context), catch_up),
             rollouts: RolloutConductor::new(Rc::clone(&context)),
+            replacer: VoterReplacer::new(Rc::clone(&context)),
             documents,
             publisher: Publisher::new(Rc::clone(&context), state),
             context,
@@ -56,12 +59,15 @@ impl Driver {
             self.fetcher.review(self.documents.catalogue(), now);
             self.publisher.publish_if_changed(&self.documents, self.fetcher.catch_up(), now);
             self.requests.handle_timeout(&self.publisher.state().status, now);
+            self.replacer.handle_timeout(self.fetcher.catch_up(), now);
             if now.since(reported_at) >= REPORT_INTERVAL {
                 reported_at = now;
                 self.rollouts.conduct(&self.documents, self.fetcher.catch_up()).await;
             }
             self.documents.drop_unused().await;
-            let is_waiting = self.requests.is_waiting() || !self.fetcher.catch_up().has_started();
+            let is_waiting = self.requests.is_waiting()
+                || self.replacer.is_waiting()
+                || !self.fetcher.catch_up().has_started();
             let call = tokio::select! {
                 biased;
                 call = calls.recv() => call,
@@ -93,6 +99,7 @@ impl Driver {
                     founding::recover(&self.context, &self.documents, catch_up, &state.status, *proof).await;
                 let _ = reply.send(self.begin_log(log).await);
             }
+            HistoryCall::HandOver(reply) => self.replacer.hand_over(reply),
             HistoryCall::Fetched(fetched) => self.install(*fetched).await,
             HistoryCall::Reported { change, node, report } => {
                 self.rollouts.handle_report(change, node, report);

@@ -13,7 +13,9 @@ use graticule_node_consensus::history::{
     summary,
 };
 use graticule_node_consensus::raft::{Replica, ReplicaError};
-use graticule_node_consensus::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
+use graticule_node_consensus::replication::{
+    Awaited, CatchUp, Consensus, PendingRequests, PendingVoterChange,
+};
 use graticule_node_policy::document::DocumentFormat;
 use graticule_node_runtime::task;
 use graticule_node_shared::Moment;
@@ -117,6 +119,9 @@ impl Requests {
             }
             // Other nodes may be about to show that this one was restored from a backup.
             Request::Submit(_) | Request::Confirm | Request::SetVoter { .. } if !catch_up.has_started() => {
+                Response::ask_again()
+            }
+            Request::SetVoter { .. } if self.context.consensus.read(Consensus::is_changing_voters) => {
                 Response::ask_again()
             }
             Request::Submit(entry) => return self.submit(entry, reply, catalogue).await,

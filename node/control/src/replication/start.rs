@@ -109,6 +109,7 @@ impl DriverParts {
             disk,
             has_seeds: !config.mesh.seeds.is_empty(),
             stage_time: history.stage_time,
+            replaces_voters: history.replace_voters,
         })
     }
 

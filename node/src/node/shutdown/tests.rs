@@ -80,7 +80,7 @@ async fn idle_node_is_unready_at_once_and_leaves_after_the_delay() {
         Arc::new(DrainControl::new(&Arc::<MemoryNet>::default().world(), Arc::clone(&shared), settings));
     let (phase, phases) = watch::channel(Phase::Serving);
     let (ending, ended) = watch::channel(None);
-    let mut running = pin!(run(Arc::clone(&control), Arc::clone(&shared), phase, ending));
+    let mut running = pin!(run(Arc::clone(&control), Arc::clone(&shared), None, phase, ending));
     control.tell(ShutdownInput::Drain).unwrap();
     timeout(Duration::from_millis(4_999), &mut running).await.unwrap_err();
     assert_eq!((shared.is_ready(), shared.drain.admits(), *phases.borrow()), (false, true, Phase::Serving));
