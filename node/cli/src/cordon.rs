@@ -130,14 +130,14 @@ async fn forecast(caller: Caller<'_>, query: &DrainQuery) -> Result<Forecast, Fa
     let nodes = call_as(caller, &client::nodes()).await?;
     let absent = nodes.iter().filter(|node| node.alive && (node.cordoned || is_selected(node)));
     let names: Vec<_> = absent.map(|node| node.name.as_str()).collect();
-    call_as(caller, &client::forecast(&ForecastQuery { nodes: Some(names.join(",")), regions: None })).await
+    let query = ForecastQuery { nodes: Some(names.join(",")), regions: None };
+    // A cordoned node still votes.
+    Ok(Forecast { endangered_majority: None, ..call_as(caller, &client::forecast(&query)).await? })
 }
 
 /// Describes a forecast for a cordon, which still serves the tenants that a drain would refuse.
 fn consequences(mut forecast: Forecast) -> String {
     let mut lines = Vec::new();
-    // A cordoned node still votes.
-    forecast.endangered_majority = None;
     if forecast.refused_count > 0 {
         let tenants = forecast.refused_tenants();
         lines.push(format!(
