@@ -31,3 +31,4 @@ mod sharing;
 mod spill;
 mod tenant_isolation;
 mod three_nodes;
+mod voters;

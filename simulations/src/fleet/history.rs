@@ -13,6 +13,7 @@ use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{self, DocumentPath, RecoveryOrder, Signature};
 use graticule_node_policy::document::with_version;
 use graticule_node_reader::source::Source;
+use graticule_node_runtime::world::Disk as _;
 use http::{Request, header};
 use http_body_util::Full;
 use serde::de::DeserializeOwned;
@@ -43,6 +44,17 @@ impl Fleet {
             machine.host().disk().remove(format!("{HOME}/{path}"));
         }
         Ok(())
+    }
+
+    /// Turns the replacement of voters off. The nodes must not have started yet.
+    pub(crate) fn keep_voters(&self) {
+        let path = format!("{HOME}/node.toml");
+        for disk in self.machines().map(|machine| machine.host().disk()) {
+            let text = disk.read(path.as_ref(), usize::MAX).unwrap_or_default();
+            let text =
+                String::from_utf8_lossy(&text).replace("[history]\n", "[history]\nreplace_voters = false\n");
+            disk.put(path.clone(), text);
+        }
     }
 
     /// Adds the other voters of a history. All nodes must be connected.

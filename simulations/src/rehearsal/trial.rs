@@ -139,6 +139,10 @@ impl Stage {
                 let latency = self.setting.sites[self.region_of(from)].round_trips[self.region_of(to)] / 2;
                 simulation.change_link(from.host(), to.host(), |link| link.latency = latency);
             }
+            // The real fleet has not replaced them, and their stand-ins are in a region where this one would.
+            if self.setting.dead_voters > 0 {
+                fleet.keep_voters();
+            }
         })
         .await?;
         fleet.wait_until_connected(START_TIME_MAX).await?;
