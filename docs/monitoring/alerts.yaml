@@ -579,7 +579,7 @@ groups:
           nodes: >-
             {{ range query `graticule:problems{kind="voter-silent"}`
             | sortByLabel "node" }}{{ .Labels.node }} ({{ .Labels.region }}) {{ end }}
-          action: graticule voter list names it. If it runs but has lost its disk, remove it and add it again.
+          action: graticule voter list names it. Start it, or a node in its region that can replace it.
           runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#voter-silent
       - alert: GraticuleHistoryLags
         # What the others had a minute ago, so that nodes may be scraped at different times.

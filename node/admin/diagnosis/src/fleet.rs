@@ -155,7 +155,10 @@ fn silent_voters(reports: &Reports) -> impl Iterator<Item = Finding> {
 fn absent_voters(reports: &Reports) -> Option<Finding> {
     let is_absent = |voter: &&String| reports.nodes.iter().all(|node| node.name.as_str() != voter.as_str());
     let nodes: Vec<_> = reports.history.as_ref()?.silent_voters.iter().filter(is_absent).cloned().collect();
-    let action = format!("Run `graticule voter remove {}`, and add another voter.", nodes.first()?);
+    let action = format!(
+        "Start a successor in its region, or run `graticule voter remove {}` and add another voter.",
+        nodes.first()?
+    );
     let summary = "the history has voters that are no members".to_owned();
     let cause = format!("no answer from {}, so it takes fewer failures to lose the majority", listed(&nodes));
     let finding = Kind::HistoryImpaired.finding(Severity::Warning, "voters", summary, cause);

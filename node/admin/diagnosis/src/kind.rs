@@ -120,7 +120,7 @@ kinds! {
     HistoryImpaired: "history-impaired", "documents-cannot-be-changed",
         "Run `graticule voter list`, and read the logs of these nodes.";
     VoterSilent: "voter-silent", "voter-silent",
-        "Start the voter, or run `graticule voter remove` and add another one.";
+        "Start the voter, or a successor in its region; or run `graticule voter remove` and add another one.";
     RolloutHalted: "rollout-halted", "rollout-halted",
         "Correct the change or roll it back.";
     RestrictionFailing: "restriction-failing", "rollout-halted",

@@ -55,7 +55,9 @@ pub(crate) fn voter_warning(history: &History) -> Option<String> {
         ));
     }
     (!silent.is_empty()).then(|| {
-        format!("voters do not respond: {silent}; if one has lost its disk, remove it and add it again")
+        format!(
+            "voters do not respond: {silent}; start them, or nodes in their regions that can replace them"
+        )
     })
 }
 
