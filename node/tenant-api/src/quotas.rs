@@ -9,6 +9,7 @@ use graticule_node_api::{Problem, QuotaCost, QuotaUsage, UnconfirmedNode};
 use graticule_node_base::cost::Cost;
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::quota::Call;
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::history_position;
 use graticule_node_control::problems::{problem, tenant_index};
 use graticule_node_policy::policy::{Budget, BudgetLimit, BudgetUnit, Tenant};
@@ -127,9 +128,11 @@ async fn inquire(
         let keys = part.iter().map(|(.., tally)| CountKey::of(tally, now_s)).collect();
         let used = state.shared.quotas.inquire(call(keys)).await;
         let used = used.map_err(|detail| problem(503, "quotas-unavailable", "Quotas unavailable", detail))?;
+        let known = state.history.as_ref().map(HistoryHandle::state);
         for (at, (budget, unit, tally)) in part.iter().enumerate() {
             let window = tally.window(now_s);
-            let limit = tally.limit_at(now_s);
+            let written = tally.limit_at(now_s);
+            let limit = known.as_ref().map_or(written, |known| known.catalogue.limit_of(tally, now_s));
             let amount = used.amounts.get(at).copied().unwrap_or_default();
             let remaining = limit.saturating_sub(amount);
             let cost = (*unit == BudgetUnit::Cost).then(|| QuotaCost {
@@ -142,7 +145,7 @@ async fn inquire(
                 budget: budget.to_string(),
                 consumer: tally.name.consumer().map(str::to_owned),
                 limit,
-                top_ups: limit.saturating_sub(tally.limit),
+                top_ups: written.saturating_sub(tally.limit),
                 period: tally.period.to_string(),
                 used: amount,
                 remaining,

@@ -34,6 +34,10 @@ pub struct Count {
     /// Under limits up to this one, so little is left that nodes have no slack.
     #[n(3)]
     pub(crate) tight_limit: u64,
+    /// Up to this total, sizes of the quota and resets have covered the spending, so no top-up pays for it. Earlier
+    /// releases lack it.
+    #[n(4)]
+    covered: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -79,12 +83,26 @@ impl CountKey {
 
 impl Count {
     pub(crate) fn new(key: CountKey) -> Self {
-        Self { key, parts: Vec::new(), forgiven: 0, tight_limit: 0 }
+        Self { key, parts: Vec::new(), forgiven: 0, tight_limit: 0, covered: None }
     }
 
     /// Returns what counts against the limit.
     pub fn used(&self) -> u64 {
         self.total().saturating_sub(self.forgiven)
+    }
+
+    /// Returns how much of what is used was within the size that the quota had then.
+    pub fn included(&self) -> u64 {
+        self.covered.unwrap_or(0).min(self.total()).saturating_sub(self.forgiven)
+    }
+
+    /// Records that `new` was just spent under a quota of this size, without top-ups. Returns whether the count has changed.
+    pub(crate) fn cover(&mut self, size: u64, new: u64) -> bool {
+        let before = self.covered;
+        if new > 0 || before.is_none() && !self.parts.is_empty() {
+            self.covered = before.max(Some(self.total().min(self.forgiven.saturating_add(size))));
+        }
+        self.covered != before
     }
 
     /// Returns a number that grows with each reset.
@@ -147,6 +165,7 @@ impl Count {
         }
         self.forgiven = self.forgiven.max(other.forgiven);
         self.tight_limit = self.tight_limit.max(other.tight_limit);
+        self.covered = self.covered.max(other.covered);
     }
 }
 

@@ -80,7 +80,7 @@ impl QuotaScan {
 
     fn add_present(&mut self, counted: Counted<'_>, catalogue: Option<&Catalogue>) {
         let count = self.add_logged(counted, catalogue);
-        let limit = counted.limit();
+        let limit = counted.limit(catalogue);
         let used = count.map_or(0, Count::used);
         let logged = reached(used, limit);
         let own = counted
@@ -104,7 +104,7 @@ impl QuotaScan {
         catalogue: Option<&'c Catalogue>,
     ) -> Option<&'c Count> {
         let count = catalogue?.count(&CountKey::of(counted.tally, counted.time_s))?;
-        if reached(count.used(), counted.limit()) > 0 {
+        if reached(count.used(), counted.limit(catalogue)) > 0 {
             self.facts.extend(counted.gauge(catalogue).facts(count.used(), false));
         }
         Some(count)
@@ -159,8 +159,11 @@ pub(super) async fn resolve(webhooks: &Webhooks, doubts: Vec<Gauge>) -> Vec<Fact
 }
 
 impl Counted<'_> {
-    fn limit(self) -> u64 {
-        self.tally.limit_at(self.time_s)
+    fn limit(self, catalogue: Option<&Catalogue>) -> u64 {
+        match catalogue {
+            Some(catalogue) => catalogue.limit_of(self.tally, self.time_s),
+            None => self.tally.limit_at(self.time_s),
+        }
     }
 
     fn end_s(self) -> u64 {
@@ -185,7 +188,7 @@ impl Counted<'_> {
                 consumer,
                 unit: self.budget.unit.label().to_owned(),
                 percent: 0,
-                limit: self.limit(),
+                limit: self.limit(catalogue),
                 used: 0,
                 resets: (end_s < self.time_s + PERIOD_S_MAX).then(|| rfc_3339(end_s)),
             },

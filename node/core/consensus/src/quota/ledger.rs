@@ -119,6 +119,7 @@ impl Ledger {
         let tight_limit = counter.count.tight_limit;
         let new = counter.record(node, session, listing);
         let (refunds, is_reopened) = counter.record_refunds(node, listing, &mut self.sessions);
+        let covers_more = listing.size.is_some_and(|size| counter.count.cover(size, new));
         let new = new.saturating_add(refunds);
         counter.count.tight_limit = tight_limit.max(listing.tight_limit);
         if let Some(session) = self.sessions.get_mut(node) {
@@ -128,7 +129,7 @@ impl Ledger {
         let is_idle = new == 0 && demand.is_none_or(|demand| demand.wanted == 0);
         let grant = counter.grant(node, demand, is_idle, &mut self.sessions);
         let is_tighter = counter.count.tight_limit > tight_limit;
-        if new > 0 || is_tighter {
+        if new > 0 || is_tighter || covers_more {
             let unlogged = self.backlog.add(counter, new);
             if is_tighter || is_reopened || unlogged > listing.demand.map_or(0, |demand| slack(demand.limit))
             {

@@ -65,6 +65,9 @@ pub(super) struct Listing {
     /// How much of `spent` it has given back. Earlier releases lack it.
     #[n(5)]
     pub(super) refunded: Option<u64>,
+    /// The size of the quota, without top-ups, under which the node has spent last. Earlier releases lack it.
+    #[n(6)]
+    pub(super) size: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
@@ -128,6 +131,9 @@ pub(super) struct Grant {
     /// The refunds of the node that `used` allows for. A leader of an earlier release ignores them.
     #[n(4)]
     pub(super) refunded: Option<u64>,
+    /// How much of `used` no top-up pays for. Earlier releases lack it.
+    #[n(5)]
+    pub(super) included: Option<u64>,
 }
 
 /// Tells a node to give up an allowance, and to list the account.
@@ -192,6 +198,7 @@ mod tests {
             tight_limit: MAX,
             demand,
             refunded: Some(MAX),
+            size: Some(MAX),
         };
         let call = Call::Report(Report {
             number: ReportNumber { generation: MAX, sequence: MAX },
@@ -202,7 +209,14 @@ mod tests {
         });
         let answer = Answer::Grants(Grants {
             grants: vec![
-                Grant { spent: MAX, ceiling: MAX, used: MAX, tight_limit: MAX, refunded: Some(MAX) };
+                Grant {
+                    spent: MAX,
+                    ceiling: MAX,
+                    used: MAX,
+                    tight_limit: MAX,
+                    refunded: Some(MAX),
+                    included: Some(MAX)
+                };
                 Call::KEYS_MAX
             ],
             recalls: vec![Recall { key: longest_key(), tight_limit: MAX }; Call::KEYS_MAX],

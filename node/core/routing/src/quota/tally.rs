@@ -132,6 +132,14 @@ impl Tally {
         self.limit.saturating_add(found.map_or(0, |at| self.top_ups[at].1)).min(BudgetLimit::COST_MAX.0)
     }
 
+    /// Like [`limit_until`](Self::limit_until), for a count of which earlier sizes of the quota have `included` this much.
+    /// Top-ups come on top of that, so that a larger size, such as a trial's, does not use them up afterwards.
+    pub fn limit_with(&self, included: u64, end_s: u64) -> u64 {
+        let limit = self.limit_until(end_s);
+        let carried = if limit > self.limit { included.saturating_sub(self.limit) } else { 0 };
+        limit.saturating_add(carried).min(BudgetLimit::COST_MAX.0)
+    }
+
     /// Returns whether [`take`](Self::take) would succeed.
     pub fn check(&self, amount: u64, now_s: u64) -> Result<(), Shortage> {
         if now_s >= self.until_s() {

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_routing::quota::Tally;
+
 use super::Catalogue;
 use super::record::{Record, RecordKey};
 use crate::count::{Checkpoint, Count, CountKey};
@@ -14,6 +16,15 @@ impl Catalogue {
     pub fn count(&self, key: &CountKey) -> Option<&Count> {
         let counts = self.shard(shard_of(key));
         counts.get(counts.binary_search_by(|count| count.key.cmp(key)).ok()?)
+    }
+
+    /// Returns the limit for the count of a tally at a time, as of the last checkpoint.
+    pub fn limit_of(&self, tally: &Tally, time_s: u64) -> u64 {
+        if tally.top_ups.is_empty() {
+            return tally.limit;
+        }
+        let included = self.count(&CountKey::of(tally, time_s)).map_or(0, Count::included);
+        tally.limit_with(included, tally.window(time_s).end_s)
     }
 
     /// Returns whether counts have changed since [`Catalogue::take_unsaved`], and nothing else has.

@@ -21,6 +21,10 @@ pub(super) struct Account {
     /// spent at the last reset, and 0.
     anchor: u64,
     used: u64,
+    /// How much of `used` no top-up pays for.
+    included: u64,
+    /// The size of the quota in the former tally, and what was spent when that was released.
+    former: Option<(u64, u64)>,
     tight_limit: u64,
     /// How much of what it has spent the node has given back, and how much of that `used` allows for.
     refunded: u64,
@@ -43,11 +47,13 @@ pub(super) struct Figures {
     used: u64,
     #[n(3)]
     tight_limit: u64,
-    /// Earlier releases lack these two.
+    /// Earlier releases lack these three.
     #[n(4)]
     refunded: Option<u64>,
     #[n(5)]
     settled: Option<u64>,
+    #[n(6)]
+    included: Option<u64>,
 }
 
 /// Where allowances come from.
@@ -71,7 +77,7 @@ pub(super) enum Supply {
 
 impl Account {
     pub(super) fn new(
-        Figures { spent, anchor, used, tight_limit, refunded, settled }: Figures,
+        Figures { spent, anchor, used, tight_limit, refunded, settled, included }: Figures,
         now: Moment,
     ) -> Self {
         Self {
@@ -79,6 +85,8 @@ impl Account {
             ceiling: spent,
             anchor,
             used,
+            included: included.unwrap_or(0),
+            former: None,
             tight_limit,
             refunded: refunded.unwrap_or(0),
             settled: settled.unwrap_or(0),
@@ -89,9 +97,10 @@ impl Account {
     }
 
     pub(super) fn figures(&self) -> Figures {
-        let [refunded, settled] = [self.refunded, self.settled].map(|amount| (amount > 0).then_some(amount));
+        let [refunded, settled, included] =
+            [self.refunded, self.settled, self.included].map(|amount| (amount > 0).then_some(amount));
         let Self { anchor, used, tight_limit, .. } = *self;
-        Figures { spent: self.spent(), anchor, used, tight_limit, refunded, settled }
+        Figures { spent: self.spent(), anchor, used, tight_limit, refunded, settled, included }
     }
 
     pub(super) fn spent(&self) -> u64 {
@@ -141,6 +150,7 @@ impl Account {
             self.anchor = logged;
             self.settled = settled;
             self.used = count.used();
+            self.included = count.included();
         }
     }
 
@@ -163,7 +173,14 @@ impl Account {
     pub(super) fn release(&mut self) -> Option<Arc<Tally>> {
         self.tally.as_ref()?.suspend();
         self.set_ceiling(0);
+        self.former = self.size().map(|size| (size, self.spent()));
         self.tally.take()
+    }
+
+    /// Returns the size of the quota. A larger former one counts until the leader knows what was spent under it.
+    fn size(&self) -> Option<u64> {
+        let former = self.former.and_then(|(size, spent)| (spent > self.anchor).then_some(size));
+        former.max(self.tally.as_ref().map(|tally| tally.limit))
     }
 
     /// Moves the debt of a tally into this account, where it counts as spent.
@@ -177,7 +194,7 @@ impl Account {
     pub(super) fn supply(&mut self, key: &CountKey, supply: Supply) -> bool {
         let Some(tally) = self.tally.clone() else { return false };
         let until_s = tally.schedule().end_s(key.window());
-        let limit = tally.limit_until(until_s);
+        let limit = tally.limit_with(self.included, until_s);
         self.limit = limit;
         let left = limit.saturating_sub(self.used);
         // What the node has given back since then, it may spend again.
@@ -216,6 +233,7 @@ impl Account {
             tight_limit: self.tight_limit,
             demand: self.tally.as_ref().map(demand),
             refunded: (self.refunded > 0).then_some(self.refunded),
+            size: self.size(),
         }
     }
 
@@ -224,6 +242,7 @@ impl Account {
         self.ceiling = self.ceiling.saturating_add(grant.spent.saturating_sub(self.spent()));
         self.anchor = grant.spent;
         self.used = grant.used;
+        self.included = grant.included.unwrap_or(0);
         // A leader of an earlier release keeps no refunds.
         self.settled = grant.refunded.unwrap_or(0);
         self.refunded = grant.refunded.map_or(0, |settled| self.refunded.max(settled));
@@ -243,6 +262,7 @@ impl Account {
         self.anchor = self.spent();
         self.settled = self.refunded;
         self.used = 0;
+        self.included = 0;
     }
 
     /// Moves the ceiling as close to `target` as what is spent permits.

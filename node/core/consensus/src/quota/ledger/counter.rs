@@ -83,7 +83,15 @@ impl Counter {
         }
         self.holdings.retain(|(id, _)| sessions.values().any(|session| session.id == *id));
         let refunded = Some(self.count.refunded_by(node));
-        Grant { spent, ceiling, used: self.count.used(), tight_limit: self.count.tight_limit, refunded }
+        let included = Some(self.count.included());
+        Grant {
+            spent,
+            ceiling,
+            used: self.count.used(),
+            tight_limit: self.count.tight_limit,
+            refunded,
+            included,
+        }
     }
 
     fn allowance(

@@ -24,6 +24,8 @@ pub(super) struct Fleet {
     random: u64,
     limit: u64,
     period: Period,
+    /// Applies from the next `set_limit` on.
+    pub(super) top_up: u64,
     pub(super) has_history: bool,
     /// How many of a hundred messages are repeated much later.
     pub(super) repeated: u64,
@@ -85,6 +87,7 @@ impl Fleet {
             random: seed,
             limit,
             period,
+            top_up: 0,
             has_history: true,
             repeated: 0,
             listings: 0,
@@ -177,7 +180,9 @@ impl Fleet {
     }
 
     fn tally(&self) -> Arc<Tally> {
-        Arc::new(Tally::new(CountName::new("acme", "all", None), self.limit, self.period))
+        let mut tally = Tally::new(CountName::new("acme", "all", None), self.limit, self.period);
+        tally.top_ups = [(tally.window(self.time / 1_000).end_s, self.top_up)].into();
+        Arc::new(tally)
     }
 
     pub(super) fn request(&mut self, node: usize, amount: u64) {

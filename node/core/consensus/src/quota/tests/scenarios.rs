@@ -166,6 +166,30 @@ fn changed_limit_keeps_the_count_and_a_reset_reaches_all_nodes() {
 }
 
 #[test]
+fn top_up_pays_for_nothing_that_a_larger_size_has_included() {
+    for (trial, used) in [(10, 10), (10, 4), (2_000, 2_000), (100_000, 30)] {
+        let mut fleet = Fleet::new(3, trial, Period::Lifetime, 1);
+        send(&mut fleet, &[0, 1, 2], used as usize);
+        fleet.set_limit(0);
+        for top_ups in [0, 7, 12] {
+            fleet.top_up = top_ups;
+            fleet.set_limit(0);
+            send(&mut fleet, &[0, 1, 2], 30);
+            assert_eq!(fleet.admitted(), used + top_ups, "after {used} of {trial}");
+            fleet.run(11_000);
+            (0..3).for_each(|node| fleet.crash(node));
+            fleet.run(100);
+            (0..3).for_each(|node| fleet.start(node));
+            fleet.run(3_000);
+        }
+        fleet.reset();
+        fleet.run(1_000);
+        send(&mut fleet, &[0, 1, 2], 30);
+        assert_eq!(fleet.admitted(), used + 24, "a reset gives back the top-ups, but not the trial");
+    }
+}
+
+#[test]
 fn shares_without_a_history_add_up_to_the_quota_and_outlast_a_restart() {
     let mut fleet = monthly(10);
     fleet.has_history = false;
