@@ -50,6 +50,8 @@ pub(super) struct Proposal<'p> {
     pub(super) first_text: Option<KeptText>,
     /// Whether all live nodes know amendments, and accept changes of limits without stages.
     pub(super) may_amend: bool,
+    /// Whether all live nodes can read `bought_for` in top-ups.
+    pub(super) may_bind: bool,
     /// The seconds since 1970.
     pub(super) wall_s: u64,
 }
@@ -181,7 +183,7 @@ impl Proposal<'_> {
         let is_posted =
             matches!(self.edit.action, Action::Create(_)) && self.call.precondition.if_match.is_some();
         self.check_access(tenant, &latest, if is_posted { old.is_some() } else { existed })?;
-        let new = self.edited(tenant, &latest, old.as_ref(), existed)?;
+        let (new, warnings) = self.edited(tenant, &latest, old.as_ref(), existed)?;
         let result = new.as_ref().and_then(|new| self.edit.target.find(new));
         let uploaded = self.uploaded_file(tenant, old.as_ref(), new.as_ref())?;
         let is_same = new == old && uploaded.is_none();
@@ -191,15 +193,8 @@ impl Proposal<'_> {
         let life = self.life(tenant, &latest);
         let is_adoption = old.is_some() && !latest.is_managed();
         let amendment = Amendment::of(catalogue, tenant, self.edit, old.as_ref(), new.as_ref());
-        let mut draft = Draft {
-            latest,
-            life,
-            existed,
-            result,
-            change: None,
-            warnings: Vec::new(),
-            kind: DraftKind::Whole,
-        };
+        let mut draft =
+            Draft { latest, life, existed, result, change: None, warnings, kind: DraftKind::Whole };
         // Another owner only learns that the document is the same, also if a halt has left other versions in force.
         if old.as_ref().is_some_and(|old| !owners::shows(&self.call.caller, old)) {
             return Ok(draft);
@@ -227,7 +222,7 @@ impl Proposal<'_> {
         let file = uploaded.as_ref().map(|uploaded| &uploaded.document);
         let validated =
             new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, file, new));
-        draft.warnings = validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?;
+        draft.warnings.extend(validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?);
         draft.warnings.extend(self.check_upload(old.as_ref(), draft.result.as_ref())?);
         self.check_signer(&revision)?;
         let both = old.as_ref().zip(new.as_ref());
@@ -271,19 +266,24 @@ impl Proposal<'_> {
     }
 
     /// Returns the document after the call, with what the node adds: the owner, dates, proofs and earlier revocations.
+    /// Also returns warnings about its top-ups.
     fn edited(
         &self,
         tenant: &TenantId,
         latest: &Latest,
         old: Option<&Object>,
         existed: bool,
-    ) -> Result<Option<Object>, Refusal> {
+    ) -> Result<(Option<Object>, Vec<FieldError>), Refusal> {
         let catalogue = &*self.history.catalogue;
         let new = self.edit.apply(tenant.as_str(), old);
         let mut new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
         owners::check_change(&self.call.caller, tenant, old, &mut new)?;
+        let mut warnings = Vec::new();
         if let Some((old, new)) = old.zip(new.as_mut()) {
             values::date(catalogue, tenant, old, new, self.call.now_s);
+            if self.may_bind {
+                warnings = values::bind(catalogue, tenant, old, new);
+            }
         }
         if let Some(new) = &mut new {
             let zone = self.policy.fleet.dns.as_ref();
@@ -293,7 +293,7 @@ impl Proposal<'_> {
             let revoked = catalogue.revoked_keys(&DocumentPath::tenant(tenant));
             revocations::settle(self.edit, old, new, revoked, self.wall_s)?;
         }
-        Ok(new)
+        Ok((new, warnings))
     }
 
     /// Returns the life that the next text names. That of the first tenant with an id names none, so that nodes of

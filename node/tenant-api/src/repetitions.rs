@@ -115,8 +115,10 @@ pub(super) fn mark_as_replayed(response: &mut Response) {
 
 /// Returns whether all live nodes know amendments and memos.
 pub(super) fn all_nodes_amend(state: &TenantApiState) -> bool {
+    all_nodes_read(state, DocumentFormat::AMENDMENTS)
+}
+
+pub(super) fn all_nodes_read(state: &TenantApiState, format: DocumentFormat) -> bool {
     let view = state.peers.view.borrow();
-    view.live().all(|node| {
-        DocumentFormat::of_node(node.document_format, &node.software) >= DocumentFormat::AMENDMENTS
-    })
+    view.live().all(|node| DocumentFormat::of_node(node.document_format, &node.software) >= format)
 }

@@ -1,12 +1,13 @@
-//! Adds the time to top-ups and to changes of the billing day.
+//! Adds the time to top-ups and to changes of the billing day, and keeps top-ups with their counts.
 
 use std::cell::LazyCell;
 
 use graticule_node_api::tenants::FieldError;
 use graticule_node_base::calendar::Period;
-use graticule_node_consensus::history::Catalogue;
-use graticule_node_editing::{Object, date_billing_day, date_top_ups};
+use graticule_node_consensus::history::{Catalogue, DocumentPath};
+use graticule_node_editing::{Object, TOP_UPS, bind_top_ups, date_billing_day, date_top_ups, to_toml};
 use graticule_node_policy::policy::{Budget, TenantId};
+use graticule_node_reader::source::Source;
 
 use crate::refusal::Refusal;
 use crate::resources::Latest;
@@ -22,6 +23,31 @@ pub(super) fn date(catalogue: &Catalogue, tenant: &TenantId, old: &Object, new: 
         let schedule = quotas().find(|quota| *quota.name == *name).and_then(Budget::schedule);
         schedule.is_some_and(|schedule| schedule.period != Period::Lifetime)
     });
+}
+
+/// Keeps the top-ups of `new` from counting again in a quota with another period or unit, and returns warnings about that.
+pub(super) fn bind(
+    catalogue: &Catalogue,
+    tenant: &TenantId,
+    old: &Object,
+    new: &mut Object,
+) -> Vec<FieldError> {
+    if !new.contains_key(TOP_UPS) || ["plan", "budgets"].iter().all(|key| old.get(*key) == new.get(*key)) {
+        return Vec::new();
+    }
+    let plans = catalogue.plans();
+    let read = |document: &Object| {
+        let source =
+            Source::new(DocumentPath::tenant(tenant).as_str(), to_toml(tenant.as_str(), 1, document));
+        plans.check_tenant(&source, None).0
+    };
+    let Some((before, after)) = read(old).zip(read(new)) else { return Vec::new() };
+    let warning = |detail| FieldError {
+        pointer: String::new(),
+        detail,
+        help: Some("if the customer has not spent them, add a top-up for the rest".to_owned()),
+    };
+    bind_top_ups(new, &before, &after).into_iter().map(warning).collect()
 }
 
 pub(super) fn other_top_up() -> Refusal {

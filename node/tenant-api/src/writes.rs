@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::call::{Call, EXPECTED_NAME, is_name, no_randomness};
 use crate::draft::{Draft, DraftKind, Proposal, conflict};
 use crate::refusal::{IN_PROGRESS, Refusal};
-use crate::repetitions::{Identity, all_nodes_amend, mark_as_replayed};
+use crate::repetitions::{Identity, all_nodes_amend, all_nodes_read, mark_as_replayed};
 use crate::resources::{Shown, failed_change};
 use crate::texts::kept_texts;
 use crate::{TenantApiState, TenantPublisher, domains, owners, requirement, rollouts};
@@ -388,6 +388,7 @@ impl<'w> Write<'w> {
         let edit = Arc::clone(&self.edit);
         let identity = self.identity.clone();
         let may_amend = all_nodes_amend(self.state);
+        let may_bind = all_nodes_read(self.state, DocumentFormat::BOUND_TOP_UPS);
         let wall_s = self.state.world.clock.wall_s();
         let first_text = Box::pin(self.first_text(&history, wall_s)).await?;
         let drafting = self.state.background.run(move || {
@@ -400,6 +401,7 @@ impl<'w> Write<'w> {
                 identity: identity.as_ref(),
                 first_text,
                 may_amend,
+                may_bind,
                 wall_s,
             }
             .draft(is_thorough)

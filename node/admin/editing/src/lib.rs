@@ -26,4 +26,4 @@ pub use revocation::{digest_of, keep_expiries, key_digests, remove_keys, restric
 pub use side_effects::{SideEffect, has_something_to_lose, side_effects};
 pub use text::{from_toml, is_managed, to_toml, unmanaged};
 pub use transplant::transplant;
-pub use values::{METADATA, OWNER, date_billing_day, date_top_ups};
+pub use values::{METADATA, OWNER, TOP_UPS, bind_top_ups, date_billing_day, date_top_ups};

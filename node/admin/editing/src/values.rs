@@ -1,15 +1,19 @@
 //! The owner, the values and the top-ups of a tenant: what a call keeps of them, and what nodes record.
 
+use std::collections::BTreeSet;
+
+use graticule_node_policy::document::TenantDocument;
 use serde_json::{Value, json};
 
 use crate::json::{InvalidValue, Object};
 
 pub const OWNER: &str = "owner";
 pub const METADATA: &str = "metadata";
-const TOP_UPS: &str = "top_ups";
+pub const TOP_UPS: &str = "top_ups";
 const VALUES: &str = "values";
 const BILLING_CHANGE: &str = "billing_change";
 const AT: &str = "at_s";
+const BOUGHT_FOR: &str = "bought_for";
 
 /// The keys that a tenant keeps unless the body of a `PUT` has them.
 pub(crate) const KEPT: [&str; 3] = [OWNER, METADATA, VALUES];
@@ -51,10 +55,12 @@ pub(crate) fn top_up<'d>(document: &'d Object, id: &str) -> Option<&'d Object> {
     document.get(TOP_UPS)?.get(id)?.as_object()
 }
 
-/// Gives the body of a top-up the time of the one that it repeats.
+/// Gives the body of a top-up what nodes have recorded in the one that it repeats.
 pub(crate) fn repeated_top_up(mut new: Object, old: Option<&Object>) -> Object {
-    new.remove(AT);
-    new.extend(old.and_then(|old| old.get(AT)).map(|at_s| (AT.to_owned(), at_s.clone())));
+    for key in [AT, BOUGHT_FOR] {
+        new.remove(key);
+        new.extend(old.and_then(|old| old.get(key)).map(|kept| (key.to_owned(), kept.clone())));
+    }
     new
 }
 
@@ -85,8 +91,37 @@ pub fn date_top_ups(document: &mut Object, now_s: u64, renews: impl Fn(&str) -> 
     }
     all.retain(|_, top_up| {
         let is_old = top_up[AT].as_u64().is_some_and(|at_s| now_s.saturating_sub(at_s) > TOP_UP_MEMORY_S);
-        !(is_old && top_up["budget"].as_str().is_some_and(&renews))
+        let expires = match top_up.get(BOUGHT_FOR).and_then(Value::as_str) {
+            Some(measure) => !measure.ends_with("/lifetime"),
+            None => top_up["budget"].as_str().is_some_and(&renews),
+        };
+        !(is_old && expires)
     });
+}
+
+/// Binds the top-ups of `document` to their counts in `before`, if `after` does not continue these. A new count would
+/// otherwise get them a second time. Returns a warning for each such quota.
+pub fn bind_top_ups(
+    document: &mut Object,
+    before: &TenantDocument,
+    after: &TenantDocument,
+) -> BTreeSet<String> {
+    let mut warnings = BTreeSet::new();
+    let Some(Value::Object(all)) = document.get_mut(TOP_UPS) else { return warnings };
+    for top_up in all.values_mut().filter_map(Value::as_object_mut) {
+        let Some(name) = top_up.get("budget").and_then(Value::as_str).map(str::to_owned) else { continue };
+        let [old, new] =
+            [before, after].map(|tenant| tenant.quotas().find(|quota| *quota.name == *name)?.measure());
+        if old != new
+            && let Some(old) = old
+            && *top_up.entry(BOUGHT_FOR).or_insert_with(|| old.as_str().into()) == old
+        {
+            warnings.insert(format!(
+                "the top-ups of `{name}` have no effect until that quota counts {old} again"
+            ));
+        }
+    }
+    warnings
 }
 
 /// Records it if `new` has another billing day than `old`, so that the current period keeps its count. `is_changed` returns
@@ -168,6 +203,14 @@ mod tests {
         date_top_ups(&mut document, TOP_UP_MEMORY_S + 2, |budget| budget == "m");
         let new = json!({"budget": "m", "at_s": TOP_UP_MEMORY_S + 2});
         assert_eq!(document[TOP_UPS], json!({"b": old("credits"), "c": new}));
+    }
+
+    #[test]
+    fn credits_are_not_forgotten_while_their_quota_renews() {
+        let credits = json!({"budget": "m", "at_s": 1, "bought_for": "requests/lifetime"});
+        let mut document = object(&json!({"top_ups": {"a": credits, "b": {"budget": "m"}}}));
+        date_top_ups(&mut document, TOP_UP_MEMORY_S + 2, |_| true);
+        assert_eq!(document[TOP_UPS]["a"], credits);
     }
 
     #[test]

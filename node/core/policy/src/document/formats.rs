@@ -43,6 +43,9 @@ impl DocumentFormat {
     /// The first format whose nodes show files that are not text in the admin API. Earlier ones would export them damaged.
     pub const BINARY_FILES: Self = Self(7);
 
+    /// The format that has added `bought_for` to top-ups.
+    pub const BOUND_TOP_UPS: Self = Self(7);
+
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
         match announced {
@@ -350,8 +353,10 @@ const KEYS: &[FormatRow] = &[
     (
         6,
         "tenant",
-        "owner metadata:free within_plan closed adjustable:free values:free top_ups:free billing_change:free",
+        "owner metadata:free within_plan closed adjustable:free values:free top_ups:top_ups billing_change:free",
     ),
+    (6, "top_ups", "*:top_up"),
+    (6, "top_up", "budget amount at_s consumer"),
     (6, "residency", "binding"),
     (6, "tenant", "domains proofs:proofs prove_domains"),
     (6, "proofs", "*:proof"),
@@ -366,6 +371,7 @@ const KEYS: &[FormatRow] = &[
     ),
     (6, "portal_admins", "claims:free"),
     (7, "tenant", "spill"),
+    (7, "top_up", "bought_for"),
 ];
 
 #[cfg(test)]

@@ -158,6 +158,11 @@ impl Budget {
         Some(Schedule { period, changed: self.changed_window() })
     }
 
+    /// Returns the unit and the period of a quota, such as `requests/month`. With another one, its count begins again.
+    pub fn measure(&self) -> Option<String> {
+        Some(format!("{}/{}", self.unit.label(), self.schedule()?.period.name()))
+    }
+
     /// Returns the top-ups of all windows, ordered by time.
     pub fn top_ups(&self) -> &[TopUp] {
         self.terms.as_ref().map_or(&[], |terms| &terms.top_ups)

@@ -205,11 +205,7 @@ impl Reader<'_> {
                 Ok(()) => (top_up.entry.location, None),
                 Err(Located { value, location }) => (location, Some(value)),
             };
-            self.found.push(OwnValue {
-                digest: digest(Canonical::of("top-up"), top_up.entry),
-                location,
-                excess,
-            });
+            self.found.push(OwnValue { digest: top_up.digest(), location, excess });
         }
     }
 
@@ -238,6 +234,8 @@ struct WrittenTopUp<'d> {
     amount: Located<Amount>,
     consumer: Option<Located<ConsumerName>>,
     at_s: u64,
+    /// The [measure](Budget::measure) of the only count that it raises.
+    bought_for: Option<Located<String>>,
 }
 
 impl<'d> WrittenTopUp<'d> {
@@ -249,14 +247,26 @@ impl<'d> WrittenTopUp<'d> {
         let budget = table.required("budget", text);
         let amount = table.required("amount", Amount::read);
         let consumer = table.optional("consumer", parsed);
+        let bought_for = table.optional("bought_for", text);
         let at_s = table.required("at_s", seconds)?.value;
-        Some(Self { entry, budget: budget?, amount: amount?, consumer, at_s })
+        Some(Self { entry, budget: budget?, amount: amount?, consumer, at_s, bought_for })
+    }
+
+    /// Leaves out `bought_for`, because adding that makes no new purchase.
+    fn digest(&self) -> Digest {
+        let values = ["budget", "amount", "consumer", "at_s"].map(|key| self.entry.node.get(key));
+        let values = values.map(|node| Canonical::default().maybe(node.map(canonical_text)));
+        Canonical::of("top-up").text(&self.entry.key).list(values).digest()
+    }
+
+    fn is_for(&self, budget: &Budget) -> bool {
+        *budget.name == *self.budget.value
+            && self.bought_for.as_ref().is_none_or(|bought| budget.measure().as_ref() == Some(&bought.value))
     }
 
     /// Returns the name of its quota and the end of its period, if it has one.
     fn period(&self, budgets: &[Located<Budget>]) -> Option<(&str, u64)> {
-        let schedule =
-            budgets.iter().find(|budget| *budget.value.name == *self.budget.value)?.value.schedule()?;
+        let schedule = budgets.iter().find(|budget| self.is_for(&budget.value))?.value.schedule()?;
         (schedule.period != Period::Lifetime)
             .then(|| (self.budget.value.as_str(), schedule.window(self.at_s).end_s))
     }
@@ -269,9 +279,10 @@ impl<'d> WrittenTopUp<'d> {
         let name = shortened(&self.budget.value);
         let mut quotas =
             budgets.iter_mut().map(|budget| &mut budget.value).filter(|budget| budget.is_quota());
-        let Some(quota) = quotas.find(|quota| *quota.name == *self.budget.value) else {
+        let Some(quota) = quotas.find(|quota| self.is_for(quota)) else {
+            let measure = self.bought_for.as_ref().map(|bought| format!(" of {}", shortened(&bought.value)));
             return Err(Located {
-                value: format!("the tenant has no quota `{name}`"),
+                value: format!("the tenant has no quota `{name}`{}", measure.unwrap_or_default()),
                 location: self.budget.location,
             });
         };
@@ -363,8 +374,12 @@ fn digest(kind: Canonical, entry: &Entry) -> Digest {
 }
 
 const KEYS: &[Key] = &[keys("budgets billing_day cors_origins networks")];
-const TOP_UP_KEYS: &[Key] =
-    &[key("budget", "\"monthly\""), key("amount", "1000"), key("at_s", "1800000000"), keys("consumer")];
+const TOP_UP_KEYS: &[Key] = &[
+    key("budget", "\"monthly\""),
+    key("amount", "1000"),
+    key("at_s", "1800000000"),
+    keys("consumer bought_for"),
+];
 const CHANGE_KEYS: &[Key] = &[key("at_s", "1800000000"), keys("from_day from_s")];
 const TOP_UPS_MAX: usize = 2_000;
 
