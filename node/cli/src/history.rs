@@ -91,6 +91,9 @@ enum HistoryCommand {
         /// The tenant
         #[arg(value_name = "TENANT")]
         tenant: TenantId,
+        /// Erase only the earlier tenants with this id, and keep the one in force
+        #[arg(long)]
+        predecessors: bool,
         #[command(flatten)]
         key: KeyOption,
         #[command(flatten)]
@@ -137,8 +140,8 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             texts::show(tenant.as_ref(), texts, admin)
         }
         HistoryCommand::Show { tenant, admin, .. } => show(tenant.as_ref(), admin),
-        HistoryCommand::Erase { tenant, key, confirmation, admin } => {
-            block_on(texts::erase(tenant, key, admin))??;
+        HistoryCommand::Erase { tenant, predecessors, key, confirmation, admin } => {
+            block_on(texts::erase(tenant, *predecessors, key, admin))??;
             super::erasure::follow(tenant, *confirmation, admin)
         }
         HistoryCommand::Rollback { tenant, publish, admin } => {

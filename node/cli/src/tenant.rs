@@ -94,6 +94,8 @@ pub(super) enum TenantCommand {
         #[arg(long)]
         erase: bool,
     },
+    /// Erase the earlier tenants with this id on all nodes, and keep the present one
+    ErasePredecessors(TenantChange),
     /// Show which nodes have not erased a tenant yet
     Erasure {
         /// The tenant
@@ -173,6 +175,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         TenantCommand::Disconnect(options) => disconnect::run(options),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
+        TenantCommand::ErasePredecessors(TenantChange { id, change }) => erase_predecessors(id, change),
         TenantCommand::Erasure { id, wait, admin } => super::erasure::show(id, *wait, admin),
         TenantCommand::TopUp(command) => top_up::run(command),
         TenantCommand::Certificate(command) => certificate::run(command),
@@ -270,6 +273,18 @@ fn remove(id: &TenantId, erase: bool, change: &ChangeOptions) -> Result<(), Fail
     let erasure = change.request(call(TenantRoute::EraseTexts))?;
     change.report(id, &erasure)?;
     // The only warnings of an erasure are about files that remain.
+    if erasure.rollout.warnings.is_empty() { Ok(()) } else { Err(Failure::Found) }
+}
+
+fn erase_predecessors(id: &TenantId, change: &ChangeOptions) -> Result<(), Failure> {
+    let mut erasure: Removal =
+        change.request(TenantCall::new(TenantRoute::ErasePredecessors, &[id.as_str()]))?;
+    if !erasure.existed && !change.admin.json {
+        print_error(format_args!("an earlier erasure covers all predecessors of `{id}`"));
+        // The report would say that there is no such tenant.
+        erasure.existed = true;
+    }
+    change.report(id, &erasure)?;
     if erasure.rollout.warnings.is_empty() { Ok(()) } else { Err(Failure::Found) }
 }
 

@@ -5,6 +5,7 @@ use graticule_node_api::history::{DocumentText, DocumentTexts, TextsQuery};
 use graticule_node_api::tenants::{TenantCall, TenantRoute};
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_editing::unmanaged;
+use graticule_node_policy::document::written_life;
 use graticule_node_policy::policy::TenantId;
 use similar::TextDiff;
 use time::{Date, Month, Time, UtcDateTime};
@@ -75,20 +76,38 @@ pub(super) fn show(
     Ok(())
 }
 
-/// Erases the texts of a removed tenant, by removing it again with the note for that.
-pub(super) async fn erase(tenant: &TenantId, key: &KeyOption, admin: &AdminOptions) -> Result<(), Failure> {
+/// Erases a removed tenant, or the predecessors of one in force, by repeating its last change with the note for that.
+pub(super) async fn erase(
+    tenant: &TenantId,
+    only_predecessors: bool,
+    key: &KeyOption,
+    admin: &AdminOptions,
+) -> Result<(), Failure> {
     let key = key.read()?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let path = DocumentPath::tenant(tenant);
     if !published.paths().any(|known| *known == path) {
         return Err(Failure::Failed(format!("{path} was never published")));
     }
-    if published.text(&path).is_some() || !published.is_settled(&path) {
-        return Err(Failure::Failed(format!("`{tenant}` is in force; remove it before you erase its texts")));
-    }
-    let batches =
-        publication::batches(&published, published.revisions(&key, &[Difference { path, text: None }])?)?;
-    let note = Catalogue::ERASURE_NOTE.to_owned();
+    let text = published.text(&path).map(str::to_owned);
+    let note = match &text {
+        _ if !published.is_settled(&path) => {
+            Err("is in force on some nodes; wait for its rollout, or replace its halted change")
+        }
+        None if only_predecessors => {
+            Err("is removed; without --predecessors, it is erased together with them")
+        }
+        None => Ok(Catalogue::ERASURE_NOTE),
+        Some(_) if !only_predecessors => {
+            Err("is in force; remove it before you erase its texts, or erase only its --predecessors")
+        }
+        Some(text) if written_life(text).is_none() => {
+            Err("is the first incarnation of its id, so it has no predecessors")
+        }
+        Some(_) => Ok(Catalogue::PREDECESSORS_NOTE),
+    };
+    let note = note.map_err(|obstacle| Failure::Failed(format!("`{tenant}` {obstacle}")))?.to_owned();
+    let batches = publication::batches(&published, published.revisions(&key, &[Difference { path, text }])?)?;
     Publication { note, now: true, batches }.publish(admin, &published.history).await
 }
 

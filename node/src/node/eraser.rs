@@ -148,7 +148,7 @@ impl Eraser<'_> {
         let stores = Arc::clone(self.stores);
         let tenants = Arc::clone(&round.tenants);
         let erasing = round.run(move || {
-            erase_metrics(&stores.shared, &tenants);
+            erase_metrics(&stores.shared);
             erase_documents(&stores, &tenants)
         });
         let mut result = erasing.await;
@@ -163,12 +163,13 @@ impl Eraser<'_> {
     }
 }
 
-fn erase_metrics(shared: &NodeState, tenants: &BTreeSet<String>) {
+fn erase_metrics(shared: &NodeState) {
     let erased = shared.erased_lives();
     shared.accounting.consumers().forget_replaced(|id, life| erased.covers(id.as_str(), life));
     shared.accounting.operations().forget(|id, life| erased.covers(id.as_str(), life));
-    // These have no lives, so those of a successor begin again.
-    let is_erased = |tenant: &TenantId| tenants.contains(tenant.as_str());
+    shared.firewall.forget_blocks(|id, life| erased.covers(id.as_str(), life));
+    // These have no lives, so a successor keeps them.
+    let is_erased = |tenant: &TenantId| erased.covers_id(tenant.as_str());
     shared.models.meters.forget(is_erased);
     shared.firewall.forget(is_erased);
 }

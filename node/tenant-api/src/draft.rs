@@ -25,6 +25,7 @@ use crate::resources::Latest;
 use crate::{owners, revocations, values};
 
 mod immediate;
+mod predecessors;
 mod repeated;
 mod side_effects;
 mod uploads;
@@ -176,6 +177,9 @@ impl Proposal<'_> {
             self.identity.map_or(Ok(None), |identity| identity.earlier(catalogue, self.wall_s))?
         {
             return self.repeated(latest, first);
+        }
+        if self.call.route == TenantRoute::ErasePredecessors {
+            return self.erase_predecessors(tenant, latest);
         }
         let old = latest.document()?;
         let mut existed = old.as_ref().is_some_and(|old| self.edit.target.find(old).is_some());
@@ -339,7 +343,10 @@ impl Proposal<'_> {
 
     fn has_erasable_texts(&self, tenant: &TenantId, latest: &Latest) -> Result<bool, Refusal> {
         if latest.contents.is_some() || latest.rollout.is_some() || latest.is_mixed {
-            let detail = format!("`{tenant}` is in force; remove it before you erase its texts");
+            let detail = format!(
+                "`{tenant}` is in force; remove it before you erase its texts, or erase only earlier tenants with \
+                 `DELETE /v1/tenants/{tenant}/predecessors`"
+            );
             return Err(Refusal::new(409, "not-removed", "Not removed", detail));
         }
         let texts = self.history.catalogue.texts(&DocumentPath::tenant(tenant));
@@ -462,7 +469,11 @@ impl Proposal<'_> {
             None if self.call.is_of_portal => format!("{NOTE_PREFIX}portal"),
             None => format!("{NOTE_PREFIX}no token"),
         };
-        if is_erasure { format!("{}: {caller}", Catalogue::ERASURE_NOTE) } else { caller }
+        match self.call.route {
+            _ if !is_erasure => caller,
+            TenantRoute::ErasePredecessors => format!("{}: {caller}", Catalogue::PREDECESSORS_NOTE),
+            _ => format!("{}: {caller}", Catalogue::ERASURE_NOTE),
+        }
     }
 
     fn mesh(&self) -> &MeshName {

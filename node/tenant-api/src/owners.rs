@@ -2,6 +2,7 @@
 
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::problems::panicked;
 use graticule_node_editing::{OWNER, Object, from_toml};
 use graticule_node_policy::policy::TenantId;
@@ -12,6 +13,7 @@ use crate::call::Call;
 use crate::caller::Caller;
 use crate::refusal::Refusal;
 use crate::resources::Latest;
+use crate::texts::kept_texts;
 
 fn of(document: &Object) -> Option<&str> {
     document.get(OWNER)?.as_str()
@@ -37,6 +39,32 @@ pub(super) async fn authorize(state: &TenantApiState, call: &Call) -> Result<(),
         return Ok(());
     }
     Err(refusal(if call.route.method().is_safe() { 403 } else { 409 }, tenant, owner.as_deref()))
+}
+
+/// Refuses a call about the predecessors of a tenant if one of them had another owner.
+pub(super) async fn authorize_for_predecessors(
+    state: &TenantApiState,
+    history: &HistoryHandle,
+    call: &Call,
+) -> Result<(), Refusal> {
+    if call.caller.may_hand_over() {
+        return Ok(());
+    }
+    let tenant = call.tenant()?;
+    let known = history.confirmed_state().await?;
+    let texts = kept_texts(history, &known, &DocumentPath::tenant(tenant)).await?;
+    let caller = call.caller.clone();
+    let owns_all = move || {
+        texts
+            .iter()
+            .filter_map(|kept| kept.contents.as_ref())
+            .all(|text| shows_text(&caller, &text.to_text()))
+    };
+    if state.background.run(owns_all).await.ok_or_else(panicked)? {
+        return Ok(());
+    }
+    let detail = format!("`{tenant}` has had another owner; use an operator's token");
+    Err(Refusal::new(409, "other-owner", "Other owner", detail))
 }
 
 /// Returns the text of a tenant. A removed one belongs to its last owner until its texts are erased.

@@ -161,6 +161,7 @@ impl<'w> Write<'w> {
         let needed = match call.route {
             TenantRoute::PutDomain => DocumentFormat::DOMAINS,
             TenantRoute::PutApi => DocumentFormat::DESCRIPTIONS,
+            TenantRoute::ErasePredecessors => DocumentFormat::PREDECESSORS,
             _ => DocumentFormat::PLANS,
         };
         let earlier =
@@ -188,7 +189,8 @@ impl<'w> Write<'w> {
         if !options.dry_run {
             rollout = rollouts::follow(self.state, self.history, tenant, rollout, options.wait).await;
         }
-        if !options.dry_run && self.call.route == TenantRoute::EraseTexts {
+        if !options.dry_run && matches!(call.route, TenantRoute::EraseTexts | TenantRoute::ErasePredecessors)
+        {
             Box::pin(super::erasure::follow(self.state, self.history, tenant, &mut rollout)).await;
         }
         rollouts::check_not_failed(&rollout)?;
@@ -198,6 +200,9 @@ impl<'w> Write<'w> {
         // The key of the first call is stored nowhere, and that of this one was never added.
         let lacks_secret = is_repeated && secret.is_some();
         let secret = if is_repeated { None } else { secret };
+        let is_removal =
+            matches!(call.route, TenantRoute::DeletePortalSessions | TenantRoute::ErasePredecessors);
+        let result = if is_removal { None } else { result };
         let status = match &result {
             _ if !rollout.has_ended() => StatusCode::ACCEPTED,
             Some(_) if !existed && !options.dry_run && !lacks_secret => StatusCode::CREATED,
@@ -206,7 +211,7 @@ impl<'w> Write<'w> {
         let location = if status == StatusCode::ACCEPTED { rollout.change } else { None };
         let location =
             location.map(|change| [(header::LOCATION, format!("/v1/tenants/{tenant}/changes/{change}"))]);
-        let body = match result.filter(|_| call.route != TenantRoute::DeletePortalSessions) {
+        let body = match result {
             None => Json(Removal { existed, rollout }).into_response(),
             Some(_) if matches!(self.edit.target, Target::Domain { .. }) => {
                 domains::added(self.state, self.history, &self.call, change.as_ref(), rollout).await?

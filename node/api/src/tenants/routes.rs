@@ -166,6 +166,8 @@ routes! {
         CHANGE, KeyPatch => KeyResource;
     DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key under all its names, for good",
         CHANGE, => Removal;
+    ErasePredecessors: DELETE "/v1/tenants/{id}/predecessors", "Erases the earlier tenants with this id from all nodes, and keeps the present one",
+        &[Parameter::DryRun, Parameter::RequireAll], => Removal;
 }
 
 /// A parameter of a query.

@@ -250,6 +250,11 @@ impl Requests {
                 if change.is_amendment() && format < DocumentFormat::AMENDMENTS {
                     return Err(format!("`{node}` runs an earlier release; repeat the call").into());
                 }
+                if change.note.starts_with(Catalogue::PREDECESSORS_NOTE)
+                    && format < DocumentFormat::PREDECESSORS
+                {
+                    return Err(format!("`{node}` runs an earlier release; upgrade all nodes first").into());
+                }
                 check_readable(change.documents(), &node, format)?;
                 check_fallbacks_readable(claims, &catalogue, &change, &node, format)?;
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use graticule_node_base::waf_outcome::{WafOutcome, WafResult};
-use graticule_node_policy::policy::{Policy, TenantId, Waf};
+use graticule_node_policy::policy::{Life, Policy, TenantId, Waf};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Net, World};
 use graticule_node_shared::Moment;
@@ -167,9 +167,14 @@ impl Firewall {
         self.state().tally.count(tenant, outcome);
     }
 
+    /// Drops the blocks of erased lives.
+    pub fn forget_blocks(&self, is_erased: impl Fn(&TenantId, &Life) -> bool) {
+        self.state().blocks.forget(is_erased);
+    }
+
     /// Drops the counters and blocks of erased tenants without showing them again.
     pub fn forget(&self, is_erased: impl Fn(&TenantId) -> bool) {
-        self.state().blocks.forget(&is_erased);
+        self.forget_blocks(|tenant, _| is_erased(tenant));
         let erased: Vec<_> =
             self.state().tally.tenants.keys().filter(|tenant| is_erased(tenant)).cloned().collect();
         for tenant in &erased {

@@ -104,7 +104,8 @@ impl<'d> Documents<'d> {
         let Ok(id) = owner.tenant.parse::<TenantId>() else { return Standing::Remembered };
         let in_force = self.policy.tenant_by_id(&id).and_then(|index| self.policy.tenant(index));
         let is_only_removed = |catalogue: &Catalogue| {
-            catalogue.erasures().get(id.as_str()).is_none()
+            let life = owner.life.as_deref().and_then(|name| name.parse().ok()).unwrap_or_default();
+            !catalogue.erasures().covers(id.as_str(), &life)
                 && !catalogue.texts(&DocumentPath::tenant(&id)).is_empty()
         };
         match in_force {

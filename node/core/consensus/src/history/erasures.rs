@@ -8,7 +8,7 @@ use graticule_node_policy::policy::Life;
 use graticule_node_routing::quota::CountName;
 use minicbor::{Decode, Encode};
 
-/// The last erasure of an id. It is about all lives that the id has had before.
+/// The last erasure of an id. It is about all lives that no later text names.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Erasure {
     /// The index of its change.
@@ -17,7 +17,7 @@ pub struct Erasure {
     /// When the leader accepted it, in milliseconds since 1970.
     #[n(1)]
     pub accepted_ms: u64,
-    /// The version that it has given the tenant's document.
+    /// The last version of the tenant's document that it erases. Later ones belong to successors.
     #[n(2)]
     pub version: u64,
     /// The last entry of the log that can have data of the tenant. Counts may arrive after the erasure.
@@ -26,6 +26,9 @@ pub struct Erasure {
     /// The paths of the files that only this tenant has named, and that were still published.
     #[n(4)]
     pub files: Vec<String>,
+    /// The names of the last lives that this and earlier erasures have ended. Earlier releases lack them.
+    #[n(5)]
+    pub lives: Option<Vec<String>>,
 }
 
 /// All erasures of a history. Cheap to clone.
@@ -73,6 +76,15 @@ impl Erasures {
     /// that names none, so the caller also has to spare the life in force.
     pub fn covers(&self, id: &str, life: &Life) -> bool {
         self.by_id.get(id).is_some_and(|erased| !erased.later_lives.contains(&Some(life.clone())))
+    }
+
+    /// Returns the erased lives of an id whose names are known. No document may have them again.
+    pub fn lives(&self, id: &str) -> BTreeSet<Life> {
+        let Some(erased) = self.by_id.get(id) else { return BTreeSet::new() };
+        let named = erased.erasure.lives.iter().flatten().filter_map(|name| name.parse().ok());
+        let later: BTreeSet<_> =
+            erased.later_lives.iter().map(|life| life.clone().unwrap_or_default()).collect();
+        named.chain([Life::UNNAMED]).filter(|life| !later.contains(life)).collect()
     }
 
     /// Returns whether a count certainly belongs to an erased life.

@@ -64,6 +64,13 @@ impl Memory {
         &self.revoked
     }
 
+    /// Forgets the names in the calls up to a version. The calls stay, because repeating one would change the successor.
+    pub(super) fn erase_names(&mut self, version: u64) {
+        for call in self.calls.iter_mut().filter(|call| call.version <= version) {
+            call.key_name = None;
+        }
+    }
+
     /// Adds a call and revoked keys, and forgets the oldest ones. Of two calls with one key, the first counts.
     pub(super) fn add(&mut self, call: Option<CallRecord>, revoked: &[u64]) {
         if let Some(call) = call {

@@ -46,6 +46,9 @@ impl DocumentFormat {
     /// The format that has added `bought_for` to top-ups.
     pub const BOUND_TOP_UPS: Self = Self(7);
 
+    /// The first format whose nodes erase the predecessors of a tenant that is in force.
+    pub const PREDECESSORS: Self = Self(7);
+
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
         match announced {

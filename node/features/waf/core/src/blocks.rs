@@ -58,10 +58,12 @@ impl RecentBlocks {
         found
     }
 
-    pub fn forget(&mut self, is_erased: impl Fn(&TenantId) -> bool) {
-        let erased: Vec<_> = self.tenants.keys().filter(|tenant| is_erased(tenant)).cloned().collect();
+    pub fn forget(&mut self, is_erased: impl Fn(&TenantId, &Life) -> bool) {
+        let is_kept = |block: &Arc<Block>| !is_erased(&block.tenant, &block.life);
+        let erased = self.tenants.iter().filter(|(_, blocks)| !blocks.iter().all(is_kept));
+        let erased: Vec<_> = erased.map(|(tenant, _)| tenant.clone()).collect();
         for tenant in erased {
-            self.change(tenant, VecDeque::clear);
+            self.change(tenant, |blocks| blocks.retain(is_kept));
         }
     }
 
@@ -108,7 +110,7 @@ mod tests {
         blocks.add(block("quiet", "kept"));
         (0..BLOCKS_MAX).for_each(|number| blocks.add(block("loud", &number.to_string())));
         assert_eq!(["kept", "0", "1"].map(|id| blocks.find(id.as_bytes()).len()), [1, 0, 1]);
-        blocks.forget(|tenant| tenant.as_str() == "quiet");
+        blocks.forget(|tenant, _| tenant.as_str() == "quiet");
         assert_eq!((blocks.find(b"kept").len(), blocks.count), (0, BLOCKS_MAX - 1));
     }
 }

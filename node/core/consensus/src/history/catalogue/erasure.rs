@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 
 use graticule_node_policy::document::written_life;
+use graticule_node_policy::policy::Life;
 
 use super::Catalogue;
-use super::change_record::{ChangeRecord, ChangeState};
+use super::change_record::{ChangeRecord, ChangeState, ChangedDocument};
 use super::document_record::DocumentRecord;
-use super::kept_text::Texts;
+use super::kept_text::TextOrigin;
 use super::record::{Record, RecordKey};
-use super::text_index::named_files;
+use super::text_index::{TextIndex, named_files};
 use crate::history::document_path::{DocumentKind, DocumentPath};
 use crate::history::erasures::{Erasure, Erasures};
 
@@ -35,20 +36,55 @@ impl Catalogue {
         erasure.files.iter().map(String::as_str).filter(is_published)
     }
 
-    /// Records the erasure of a tenant whose `texts` are about to be dropped, and erases the files that only they name.
-    pub(super) fn erase_tenant(&mut self, record: &mut DocumentRecord, texts: &Texts) {
-        if record.path.is_tenant() {
-            let mut files = self.own_files(record, texts);
-            files.retain(|file| !self.erase_earlier_texts(file));
-            let files = files.iter().map(ToString::to_string).collect();
+    /// Returns whether a tenant in force may have predecessors that the last erasure has not covered.
+    pub fn has_erasable_predecessors(&self, path: &DocumentPath) -> bool {
+        let Some(record) = self.document(path) else { return false };
+        let Some(version) = last_version_of_predecessors(record) else { return false };
+        // Each change takes two versions, so no tenant fits into a smaller gap.
+        record.erasure.as_ref().is_none_or(|erasure| {
+            version > erasure.version.saturating_add(2)
+                || self.remaining_files(erasure).count() < erasure.files.len()
+        })
+    }
+
+    /// Erases what the last change of a record asks for with its note, if anything.
+    pub(super) fn erase_as_noted(&mut self, record: &mut DocumentRecord, origin: &TextOrigin) {
+        let is_removed_again =
+            record.active.iter().chain(&record.previous).all(|signed| signed.contents.is_none());
+        if is_removed_again && origin.note.starts_with(Self::ERASURE_NOTE) {
             let version = record.active.as_ref().map_or(0, |active| active.version);
-            let erasure = Erasure {
-                files,
-                last_entry: self.index,
-                ..erasure(texts.origin.change, texts.origin.accepted_ms, version)
-            };
-            record.erasure = Some(Box::new(erasure));
+            self.erase_until(record, version, origin);
+            record.memory = None;
+        } else if origin.note.starts_with(Self::PREDECESSORS_NOTE)
+            && let Some(version) = last_version_of_predecessors(record)
+        {
+            self.erase_until(record, version, origin);
+            record.previous.take_if(|previous| previous.version <= version);
         }
+    }
+
+    /// Drops the texts of a document up to `version`. For a tenant, records the erasure, and erases the files that only
+    /// these texts name.
+    fn erase_until(&mut self, record: &mut DocumentRecord, version: u64, origin: &TextOrigin) {
+        let mut files = if record.path.is_tenant() { self.own_files(record) } else { BTreeSet::new() };
+        let lives = Some(erased_lives(record, version));
+        if let Some(texts) = &mut record.texts {
+            let later = texts.sizes().filter(|(kept, _)| *kept > version).count();
+            texts.trim(later, usize::MAX);
+        }
+        if !record.path.is_tenant() {
+            return;
+        }
+        record.failure.take_if(|failure| failure.version <= version);
+        if let Some(memory) = &mut record.memory {
+            memory.erase_names(version);
+        }
+        self.erase_summaries(&record.path, version);
+        spare_files_of(record, &mut files);
+        files.retain(|file| !self.erase_earlier_texts(file));
+        let files = files.iter().map(ToString::to_string).collect();
+        let erasure = erasure(origin.change, origin.accepted_ms, version);
+        record.erasure = Some(Box::new(Erasure { files, lives, last_entry: self.index, ..erasure }));
     }
 
     /// Gives a record that is about to be inserted the last erasure that is known, and notes the lives since then.
@@ -60,10 +96,8 @@ impl Catalogue {
         let last =
             candidates.into_iter().flatten().max_by_key(|erasure| (erasure.change, erasure.last_entry));
         let Some(last) = last else { return self.erasures.remove(id) };
-        let later = contents(record).filter(|(version, _)| *version > last.version);
-        let lives = later.map(|(_, text)| written_life(&String::from_utf8_lossy(text)));
-        let archived = record.text_index().into_iter().flat_map(|index| index.lives_after(last.version));
-        let lives = lives.chain(archived).collect();
+        let lives =
+            lives(record).filter(|(version, _)| *version > last.version).map(|(_, life)| life).collect();
         self.erasures.set(id, last.clone(), lives);
         record.erasure = Some(Box::new(last));
     }
@@ -121,16 +155,15 @@ impl Catalogue {
 
     /// Returns a change without the note and the reason that may quote an erased tenant, if it still has these.
     fn without_words(&self, change: &ChangeRecord) -> Option<ChangeRecord> {
-        let is_erased = |path: &DocumentPath| {
-            let erasure = path.tenant_id().and_then(|id| self.erasures.get(id));
-            erasure.is_some_and(|erasure| erasure.change > change.index)
+        let is_erased = |changed: &ChangedDocument| {
+            let erasure = changed.path.tenant_id().and_then(|id| self.erasures.get(id));
+            erasure.is_some_and(|erasure| erasure.change > change.index && changed.version <= erasure.version)
         };
-        let mut paths = change.documents.iter().map(|document| &document.path);
-        if change.state.is_rolling() || !paths.clone().any(is_erased) {
+        if change.state.is_rolling() || !change.documents.iter().any(is_erased) {
             return None;
         }
         let mut erased = ChangeRecord { failures: None, ..change.clone() };
-        if paths.all(|path| is_erased(path) || path.is_file()) {
+        if change.documents.iter().all(|changed| is_erased(changed) || changed.path.is_file()) {
             erased.note.clear();
         }
         if let ChangeState::RolledBack { reason } | ChangeState::Halted { reason, .. } = &mut erased.state {
@@ -157,10 +190,10 @@ impl Catalogue {
         })
     }
 
-    /// Returns the files that these texts of a tenant or its last erasure name, and no text of another document does.
-    fn own_files(&self, tenant: &DocumentRecord, texts: &Texts) -> BTreeSet<DocumentPath> {
-        let resident = texts.earlier.iter().filter_map(|text| text.contents.as_deref());
-        let archived = texts.index.iter().flat_map(|index| index.named_files()).map(str::to_owned);
+    /// Returns the files that the texts of a tenant or its last erasure name, and no text of another document does.
+    fn own_files(&self, tenant: &DocumentRecord) -> BTreeSet<DocumentPath> {
+        let resident = contents(tenant).map(|(_, text)| text);
+        let archived = tenant.text_index().into_iter().flat_map(TextIndex::named_files).map(str::to_owned);
         let named = resident.flat_map(|text| named_files(&tenant.path, text)).chain(archived);
         let named = named.chain(tenant.erasure.iter().flat_map(|erasure| erasure.files.clone()));
         let mut files: BTreeSet<_> =
@@ -171,11 +204,7 @@ impl Catalogue {
             if files.is_empty() {
                 break;
             }
-            for (_, text) in contents(other) {
-                let text = String::from_utf8_lossy(text);
-                files.retain(|file| !text.contains(file.as_str()));
-            }
-            files.retain(|file| other.text_index().is_none_or(|index| !index.mentions(file)));
+            spare_files_of(other, &mut files);
         }
         // Its uploads are its own, whichever texts are kept, and whoever else mentions them.
         if let DocumentKind::Tenant(id) = tenant.path.kind() {
@@ -200,7 +229,47 @@ impl Catalogue {
 }
 
 fn erasure(change: u64, accepted_ms: u64, version: u64) -> Erasure {
-    Erasure { change, accepted_ms, version, last_entry: change, files: Vec::new() }
+    Erasure { change, accepted_ms, version, last_entry: change, files: Vec::new(), lives: None }
+}
+
+/// Returns the version before the texts of the tenant in force begin; `None` unless that names its life, which alone
+/// tells its data from that of its predecessors.
+fn last_version_of_predecessors(record: &DocumentRecord) -> Option<u64> {
+    if !record.path.is_tenant() || record.in_force().count() > 1 {
+        return None;
+    }
+    let own = written_life(&String::from_utf8_lossy(record.active.as_ref()?.contents.as_ref()?))?;
+    let others = lives(record).filter(|(_, life)| life.clone().unwrap_or_default() != own);
+    let last_other = others.map(|(version, _)| version).max();
+    text_versions(record).filter(|version| Some(*version) > last_other).min()?.checked_sub(1)
+}
+
+/// Returns the names of the lives that are erased once the texts up to `version` are.
+fn erased_lives(record: &DocumentRecord, version: u64) -> Vec<String> {
+    let mut names = record.erasure.as_ref().and_then(|erasure| erasure.lives.clone()).unwrap_or_default();
+    // The index has only the last version of each life, and nodes differ in which texts they have indexed.
+    let mut ended: BTreeSet<_> = lives(record).map(|(_, life)| life).collect();
+    for (_, life) in lives(record).filter(|(last, _)| *last > version) {
+        ended.remove(&life);
+    }
+    names.extend(ended.iter().flatten().filter_map(Life::name).map(str::to_owned));
+    names.split_off(names.len().saturating_sub(LIVES_MAX))
+}
+
+/// Returns versions of a record with the lives that they name. The last version of each life is among them.
+fn lives(record: &DocumentRecord) -> impl Iterator<Item = (u64, Option<Life>)> {
+    let resident =
+        contents(record).map(|(version, text)| (version, written_life(&String::from_utf8_lossy(text))));
+    resident.chain(record.text_index().into_iter().flat_map(TextIndex::lives))
+}
+
+/// Takes those out of `files` that any text of a record may use.
+fn spare_files_of(record: &DocumentRecord, files: &mut BTreeSet<DocumentPath>) {
+    for (_, text) in contents(record) {
+        let text = String::from_utf8_lossy(text);
+        files.retain(|file| !text.contains(file.as_str()));
+    }
+    files.retain(|file| record.text_index().is_none_or(|index| !index.mentions(file)));
 }
 
 /// Returns the last change of a document that has reached all nodes, if it was an erasure.
@@ -226,6 +295,8 @@ fn contents(record: &DocumentRecord) -> impl Iterator<Item = (u64, &[u8])> {
     all.filter_map(|(version, text)| Some((version, text?)))
 }
 
+/// The most names of erased lives that an id keeps.
+const LIVES_MAX: usize = 1_000;
 const ERASED_REASON: &str = "the reason was erased with a tenant";
 
 #[cfg(test)]

@@ -99,12 +99,11 @@ impl TextIndex {
         self.references.retain(|(_, last)| *last >= oldest);
     }
 
-    /// Returns the lives that the texts after `version` name; `None` for a text that names none.
-    pub(super) fn lives_after(&self, version: u64) -> impl Iterator<Item = Option<Life>> {
-        let later = self.references.iter().filter(move |(_, last)| *last > version);
-        later.filter_map(|(reference, _)| match reference {
-            Reference::NoLife => Some(None),
-            Reference::Life(life) => Some(Some(life.clone())),
+    /// Returns the lives that the texts name, each after its last version; `None` for a text that names none.
+    pub(super) fn lives(&self) -> impl Iterator<Item = (u64, Option<Life>)> {
+        self.references.iter().filter_map(|(reference, last)| match reference {
+            Reference::NoLife => Some((*last, None)),
+            Reference::Life(life) => Some((*last, Some(life.clone()))),
             Reference::QuotedFile(_) | Reference::NamedFile(_) => None,
         })
     }

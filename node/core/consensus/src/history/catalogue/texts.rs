@@ -20,6 +20,9 @@ impl Catalogue {
     /// new kind of entry, such a change is signed, and earlier releases can apply it.
     pub const ERASURE_NOTE: &str = "erasure of texts";
 
+    /// The beginning of the note of a change that publishes tenants again, to erase all others that have had their ids.
+    pub const PREDECESSORS_NOTE: &str = "erasure of predecessors";
+
     /// Returns the texts of a document that are in memory, the oldest first. The last one is active. They include the last
     /// one that is no removal.
     pub fn texts(&self, path: &DocumentPath) -> Vec<KeptText> {
@@ -66,15 +69,6 @@ impl Catalogue {
             texts.earlier.extend(
                 record.previous.iter().map(|replaced| KeptText::of(replaced, replaced_origin.clone())),
             );
-            let is_removed_again =
-                record.active.iter().chain(&record.previous).all(|signed| signed.contents.is_none());
-            if is_removed_again && origin.note.starts_with(Self::ERASURE_NOTE) {
-                self.erase_tenant(&mut record, &texts);
-                texts.clear();
-                record.memory = None;
-                record.failure = None;
-                self.erase_summaries(&record.path);
-            }
             if record.path.uploader().is_some() {
                 // A tenant chooses their number and sizes.
                 texts.clear();
@@ -82,8 +76,11 @@ impl Catalogue {
                     record.previous = None;
                 }
             }
-            texts.trim(Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
             record.texts = Some(Box::new(texts));
+            self.erase_as_noted(&mut record, &origin);
+            if let Some(texts) = &mut record.texts {
+                texts.trim(Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
+            }
             self.put_document(record);
         }
         if self.erasures.digest() != digest {
@@ -113,12 +110,15 @@ impl Catalogue {
         origins
     }
 
-    /// Removes what the summaries of changes say about a tenant, because they quote its texts.
-    fn erase_summaries(&mut self, path: &DocumentPath) {
+    /// Removes what the summaries of changes say about a tenant up to `version`, because they quote its texts.
+    pub(super) fn erase_summaries(&mut self, path: &DocumentPath, version: u64) {
         let DocumentKind::Tenant(id) = path.kind() else { return };
         let subject = format!("tenant {id}: ");
         let is_about = |line: &String| line.starts_with(&subject);
-        let changes = self.changes().filter(|change| change.summary.iter().flatten().any(is_about));
+        let earlier = self.changes().take_while(|change| {
+            !change.documents.iter().any(|changed| changed.version > version && changed.path == *path)
+        });
+        let changes = earlier.filter(|change| change.summary.iter().flatten().any(is_about));
         for mut change in changes.cloned().collect::<Vec<_>>() {
             change.summary.iter_mut().for_each(|lines| lines.retain(|line| !is_about(line)));
             change.modified = self.index;

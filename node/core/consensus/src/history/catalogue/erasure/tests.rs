@@ -7,7 +7,7 @@ use graticule_node_routing::quota::CountName;
 use super::*;
 use crate::count::{Checkpoint, Count, CountKey};
 use crate::history::entry::{Change, Entry, Revision};
-use crate::history::testing::{Author, BOTH, append, change, founded, immediate, node, path};
+use crate::history::testing::{Author, BOTH, append, change, founded, immediate, node, path, tenant};
 
 fn life(name: &str) -> Life {
     name.parse().unwrap()
@@ -89,6 +89,42 @@ fn late_count_is_dropped_and_makes_nodes_erase_again_but_that_of_a_successor_sta
     assert_eq!(keys.map(|key| catalogue.count(&key).is_some()), [false, false, true]);
     assert_ne!(catalogue.erasures().digest(), digest);
     assert_eq!(catalogue.erasures().last_entry(), catalogue.index());
+}
+
+#[test]
+fn predecessors_are_erased_and_the_successor_keeps_its_texts_notes_and_counts() {
+    let root = Author::new(1);
+    for is_archived in [false, true] {
+        let mut catalogue = founded(&root);
+        assert!(!catalogue.has_erasable_predecessors(&path("acme")));
+        let publish = |catalogue: &mut Catalogue, note, name| {
+            let text = |version| with_life(&tenant("acme", version, BOTH), &life(name));
+            let version = catalogue.latest_version(&path("acme")) + 1;
+            append(catalogue, [noted(note, root.rewrite("tenants/acme.toml", version, text))]);
+            if is_archived {
+                catalogue.archive_texts();
+            }
+        };
+        publish(&mut catalogue, "for the leaver", "2");
+        append(&mut catalogue, [noted("the leaver goes", root.revise("acme", 4, ["", ""]))]);
+        publish(&mut catalogue, "for the newcomer", "3");
+        let sign_up = catalogue.index();
+        publish(&mut catalogue, "", "3");
+        let keys = ["first", "2", "3"].map(|name| key("acme", name));
+        append(&mut catalogue, [counts(&keys)]);
+        assert!(catalogue.has_erasable_predecessors(&path("acme")));
+
+        publish(&mut catalogue, Catalogue::PREDECESSORS_NOTE, "3");
+        assert_eq!(keys.map(|key| catalogue.count(&key).is_some()), [false, false, true]);
+        assert_eq!(catalogue.erasures().lives("acme"), ["first", "2"].map(life).into());
+        let versions: BTreeSet<_> = text_versions(catalogue.document(&path("acme")).unwrap()).collect();
+        assert_eq!(versions, [6, 8, 10].into());
+        assert_eq!(catalogue.change_at(sign_up).unwrap().note, "for the newcomer");
+        assert!(!mentions(&catalogue, "leaver") && !catalogue.has_erasable_predecessors(&path("acme")));
+
+        remove_and_erase(&mut catalogue, &root);
+        assert_eq!(catalogue.erasures().lives("acme"), ["first", "2", "3"].map(life).into());
+    }
 }
 
 #[test]
