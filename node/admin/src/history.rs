@@ -12,8 +12,8 @@ use axum::{Extension, Json};
 use graticule_node_api::history::{self as api, UseQuery};
 use graticule_node_api::{Problem, UnconfirmedNode};
 use graticule_node_consensus::history::{
-    Change, ChangeRecord, ChangeState, Contents, DocumentPath, DocumentVersions, Entry, Halt, PartialVersion,
-    RecoveryProof, Request, Response as Reply, Revision, SignedDocument, SubmitError,
+    Change, ChangeRecord, ChangeState, Contents, DocumentPath, DocumentVersions, Entry, Erasures, Halt,
+    PartialVersion, RecoveryProof, Request, Response as Reply, Revision, SignedDocument, SubmitError,
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
@@ -122,12 +122,14 @@ pub(super) async fn documents(State(state): State<Arc<AdminState>>) -> Response 
         let Some(history) = &state.history else {
             return Json(Vec::<api::HistoryDocument>::new()).into_response();
         };
-        Json(history.state().catalogue.versions().map(shown_document).collect::<Vec<_>>()).into_response()
+        let catalogue = &history.state().catalogue;
+        let documents = catalogue.versions().map(|versions| shown_document(versions, catalogue.erasures()));
+        Json(documents.collect::<Vec<_>>()).into_response()
     })
     .await
 }
 
-fn shown_document(versions: DocumentVersions<'_>) -> api::HistoryDocument {
+fn shown_document(versions: DocumentVersions<'_>, erasures: &Erasures) -> api::HistoryDocument {
     let DocumentVersions { path, latest, active, previous, partial } = versions;
     let text = |signed: &SignedDocument| signed.contents.as_ref().map(Contents::to_text);
     let shown_partial = |partial: &PartialVersion<'_>| api::PartialVersion {
@@ -137,6 +139,7 @@ fn shown_document(versions: DocumentVersions<'_>) -> api::HistoryDocument {
         nodes: partial.nodes.iter().map(ToString::to_string).collect(),
     };
     let signed = active.or(partial.first().map(|partial| partial.document));
+    let erased = path.tenant_id().map(|id| erasures.lives(id)).unwrap_or_default();
     api::HistoryDocument {
         path: path.to_string(),
         latest,
@@ -145,6 +148,7 @@ fn shown_document(versions: DocumentVersions<'_>) -> api::HistoryDocument {
         previous: previous.and_then(text),
         key: signed.map(|signed| signed.key.to_string()).unwrap_or_default(),
         partial: partial.iter().map(shown_partial).collect(),
+        erased_lives: erased.iter().map(ToString::to_string).collect(),
     }
 }
 

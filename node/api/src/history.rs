@@ -163,6 +163,9 @@ pub struct HistoryDocument {
     /// The versions that are in force on some nodes only. The first one that names a node applies there.
     #[serde(default)]
     pub partial: Vec<PartialVersion>,
+    /// The erased lives of a tenant's id, which no document may have again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erased_lives: Vec<String>,
 }
 
 /// A version of a document that is being rolled out, or that a halted change has left in force.

@@ -202,6 +202,7 @@ impl Comparison {
         if let Some(base) = &base {
             selection.continue_exported_lives(&published, base);
         }
+        selection.check_none_erased(&published, &draft)?;
         published.notes_on_successors(&selection.differences).iter().for_each(print_error);
         if base.as_ref().is_some_and(|base| base.precedes_recovery(&published.history)) {
             selection.check_no_others()?;

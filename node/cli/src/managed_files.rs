@@ -99,7 +99,11 @@ impl ManagedFiles {
 
     /// Returns the error for files that somebody wrote or edited, if there are any.
     pub(super) fn error_about_written(&self) -> Option<String> {
-        let written = self.written();
+        let (erased, written): (Vec<_>, Vec<_>) =
+            self.written().into_iter().partition(|path| self.0[*path].tenant == Presence::Erased);
+        if !erased.is_empty() {
+            return self.note_on_erased();
+        }
         (!written.is_empty()).then(|| {
             format!(
                 "not in force, because these tenants are left to the tenant API: {}; change them with `graticule tenant` \
@@ -115,13 +119,17 @@ impl ManagedFiles {
         if let Some(error) = self.error_about_written() {
             return Err(Failure::Failed(format!("nothing was published; {error}")));
         }
-        if !overwrite || self.0.is_empty() {
+        if !overwrite {
             return Ok(());
+        }
+        let skipped = self.select(|file| file.tenant != Presence::Erased);
+        if skipped.is_empty() {
+            return self.check_none_erased();
         }
         Err(Failure::Failed(format!(
             "nothing was published; --overwrite would skip files that differ, because their tenants are left to the \
              tenant API: {}; leave these files out, or take the tenants over with --adopt{}",
-            listed(&self.select(|_| true)),
+            listed(&skipped),
             self.advice_on_missing()
         )))
     }
@@ -147,8 +155,12 @@ impl ManagedFiles {
 
     fn note_on_erased(&self) -> Option<String> {
         let erased = self.select(|file| file.tenant == Presence::Erased);
-        (!erased.is_empty())
-            .then(|| format!("not restored, because their tenants were erased: {}", listed(&erased)))
+        (!erased.is_empty()).then(|| {
+            format!(
+                "not restored, because their tenants were erased: {}; delete these files",
+                listed(&erased)
+            )
+        })
     }
 
     fn advice_on_missing(&self) -> String {
@@ -198,7 +210,9 @@ impl Evidence<'_> {
         let mut earlier =
             kept.iter().filter_map(|kept| kept.text.as_deref()).chain(self.published.previous(self.path));
         let last_text = if self.exists() { None } else { earlier.find(|text| self.is_of(text)) };
-        let tenant = if self.exists() {
+        let tenant = if self.has_mark() && self.published.is_erased(self.path, self.text) {
+            Presence::Erased
+        } else if self.exists() {
             Presence::Existing
         } else if !self.published.was_published(self.path) || last_text.is_some() {
             Presence::Missing

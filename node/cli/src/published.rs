@@ -158,6 +158,12 @@ impl PublishedDocuments {
         has_text || self.by_path.get(path).is_some_and(|document| document.version > 2)
     }
 
+    /// Returns whether a text is that of an erased tenant. One that names no life may be the first tenant's.
+    pub(super) fn is_erased(&self, path: &DocumentPath, text: &str) -> bool {
+        let mut erased = self.by_path.get(path).into_iter().flat_map(|document| &document.erased_lives);
+        erased.any(|name| *name == written_life(text).unwrap_or_default().to_string())
+    }
+
     /// Returns the versions of a document that are in force on some nodes only.
     pub(super) fn partial(&self, path: &DocumentPath) -> &[PartialVersion] {
         self.by_path.get(path).map_or(&[], |document| &document.partial)

@@ -138,6 +138,31 @@ impl Selection {
         });
     }
 
+    /// Fails if the draft would publish an erased tenant, also after a conflict was overwritten.
+    pub(super) fn check_none_erased(
+        &self,
+        published: &PublishedDocuments,
+        draft: &Draft,
+    ) -> Result<(), Failure> {
+        let new = self.differences.iter().filter_map(|new| Some((&new.path, new.text.as_ref()?)));
+        let conflicting = self.conflicts.iter().filter_map(|path| draft.texts.get_key_value(path));
+        let erased = new.chain(conflicting).filter(|(path, text)| published.is_erased(path, text));
+        let paths: Vec<_> = erased.map(|(path, _)| path).collect();
+        let Some(first) = paths.first() else { return Ok(()) };
+        let other = match published.text(first).and_then(written_life) {
+            Some(life) => {
+                format!("if {first} describes the present tenant instead, begin it with `# life: {life}`")
+            }
+            None => {
+                "for a new customer with the id, write a file that begins with `# life: NEW-NAME`".to_owned()
+            }
+        };
+        Err(Failure::Failed(format!(
+            "nothing was published, because the tenant of each of these files was erased: {}; delete the files; {other}",
+            listed(&paths)
+        )))
+    }
+
     /// Fails if both the draft and others have changed a document.
     pub(super) fn check_conflicts(&self) -> Result<(), Failure> {
         if self.conflicts.is_empty() {
@@ -176,7 +201,8 @@ impl Selection {
     pub(super) fn note_on_others(&self) -> Option<String> {
         (!self.others.is_empty()).then(|| {
             format!(
-                "left as they are, because only others have changed them since the export: {}; --overwrite replaces them",
+                "left as they are, because only others have changed them since the export: {}; --overwrite replaces them, \
+                 except erased tenants",
                 listed(&self.others)
             )
         })

@@ -17,7 +17,16 @@ pub(super) fn document(
     let version = 3;
     (
         path.parse().unwrap(),
-        HistoryDocument { path: path.to_owned(), latest, version, text, previous, key, partial: Vec::new() },
+        HistoryDocument {
+            path: path.to_owned(),
+            latest,
+            version,
+            text,
+            previous,
+            key,
+            partial: Vec::new(),
+            erased_lives: Vec::new(),
+        },
     )
 }
 

@@ -7,7 +7,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_policy::document::changes::takeovers;
 use graticule_node_policy::document::{
     DocumentFormat, Documents, FleetDocument, LaterSpelling, LoadedDocuments, Plans, TenantDocument,
-    check_plan, check_tenant, first_conflict, load, load_with_files,
+    check_plan, check_tenant, first_conflict, load, load_with_files, written_life,
 };
 use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
 use graticule_node_reader::source::{MANAGED_MARK, Source};
@@ -76,6 +76,7 @@ pub fn check_change_with(
         .iter()
         .flat_map(|revision| [&revision.document, &revision.fallback])
         .try_for_each(check_identity)?;
+    proposal.check_lives()?;
     proposal.check_fallbacks()?;
     proposal.check_fleet_change(fleet)?;
     if change.is_amendment() {
@@ -291,6 +292,25 @@ impl Proposal<'_> {
                 return Err(format!(
                     "{path}: the version to return to has other matches or keys than the published one"
                 ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no document brings an erased tenant back.
+    fn check_lives(&self) -> Result<(), ChangeRefusal> {
+        for signed in
+            self.change.revisions.iter().flat_map(|revision| [&revision.document, &revision.fallback])
+        {
+            let (Some(id), Some(text)) = (signed.path.tenant_id(), &signed.contents) else { continue };
+            let erased = self.catalogue.erasures().lives(id);
+            if !erased.is_empty()
+                && erased.contains(&written_life(&String::from_utf8_lossy(text)).unwrap_or_default())
+            {
+                return Err(ChangeRefusal::Invalid(format!(
+                    "{}: this tenant was erased; delete the file, or begin it with `# life: NEW-NAME` for a new customer",
+                    signed.path
+                )));
             }
         }
         Ok(())

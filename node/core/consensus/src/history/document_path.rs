@@ -107,7 +107,7 @@ impl DocumentPath {
     }
 
     /// Returns the id of the tenant whose document has this path.
-    pub(super) fn tenant_id(&self) -> Option<&str> {
+    pub fn tenant_id(&self) -> Option<&str> {
         self.0.strip_prefix(TENANTS)?.strip_suffix(EXTENSION)
     }
 

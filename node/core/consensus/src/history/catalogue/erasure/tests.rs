@@ -7,7 +7,8 @@ use graticule_node_routing::quota::CountName;
 use super::*;
 use crate::count::{Checkpoint, Count, CountKey};
 use crate::history::entry::{Change, Entry, Revision};
-use crate::history::testing::{Author, BOTH, append, change, founded, immediate, node, path, tenant};
+use crate::history::testing::{Author, BOTH, append, change, founded, immediate, mesh, node, path, tenant};
+use crate::history::{RootSigners, check_change};
 
 fn life(name: &str) -> Life {
     name.parse().unwrap()
@@ -125,6 +126,20 @@ fn predecessors_are_erased_and_the_successor_keeps_its_texts_notes_and_counts() 
         remove_and_erase(&mut catalogue, &root);
         assert_eq!(catalogue.erasures().lives("acme"), ["first", "2", "3"].map(life).into());
     }
+}
+
+#[test]
+fn leader_accepts_an_erased_id_only_with_a_new_life() {
+    let root = Author::new(1);
+    let mut catalogue = founded(&root);
+    succeed(&mut catalogue, &root, Some("2"));
+    remove_and_erase(&mut catalogue, &root);
+    let accepted = ["", "# life: first\n", "# life: 2\n", "# life: 3\n"].map(|comment| {
+        let text = |version| format!("{comment}{}", tenant("acme", version, BOTH));
+        let change = change(vec![root.rewrite("tenants/acme.toml", 8, text)], false);
+        check_change(&catalogue, RootSigners { mesh: &mesh(), keys: &[root.key()] }, &change).is_ok()
+    });
+    assert_eq!(accepted, [false, false, false, true]);
 }
 
 #[test]
