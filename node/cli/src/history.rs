@@ -18,8 +18,6 @@ use super::export_base::ExportBase;
 use super::init::write_new;
 use super::local_documents::LocalDocuments;
 use super::output::{print, print_error, print_json, table};
-use super::plan::Plan;
-use super::publication::{self, Publication};
 use super::published::{PublishedDocuments, ROLLING, conflict_notes};
 use super::signing::{DocumentSigner, KeyOption, PublishOptions};
 use super::texts::{self, TextOptions};
@@ -101,16 +99,8 @@ enum HistoryCommand {
         #[command(flatten)]
         admin: AdminOptions,
     },
-    /// Publish the previous version of a tenant's document again
-    Rollback {
-        /// The tenant
-        #[arg(value_name = "TENANT")]
-        tenant: TenantId,
-        #[command(flatten)]
-        publish: PublishOptions,
-        #[command(flatten)]
-        admin: AdminOptions,
-    },
+    /// Return a tenant to an earlier version, and keep its payments and revocations
+    Rollback(super::rollback::RollbackOptions),
 }
 
 pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
@@ -144,9 +134,7 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             block_on(texts::erase(tenant, *predecessors, key, admin))??;
             super::erasure::follow(tenant, *confirmation, admin)
         }
-        HistoryCommand::Rollback { tenant, publish, admin } => {
-            publish.confirmation.after(admin.at(), block_on(rollback(tenant, publish, admin))?)
-        }
+        HistoryCommand::Rollback(options) => super::rollback::run(options),
     }
 }
 
@@ -205,31 +193,6 @@ fn recovery_order(history: &History, world: &World) -> Option<RecoveryOrder> {
         time_ms: now_ms.max(history.recovered_ms.map_or(0, |last| last.saturating_add(1))),
         replaces: others.filter(|other| *other != own).take(RecoveryOrder::REPLACES_MAX).collect(),
     })
-}
-
-async fn rollback(tenant: &TenantId, publish: &PublishOptions, admin: &AdminOptions) -> Result<(), Failure> {
-    let key = publish.key()?;
-    let published = PublishedDocuments::get_confirmed(admin.at()).await?;
-    let differences = published.rollback(tenant)?;
-    print_error(format_args!(
-        "publishing the text that `{tenant}` had before its last change that took effect, which may have been a rollback"
-    ));
-    let restored = published.load_with(&differences).map_err(|found| {
-        found.iter().for_each(print_error);
-        Failure::Found
-    })?;
-    if !admin.json {
-        print(Plan::of(&published.load()?, &restored, differences.len()).text());
-    }
-    let batches = publication::batches(&published, published.revisions(&key, &differences)?)?;
-    let note = if publish.note.is_empty() { "rollback" } else { &publish.note };
-    Publication { note: note.to_owned(), now: false, batches }.publish(admin, &published.history).await?;
-    let published = PublishedDocuments::get_confirmed(admin.at()).await?;
-    let replaced = differences
-        .into_iter()
-        .filter(|new| !published.is_settled(&new.path) || published.differs(&new.path, new.text.as_deref()));
-    publication::check_not_replaced(&replaced.map(|new| new.path).collect::<Vec<_>>())?;
-    publication::until_in_use(admin.at(), published).await
 }
 
 async fn halt(change: Option<u64>, admin: &AdminOptions) -> Result<Committed, Failure> {

@@ -51,6 +51,7 @@ mod published;
 mod purge;
 pub mod remote;
 mod revoked_keys;
+mod rollback;
 pub mod run;
 mod serve;
 mod signer;

@@ -294,7 +294,7 @@ pub(super) fn has_same_keys(one: &str, other: &str) -> bool {
 }
 
 /// The tenant API names every life but the first.
-fn life_of(text: &str) -> Life {
+pub(super) fn life_of(text: &str) -> Life {
     written_life(text).unwrap_or_default()
 }
 

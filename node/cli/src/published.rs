@@ -9,7 +9,6 @@ use graticule_node_api::client;
 use graticule_node_api::history::{History, HistoryDocument, NewRevision, PartialVersion};
 use graticule_node_consensus::history::{Contents, DocumentKind, DocumentPath};
 use graticule_node_control::history::signing_key::SigningKey;
-use graticule_node_editing::from_toml;
 use graticule_node_policy::document::{
     LoadedDocuments, check_fleet, check_plan, check_tenant, load_with_files, with_life, with_version,
     without_life, written_life,
@@ -24,10 +23,12 @@ use super::Failure;
 use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
 use super::output::print_error;
-use super::revoked_keys::without_revived_keys;
 use super::signing::DocumentSigner;
 
+mod rollback;
 mod signers;
+
+pub(super) use rollback::Rollback;
 
 /// The documents that the fleet has published.
 #[derive(Debug, Clone)]
@@ -274,75 +275,6 @@ impl PublishedDocuments {
                 .halted
                 .iter()
                 .any(|(halted, version)| halted == path.as_str() && latest == Some(version + 1))
-    }
-
-    /// Returns the differences that undo the last change of a tenant's document or its files, and bring back the
-    /// files that the earlier text names, if they were removed since.
-    pub(super) fn rollback(&self, tenant: &TenantId) -> Result<Vec<Difference>, Failure> {
-        let path = DocumentPath::tenant(tenant);
-        let document = self.by_path.get(&path);
-        let document = document.ok_or_else(|| Failure::Failed(format!("{path} was never published")))?;
-        let changed = if self.is_halted(&path) { Vec::new() } else { self.last_changed(&path) };
-        let files = changed
-            .iter()
-            .filter(|other| **other != path)
-            .filter_map(|file| Some((file.clone(), Some(self.by_path.get(file)?.previous.clone()?))));
-        let mut texts: BTreeMap<_, _> = files.collect();
-        if texts.is_empty() || changed.contains(&path) {
-            texts.extend(self.earlier_document(path.clone(), document)?);
-        }
-        if texts.iter().all(|(path, text)| !self.differs(path, text.as_deref())) {
-            let advice = "apply an earlier export with --overwrite";
-            return Err(Failure::Failed(format!(
-                "the last change of {path} has not changed its text; {advice}"
-            )));
-        }
-        Ok(texts.into_iter().map(|(path, text)| Difference { path, text }).collect())
-    }
-
-    /// Returns those of a tenant's document and files that the latest change of any of them contains.
-    fn last_changed(&self, path: &DocumentPath) -> Vec<DocumentPath> {
-        let mut own = self.named_files(path);
-        own.push(path.to_string());
-        let active = self.history.changes.iter().filter(|change| change.state == ACTIVE);
-        let mut changed = active.map(|change| {
-            let documents = change.documents.iter().filter(|document| own.contains(&document.path));
-            documents.filter_map(|document| document.path.parse().ok()).collect::<Vec<_>>()
-        });
-        changed.find(|paths| !paths.is_empty()).unwrap_or_default()
-    }
-
-    /// Returns the text of a tenant's document before its last change, with its files that were removed since.
-    fn earlier_document(
-        &self,
-        path: DocumentPath,
-        document: &HistoryDocument,
-    ) -> Result<BTreeMap<DocumentPath, Option<String>>, Failure> {
-        // A halted change is in force on some nodes only, so the others have the text before it.
-        let text = if self.is_halted(&path) { &document.text } else { &document.previous };
-        let text = text.clone().ok_or_else(|| Failure::Failed(format!("{path} has no earlier version")))?;
-        let text = match document
-            .text
-            .as_deref()
-            .and_then(|last| Some((last, without_revived_keys(&path, &text, last)?)))
-        {
-            Some((last, kept)) if from_toml(last) == from_toml(&kept) => {
-                let advice = "revoked and expired keys never return; issue new ones";
-                return Err(Failure::Failed(format!(
-                    "the last change of {path} has only withdrawn keys; {advice}"
-                )));
-            }
-            Some((_, kept)) => kept,
-            None => text,
-        };
-        let leaves_life =
-            document.text.as_deref().and_then(written_life).is_some() && written_life(&text).is_none();
-        let text = if leaves_life { with_life(&text, &Life::UNNAMED) } else { text };
-        let removed = named_files(&path, &text).into_iter().filter_map(|file| {
-            let (path, known) = self.by_path.get_key_value(&file.parse::<DocumentPath>().ok()?)?;
-            known.text.is_none().then(|| (path.clone(), known.previous.clone()))
-        });
-        Ok(removed.chain([(path, Some(text))]).collect())
     }
 
     /// Returns the signed revisions that publish `differences`. Warns if the new signatures lift a limit.

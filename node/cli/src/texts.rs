@@ -1,4 +1,4 @@
-//! `graticule history show --diff` and `--at`: the earlier texts of a document. Also erases those of a tenant.
+//! `graticule history show --versions`, `--diff` and `--at`: the earlier texts of a document. Also erases those of a tenant.
 
 use graticule_node_api::client;
 use graticule_node_api::history::{DocumentText, DocumentTexts, TextsQuery};
@@ -20,6 +20,9 @@ use super::{AdminOptions, Failure};
 /// The options that show texts instead of changes.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct TextOptions {
+    /// List the versions whose texts are kept, to which a rollback can return
+    #[arg(long, conflicts_with_all = ["diff", "at"])]
+    versions: bool,
     /// Show how each of the last 100 texts differs from the one before it
     #[arg(long)]
     diff: bool,
@@ -33,7 +36,7 @@ pub(super) struct TextOptions {
 
 impl TextOptions {
     pub(super) fn are_set(&self) -> bool {
-        self.diff || self.at.is_some() || self.document.is_some()
+        self.versions || self.diff || self.at.is_some() || self.document.is_some()
     }
 }
 
@@ -44,6 +47,16 @@ pub(super) fn show(
     admin: &AdminOptions,
 ) -> Result<(), Failure> {
     let DocumentTexts { path, mut texts, undated_before_ms } = get(tenant, options.document.as_ref(), admin)?;
+    if options.versions {
+        if admin.json {
+            return print_json(&DocumentTexts { path, texts, undated_before_ms });
+        }
+        for text in &texts {
+            let removal = if text.text.is_none() { " (removal)" } else { "" };
+            print(format_args!("{}{removal}", printable(&heading(text))));
+        }
+        return Ok(());
+    }
     let at = in_force_at(&texts, undated_before_ms, options.at.unwrap_or(u64::MAX));
     // Before the first version, the changes since that time are all of them.
     let has_first = texts.last().is_some_and(|oldest| oldest.version == 1 && oldest.accepted_ms.is_some());
@@ -126,7 +139,9 @@ fn get(
             admin.at(),
             &client::history_texts(&TextsQuery { path: Some(path.to_string()) }),
         ))?,
-        (None, None) => Err(Failure::Failed("--diff and --at need a TENANT, or --document".to_owned())),
+        (None, None) => {
+            Err(Failure::Failed("--versions, --diff and --at need a TENANT, or --document".to_owned()))
+        }
     }
 }
 

@@ -18,7 +18,7 @@ fn rollback_restores_the_previous_text_and_its_files() {
     let halted = vec![("tenants/gamma.toml".to_owned(), 3), ("tenants/acme.toml".to_owned(), 1)];
     let published = PublishedDocuments { by_path: by_path.into(), halted, ..Directory::new().found() };
     let rollback = |tenant: &str| {
-        let differences = published.rollback(&tenant.parse().unwrap()).ok()?;
+        let differences = published.rollback(&tenant.parse().unwrap()).ok()?.differences;
         let texts = differences.into_iter().map(|new| (new.path.to_string(), new.text.unwrap()));
         Some(texts.collect::<Vec<_>>())
     };
@@ -43,10 +43,17 @@ fn rollback_undoes_a_change_of_a_file_alone_and_refuses_one_without_effect() {
         "documents": [{ "path": "deny.txt", "version": 3, "removed": false, "signer": "root" }],
     });
     published.history.changes = vec![serde_json::from_value(change).unwrap()];
-    let differences = published.rollback(&"acme".parse().unwrap()).unwrap();
+    let differences = published.rollback(&"acme".parse().unwrap()).unwrap().differences;
     assert_eq!(paths(&differences), ["deny.txt"]);
     assert_eq!(differences[0].text.as_deref(), Some("::1"));
     assert!(published.rollback(&"beta".parse().unwrap()).is_err());
+
+    let with_keys = format!("access = 'consumers'\nconsumers.app.keys = ['file:deny.txt']\n{}", text("acme"));
+    published.set(ACME, Some(&with_keys));
+    let refusal = published.rollback(&"acme".parse().unwrap());
+    assert!(
+        matches!(refusal, Err(Failure::Failed(text)) if text.contains("kept: the credentials in deny.txt"))
+    );
 }
 
 fn paths(differences: &[Difference]) -> Vec<&str> {
