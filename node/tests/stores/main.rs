@@ -36,6 +36,7 @@ fn sample(kind: StoreKind) -> (&'static str, Marker) {
     match kind {
         K::Generation => (kind.path(), Marker::None),
         K::Owner
+        | K::Disk
         | K::Starts
         | K::Members
         | K::Disks
@@ -382,6 +383,7 @@ fn run(test: impl Future<Output = ()>) {
 async fn prepare() -> Machine {
     let machine = Machine::new().await;
     fs::write(machine.path("owner"), "graticule-owner 1\nexample eu-1\n").unwrap();
+    fs::write(machine.path("disk"), "graticule-disk 1\n00000000000000d1\n").unwrap();
     fs::write(machine.path("dials"), "graticule-cordons 1\n").unwrap();
     fs::write(machine.path("disks"), r#"{"format":1,"disks":{},"losses":[]}"#).unwrap();
     for kind in StoreKind::ALL {

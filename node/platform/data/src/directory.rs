@@ -7,8 +7,10 @@ use std::{fmt, io};
 
 use futures_util::future::join_all;
 use graticule_node_runtime::task::Threads;
-use graticule_node_runtime::world::{DiskFile, World};
+use graticule_node_runtime::world::{Chance, DiskFile, World};
+use rand::RngExt;
 
+use crate::disk_id::DiskId;
 use crate::format::{Invalid, Loaded};
 use crate::kind::{Foreign, Residency, StoreKind, Subject};
 use crate::state_file::StateFile;
@@ -22,6 +24,8 @@ pub struct DataDirectory {
     stores: Arc<[Store]>,
     /// The locked file `owner`, which keeps a node of another name from taking over while this one runs.
     lock: Arc<OnceLock<Box<dyn DiskFile>>>,
+    disk_id: Arc<OnceLock<DiskId>>,
+    random: Arc<dyn Chance>,
 }
 
 impl DataDirectory {
@@ -36,7 +40,13 @@ impl DataDirectory {
         });
         let stores =
             StoreKind::ALL.iter().map(|kind| Store::new(Arc::clone(&volume), path.to_owned(), *kind));
-        Self { stores: stores.collect(), volume, lock: Arc::default() }
+        Self {
+            stores: stores.collect(),
+            volume,
+            lock: Arc::default(),
+            disk_id: Arc::default(),
+            random: Arc::clone(&world.random),
+        }
     }
 
     /// Makes a node the owner, before it opens any store. A directory without an owner is adopted as it is. Blocks.
@@ -60,12 +70,19 @@ impl DataDirectory {
                 .report_failure(&format!("cannot take over from `{owner}`: {error}; {advice}"));
         }
         file.set_now(format!("{OWNER_HEADING}{own}\n"));
+        self.keep_disk_id();
         if file.store().is_saved("") {
             match file.store().open("") {
                 Ok(lock) => drop(self.lock.set(lock)),
                 Err(error) => tracing::debug!(%error, "cannot lock the data directory"),
             }
         }
+    }
+
+    /// Returns the id of a directory that is [claimed](Self::claim). It is new if the directory was empty or another
+    /// node's. Without a usable file, it lasts only as long as the process.
+    pub fn disk_id(&self) -> DiskId {
+        *self.disk_id.get_or_init(|| DiskId(self.random.generator().random()))
     }
 
     pub fn store(&self, kind: StoreKind) -> Store {
@@ -139,6 +156,20 @@ impl DataDirectory {
         }
     }
 
+    fn keep_disk_id(&self) {
+        let file = self.state_file(StoreKind::Disk);
+        let saved = file.load_or_default(OWNER_BYTES_MAX, |text| {
+            let id = text
+                .strip_prefix(DISK_HEADING)
+                .and_then(|rest| rest.strip_suffix('\n')?.parse::<DiskId>().ok());
+            id.map(Some).ok_or(Invalid::Damaged)
+        });
+        match saved {
+            Some(id) => _ = self.disk_id.set(id),
+            None => file.set_now(format!("{DISK_HEADING}{}\n", self.disk_id())),
+        }
+    }
+
     /// The owner is written afterwards, so the next start completes this after a crash.
     fn take_over(&self, owner: &str) -> io::Result<()> {
         tracing::warn!(owner, "the data directory is that of another node; taking it over");
@@ -161,5 +192,6 @@ impl fmt::Debug for DataDirectory {
     }
 }
 
+const DISK_HEADING: &str = "graticule-disk 1\n";
 const OWNER_HEADING: &str = "graticule-owner 1\n";
 const OWNER_BYTES_MAX: usize = 4_096;

@@ -26,6 +26,7 @@ macro_rules! stores {
 
 stores! {
     Owner: "owner", "the owner of the data directory", File, Nobody, Anywhere, Use;
+    Disk: "disk", "the id of the disk", File, Nobody, Anywhere, Delete;
     Generation: "generation", "this start's generation", File, Nobody, Anywhere, Use;
     Starts: "starts", "the list of starts", File, Nobody, Anywhere, Delete;
     Members: "members", "the members", File, Nobody, Anywhere, Use;

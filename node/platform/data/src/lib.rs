@@ -11,6 +11,7 @@
 //! A file that the node cannot read stays only until erasure or residency may require its deletion.
 
 mod directory;
+mod disk_id;
 mod erasure;
 mod format;
 mod kind;
@@ -20,6 +21,7 @@ mod store;
 mod tests;
 
 pub use directory::DataDirectory;
+pub use disk_id::DiskId;
 pub use erasure::{ErasureError, ErasureOrder, ErasureOrders, ErasureRound};
 pub use format::{Invalid, Loaded};
 pub use kind::{Residency, StoreKind, Subject};

@@ -99,3 +99,10 @@ fn directory_is_taken_over_only_after_its_owner_has_stopped() {
     assert_eq!(fs::read(&aside).unwrap(), b"records");
     assert_eq!(faults, [(StoreKind::Usage, StoreFault::Foreign(aside))]);
 }
+
+#[test]
+fn disk_keeps_its_id_until_another_node_takes_it_over() {
+    let home = TempDir::new().unwrap();
+    let [first, restarted, cloned] = ["eu-1", "eu-1", "eu-2"].map(|node| claimed(&home, node).disk_id());
+    assert!(first == restarted && first != cloned);
+}
