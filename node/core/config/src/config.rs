@@ -17,6 +17,7 @@ use graticule_node_reader::value_readers::{count, expecting, one_of, parsed, tex
 
 mod acme;
 mod admin;
+mod archive;
 mod backends;
 mod cache;
 mod calls;
@@ -40,6 +41,7 @@ mod webhooks;
 
 pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
+pub use archive::{ArchiveConfig, ArchiveLocation};
 pub use backends::BackendsConfig;
 pub use cache::CacheConfig;
 pub use calls::CallsConfig;
@@ -114,6 +116,8 @@ settings! {
         usage: Option<UsageConfig> = optional(UsageConfig::read);
         /// The evidence of residency, if it is enabled.
         evidence: Option<EvidenceConfig> = optional(EvidenceConfig::read);
+        /// The archive of the region, if it has one.
+        archive: Option<Box<ArchiveConfig>> = optional(archive::read);
         /// Where events about tenants are sent.
         webhooks: WebhooksConfig = section(WebhooksConfig::read);
         /// The export to a collector, if it is enabled. [`NodeConfig::parse`] reads it, together with its variables.
@@ -228,6 +232,7 @@ impl NodeConfig {
             .chain(log)
             .chain(self.otlp.iter_mut().flat_map(OtlpConfig::paths))
             .chain(self.acme.iter_mut().flat_map(AcmeConfig::paths))
+            .chain(self.archive.iter_mut().flat_map(|archive| archive.paths()))
             .chain(self.webhooks.paths())
             .chain(&mut self.geo.databases)
             .for_each(|path| *path = directory.join(&*path));

@@ -77,6 +77,20 @@ fn usage_is_off_by_default_and_its_period_divides_a_day() {
 }
 
 #[test]
+fn archive_is_a_bucket_or_a_directory() {
+    let text = |url: &str| format!("{MINIMAL}\n[archive]\nsecret_file = 's'\nurl = '{url}'\n");
+    for (url, expected) in [("s3://b", "s3://b"), ("s3://b/p/q/", "s3://b/p/q"), ("archive", "/etc/archive")]
+    {
+        let archive = read(&text(url)).relative_to(Path::new("/etc")).archive.unwrap();
+        assert_eq!(archive.location.to_string(), expected);
+    }
+    for url in ["s3://", "s3:/b", "s3://b//p", "s3://b/..", "https://b", "s3://key:secret@b"] {
+        assert!(errors(&text(url), &[]).contains("expected `s3://BUCKET/PREFIX`"), "{url}");
+    }
+    assert!(errors(&text("bucket"), &[("archive.region", "eu-west-1")]).contains("in a directory"));
+}
+
+#[test]
 fn evidence_is_off_by_default_and_is_kept_long_enough_for_the_previous_month() {
     assert_eq!(read(MINIMAL).evidence, None);
     let evidence = read(&format!("{MINIMAL}\n[evidence]\n")).evidence.unwrap();

@@ -35,6 +35,7 @@ fn known_keys(table: &str) -> BTreeSet<String> {
         "ingress" => names(IngressConfig::KEYS),
         "ingress.limits" => names(IngressLimits::KEYS),
         "ingress.http2" => names(Http2Limits::KEYS),
+        "archive" => names(ArchiveConfig::KEYS),
         "otlp" => names(OtlpTable::KEYS),
         // The error for an unknown key lists the others, unless there are too many.
         _ => {
@@ -70,7 +71,9 @@ fn documented_defaults_are_those_of_missing_settings() {
          advertise = \"10.0.0.7:7400\"\ncertificate = \"c\"\nkey = \"k\"\nauthorities = \"a\"\n";
     let registries =
         "[discovery]\nkubernetes = {}\nconsul.url = 'http://c'\neureka.url = 'http://e/eureka'\n";
-    let text = &format!("{text}{registries}[history]\nroot = ['{ROOT_KEY}']\n");
+    let text = &format!(
+        "{text}{registries}[archive]\nurl = 'a'\nsecret_file = 's'\n[history]\nroot = ['{ROOT_KEY}']\n"
+    );
     let defaults = read(text);
     for (table, key, default) in documented_settings() {
         // The default of `mesh.advertise` is another setting. Descriptions of defaults are not quoted.
