@@ -245,6 +245,14 @@ impl Node {
             tracing::warn!("stopping before all files are saved");
         }
         self.bucket_file.save(&self.shared.snapshot()).await;
+        if let Some(archive) = self.shared.archive() {
+            let jobs = archive.finish().await;
+            if jobs.is_empty() {
+                tracing::info!("everything is archived");
+            } else {
+                tracing::error!(?jobs, "stopping before everything is archived; keep this node's disk");
+            }
+        }
         if let Some(exporter) = self.exporter.take() {
             exporter.finish().await;
         }
@@ -257,6 +265,9 @@ impl Drop for Node {
         self.phase.send_replace(Phase::Ended(ShutdownReason::Stopped));
         self.endpoint_guard.take();
         self.control.clear();
+        if let Some(archive) = self.shared.archive() {
+            archive.close();
+        }
         for worker in &mut self.workers {
             if let Worker::Thread(thread) = worker {
                 // A panic of the worker was already logged.

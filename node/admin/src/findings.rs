@@ -79,6 +79,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         is_harmless: matches!(fault, StoreFault::Foreign(_)),
     });
     findings.extend(local::stores(state.peers.node.as_str(), state.peers.region.as_str(), stores.collect()));
+    findings.extend(archive(state));
     findings.extend(clock(state));
     findings
 }
@@ -97,6 +98,12 @@ fn degraded_regions(snapshot: &Snapshot) -> impl Iterator<Item = Finding> {
     by_region
         .into_iter()
         .filter_map(|(region, spilled)| degraded_region(fleet.region(region)?.name.as_str(), &spilled))
+}
+
+fn archive(state: &AdminState) -> Option<Finding> {
+    let jobs = state.shared.archive()?.job_statuses();
+    let failures: Vec<_> = jobs.into_iter().filter_map(|job| Some((job.name, job.failure?))).collect();
+    local::archive(state.peers.region.as_str(), &failures)
 }
 
 fn clock(state: &AdminState) -> Option<Finding> {

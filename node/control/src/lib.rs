@@ -1,5 +1,6 @@
 //! What the control runtime of a node runs: peers, the history, leases, quotas, issuers, feeds and usage records.
 
+pub mod archive_keeper;
 pub mod cordons;
 pub mod current_rules;
 pub mod documents;

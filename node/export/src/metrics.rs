@@ -27,6 +27,7 @@ use crate::problem_metrics::ProblemMetrics;
 
 mod accounting;
 mod activity;
+mod archive;
 mod budgets;
 mod certificates;
 mod feeds;
@@ -185,6 +186,9 @@ impl Metrics {
         graticule_node_calls::metrics::write(self.sources.calls.as_deref(), page);
         self.webhooks.write(page);
         reloads::write(&shared.reloads, page);
+        if let Some(archive) = shared.archive() {
+            archive::write(archive, page);
+        }
         feeds::write(&shared.feeds.load(), clock.wall_s(), page);
         issuers::write(&shared.issuers, clock.now(), page);
         let has_successor = |id: &TenantId, life: &Life| {

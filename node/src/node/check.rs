@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_acme::Authority;
-use graticule_node_config::config::NodeConfig;
+use graticule_node_archive::Archive;
+use graticule_node_config::config::{ArchiveLocation, NodeConfig};
 use graticule_node_control::documents::Documents;
 use graticule_node_control::history::saved_policy;
 use graticule_node_discovery as discovery;
@@ -56,6 +57,7 @@ impl Check<'_> {
         let mut warnings = warnings::of_mesh(self.world, self.config, own.is_some());
         warnings.extend(loaded.into_iter().flat_map(|loaded| self.document_warnings(loaded, own)));
         warnings.extend(self.dns_warning(loaded));
+        warnings.extend(self.archive_warning());
         warnings.extend(loaded.and_then(|loaded| self.collector_warning(&loaded.policy)));
         warnings.extend(own.into_iter().flat_map(|own| self.key_warnings(loaded, &own.own().region)));
         warnings.extend(own.into_iter().flat_map(|own| self.portal_warnings(loaded, &own.own().region)));
@@ -70,6 +72,7 @@ impl Check<'_> {
             self.acme_fault(),
             self.access_log_fault(),
             self.collector_fault(),
+            self.archive_fault(),
             signing::tenant_publisher(self.config).err(),
         ];
         let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
@@ -81,6 +84,19 @@ impl Check<'_> {
             .chain(discovery::file_faults(self.world, self.config))
             .chain(graticule_node_webhooks::webhook_faults(self.world, self.config))
             .collect()
+    }
+
+    fn archive_fault(&self) -> Option<StartError> {
+        Archive::open_for_command(self.world, self.config.archive.as_ref()?).err().map(StartError::Archive)
+    }
+
+    fn archive_warning(&self) -> Option<Diagnostic> {
+        let ArchiveLocation::Directory(directory) = &self.config.archive.as_ref()?.location else {
+            return None;
+        };
+        let error = self.world.disk.list(directory).err()?;
+        let message = format!("cannot use {} for the archive: {error}", directory.display());
+        Some(self.config.places.warning("archive.url", message, "create or mount the directory"))
     }
 
     /// Returns what is wrong with the TLS files and addresses that documents name, and with budgets that need a history.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use graticule_node_base::backoff::Backoff;
 use graticule_node_consensus::history::{DocumentPath, Erasure, Erasures};
+use graticule_node_control::archive_keeper::ArchiveKeeper;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::service::supervise;
 use graticule_node_control::usage::UsageLog;
@@ -29,6 +30,7 @@ pub(super) struct Stores {
     /// The directory of the documents.
     pub(super) documents: PathBuf,
     pub(super) usage: Option<UsageLog>,
+    pub(super) archive: Option<Arc<ArchiveKeeper>>,
 }
 
 pub(super) fn start(stores: Stores, history: HistoryHandle) -> Task {
@@ -141,7 +143,7 @@ impl Eraser<'_> {
         }
     }
 
-    /// Erases each of the stores, and leaves those in the list that have failed. The error is that of the first.
+    /// Erases each of the stores and the archive, and leaves those in the list that have failed. The error is the first.
     async fn attempt(&self, round: &ErasureRound, remaining: &mut Vec<StoreKind>) -> io::Result<()> {
         let Stores { shared, world, data, .. } = &**self.stores;
         shared.cache.sweep_once(&*world.clock, || shared.snapshot()).await;
@@ -158,6 +160,9 @@ impl Eraser<'_> {
                 remaining.push(kind);
             }
             result = result.and(erased.map_err(io::Error::other));
+        }
+        if let Some(keeper) = &self.stores.archive {
+            result = result.and(keeper.erase(&round.tenants).await.map_err(io::Error::other));
         }
         result
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use graticule_gossip::GossipError;
+use graticule_node_archive::OpenError;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_export::CredentialsError;
 use graticule_node_link::tunnel::EndpointError;
@@ -53,6 +54,9 @@ pub enum StartError {
     /// A file for the collector cannot be used.
     #[error(transparent)]
     Collector(#[from] CredentialsError),
+    /// A setting of the archive cannot be used.
+    #[error(transparent)]
+    Archive(#[from] OpenError),
     /// The history of documents cannot be opened.
     #[error("cannot open the history of the fleet's documents: {0}")]
     History(String),
@@ -131,6 +135,7 @@ impl StartError {
             Self::Acme(_) => Some("acme"),
             Self::Geo(_) => Some("geo.databases"),
             Self::Collector(error) => Some(error.key),
+            Self::Archive(error) => Some(error.key),
             Self::AccessLog(..) => Some("access_log.path"),
             Self::Documents(_) | Self::Identity(_) | Self::Gossip(_) | Self::Thread(_) => None,
         }

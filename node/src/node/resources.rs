@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_node_acme::{Acme, AcmeSetup, Uploads, UploadsSetup};
+use graticule_node_archive::{Archive, DataClass, Owner, Permission, TenantLife};
 use graticule_node_config::config::NodeConfig;
+use graticule_node_control::archive_keeper;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::feeds::Feeds;
 use graticule_node_control::members::MemberStore;
@@ -146,6 +148,8 @@ impl Resources {
             limits: config.worker_limits,
             trust: loader.trust(&read.files.loaded.policy, &shared),
         };
+        let shared = Arc::new(shared);
+        loader.open_archive(&shared)?;
         let Loader { world, net, data, config, identity, threads } = loader;
         let files = ReloadSetup {
             world: world.clone(),
@@ -161,7 +165,6 @@ impl Resources {
             geo: config.geo.clone(),
             history: history.as_deref().map(DriverParts::documents_disk),
         };
-        let shared = Arc::new(shared);
         Ok(Self {
             uploads: Uploads::new(UploadsSetup {
                 world: &world,
@@ -241,6 +244,22 @@ impl Loader {
                 return Err(StartError::Documents(found));
             }
         }
+    }
+
+    fn open_archive(&self, shared: &Arc<NodeState>) -> Result<(), StartError> {
+        let Some(config) = &self.config.archive else { return Ok(()) };
+        let world = World { net: self.net.unguarded(), ..self.world.clone() };
+        let own = self.identity.own();
+        let owner = Owner { mesh: own.mesh.to_string(), region: own.region.to_string() };
+        let state = Arc::downgrade(shared);
+        let rules = move |tenant: &TenantLife, class: DataClass| {
+            state
+                .upgrade()
+                .map_or(Permission::Unknown, |shared| archive_keeper::permission(&shared, tenant, class))
+        };
+        let archive = Archive::open(&world, config, self.threads, Some(owner), Box::new(rules))?;
+        shared.archive.get_or_init(|| archive);
+        Ok(())
     }
 
     fn bind_sockets(&self, shared: &NodeState) -> Result<ControlSockets, StartError> {

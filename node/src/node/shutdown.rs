@@ -59,6 +59,9 @@ async fn hand_over(history: &HistoryHandle, drain_control: &DrainControl) {
 fn announce(shared: &NodeState, deadline: Moment) {
     shared.drain_deadline.store(Some(Arc::new(deadline)));
     shared.drain.begin();
+    if let Some(archive) = shared.archive() {
+        archive.begin_drain();
+    }
     shared.republish();
     tracing::info!("draining: reporting not ready, still accepting requests");
     if is_last(&shared.snapshot()) {

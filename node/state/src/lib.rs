@@ -1,9 +1,10 @@
 //! The state that the workers and the control runtime of a node share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use graticule_node_archive::Archive;
 use graticule_node_cache::ResponseCache;
 use graticule_node_http::frame_meter::FloodCounts;
 use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
@@ -102,6 +103,8 @@ pub struct NodeState {
     /// The tenants whose secret files may be those of a predecessor, each with what the operator can do.
     pub withheld_files: ArcSwap<Vec<(String, String)>>,
     pub erasure: ErasureControl,
+    /// Set before any feature opens, if the region has one. Workers never use it.
+    pub archive: OnceLock<Archive>,
     /// The subscriptions of operators to finished requests.
     pub request_tails: RequestTails,
     /// The counts by tenant and consumer.
@@ -205,6 +208,7 @@ impl NodeState {
             confirmations: RuleConfirmations::default(),
             withheld_files: ArcSwap::default(),
             erasure: ErasureControl::default(),
+            archive: OnceLock::new(),
             request_tails: RequestTails::default(),
             accounting: Accounting::default(),
             leases: LeaseControl::default(),
@@ -225,6 +229,10 @@ impl NodeState {
             liveness: WorkerLiveness::new(workers),
         };
         (state, refusals)
+    }
+
+    pub fn archive(&self) -> Option<&Archive> {
+        self.archive.get()
     }
 
     /// Returns the newest snapshot.

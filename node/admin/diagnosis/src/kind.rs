@@ -105,6 +105,8 @@ kinds! {
         "Give all nodes the same file `fleet/portal`, and a node in the tenant's regions `admin.signing_key`.";
     StoreFailing: "store-failing", "store-fails",
         "Check the node's disk and make room on it; then move or delete what the node has put aside.";
+    ArchiveFailing: "archive-failing", "archive-fails",
+        "Repair the bucket or the access to it, and replace no machine until the nodes have caught up.";
     EvidenceFailing: "evidence-failing", "evidence-fails",
         "Read the node's log, and make room on its disk; after an hour, reports have a gap.";
     ClockSkew: "clock-skew", "clock-skew",

@@ -291,6 +291,16 @@ pub fn stores(node: &str, region: &str, mut stores: Vec<FailingStore>) -> Option
     })
 }
 
+/// Returns one finding for all jobs that cannot use the archive. Each comes with its cause.
+pub fn archive(region: &str, failures: &[(&str, String)]) -> Option<Finding> {
+    let (_, cause) = failures.first()?;
+    let jobs: Vec<_> = failures.iter().map(|(job, _)| *job).collect();
+    let summary = format!("the archive of {region} fails");
+    let cause = format!("{cause}; affects {}", jobs.join(", "));
+    let finding = Kind::ArchiveFailing.finding(Severity::Warning, region, summary, cause);
+    Some(Finding { region: Some(region.to_owned()), ..finding })
+}
+
 /// Returns the problem of a node that cannot write or sign its evidence of residency.
 pub fn evidence(node: &str, region: &str) -> Finding {
     let cause = "its disk is full or fails, or its chain or key is unusable".to_owned();

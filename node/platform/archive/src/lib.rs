@@ -1,1 +1,32 @@
-//! A region's archive in object storage.
+//! A region's archive in object storage, which has what must outlive the disks of its nodes. All objects are encrypted.
+//!
+//! | kind | for | erasure and residency delete |
+//! |---|---|---|
+//! | plain object | data of the fleet | nothing, unless its writer has registered [`Archive::on_erasure`] |
+//! | tenant object | data of one tenant, written when it changes | the object |
+//! | [`Bundle`] | data of all tenants, written periodically | the data key of the tenant's section |
+
+mod archive;
+mod bundle;
+mod cipher;
+mod data_keys;
+mod error;
+mod executor;
+mod files;
+mod jobs;
+mod s3;
+mod storage;
+mod sweep;
+mod tenant;
+#[cfg(test)]
+mod tests;
+mod vault;
+
+pub use archive::Archive;
+pub use bundle::{Bundle, Lookup, Section};
+pub use error::{ArchiveError, OpenError};
+pub use jobs::{JobStatus, SaveReason};
+pub use storage::{Entry, Traffic};
+pub use sweep::Scope;
+pub use tenant::{DataClass, Permission, TenantLife, Written};
+pub use vault::Owner;

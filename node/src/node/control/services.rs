@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use graticule_node_cache_purge::Purger;
 use graticule_node_calls::fleet::FleetCalls;
+use graticule_node_control::archive_keeper::ArchiveKeeper;
 use graticule_node_control::current_rules::RuleConfirmer;
 use graticule_node_control::key_uses::KeyUseKeeper;
 use graticule_node_control::missing_endpoints::EndpointWatcher;
@@ -96,6 +97,8 @@ impl Services {
         tasks.push(supervise("unreadable files", Arc::clone(shared), async move |shared| {
             unreadable_files::review(&reviewed, shared).await;
         }));
+        let archive = ArchiveKeeper::new(&fleet.peers, fleet.history.clone());
+        tasks.extend(archive.clone().map(|keeper| keeper.start(Arc::clone(&self.background))));
         if let Some(history) = &fleet.history {
             let rules = RuleConfirmer {
                 shared: Arc::clone(shared),
@@ -108,6 +111,7 @@ impl Services {
                 data: data.clone(),
                 documents: config.documents.clone(),
                 usage: setup.usage.clone(),
+                archive,
             };
             tasks.extend([rules.start(history.clone()), eraser::start(stores, history.clone())]);
         }

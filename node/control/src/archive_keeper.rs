@@ -1,0 +1,170 @@
+//! Applies this node's documents to its region's archive, and keeps checking that the archive works.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use graticule_node_archive::{Archive, ArchiveError, DataClass, Permission, SaveReason, Scope, TenantLife};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task::{Background, Task};
+use graticule_node_state::NodeState;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::history::HistoryHandle;
+use crate::history_position::Position;
+use crate::peer_calls::Peers;
+use crate::service::supervise;
+
+#[derive(Debug)]
+pub struct ArchiveKeeper {
+    archive: Archive,
+    peers: Peers,
+    history: Option<HistoryHandle>,
+    /// The tenants that the next sweep looks at.
+    restricted: Mutex<BTreeSet<TenantLife>>,
+}
+
+/// Returns what the node's present documents say.
+pub fn permission(shared: &NodeState, tenant: &TenantLife, class: DataClass) -> Permission {
+    match is_permitted(&shared.snapshot(), tenant, class) {
+        Some(true) => Permission::Permitted,
+        Some(false) => Permission::Forbidden,
+        None if shared.erased_lives().covers(tenant.id.as_str(), &tenant.life) => Permission::Erased,
+        None => Permission::Unknown,
+    }
+}
+
+impl ArchiveKeeper {
+    /// Returns `None` if the node has no archive.
+    pub fn new(peers: &Peers, history: Option<HistoryHandle>) -> Option<Arc<Self>> {
+        let archive = peers.shared.archive()?.clone();
+        Some(Arc::new(Self { archive, peers: peers.clone(), history, restricted: Mutex::default() }))
+    }
+
+    pub fn start(self: Arc<Self>, background: Arc<Background>) -> Task {
+        let mut is_working = false;
+        self.archive.keep_saved(PROBE, async move |archive, reason| {
+            if reason == SaveReason::Stop {
+                return Ok(());
+            }
+            let result = archive.probe(!is_working).await;
+            is_working = result.is_ok();
+            result
+        });
+        let keeper = Arc::clone(&self);
+        let mut complete_at = Instant::now();
+        self.archive.keep_saved(RESIDENCY, async move |_, reason| {
+            if reason == SaveReason::Stop { Ok(()) } else { keeper.sweep(&mut complete_at).await }
+        });
+        supervise("archive rules", self, async move |keeper| keeper.follow_rules(&background).await)
+    }
+
+    /// Succeeds when the archive has nothing of the erased lives of these ids.
+    pub async fn erase(&self, ids: &Arc<BTreeSet<String>>) -> Result<(), ArchiveError> {
+        let result = self.archive.erase(ids, Box::pin(self.confirm_rules())).await;
+        self.archive.report(ERASURE, &result);
+        result
+    }
+
+    async fn follow_rules(self: &Arc<Self>, background: &Background) {
+        let shared = &self.peers.shared;
+        let mut published = shared.published();
+        let mut known = shared.snapshot();
+        loop {
+            shared.another_policy(&known.policy, &mut published).await;
+            let new = shared.snapshot();
+            let old = std::mem::replace(&mut known, Arc::clone(&new));
+            let keeper = Arc::clone(self);
+            let comparing = background.run(move || {
+                let mut tenants = newly_restricted(&old, &new);
+                if !tenants.is_empty() {
+                    keeper.archive.forget_keys(&tenants);
+                    keeper.restricted().append(&mut tenants);
+                    keeper.archive.wake(RESIDENCY);
+                }
+            });
+            comparing.await;
+            sleep(COMPARISON_PAUSE).await;
+        }
+    }
+
+    /// Looks at all tenants from `complete_at` on, to find what a node has written late and not lived to delete.
+    async fn sweep(&self, complete_at: &mut Instant) -> Result<(), ArchiveError> {
+        let awaits_history =
+            self.history.as_ref().is_some_and(|history| history.state().catalogue.index() == 0);
+        if awaits_history || *self.peers.shared.readiness.joining.borrow() {
+            return Ok(());
+        }
+        let tenants = Arc::new(std::mem::take(&mut *self.restricted()));
+        let confirming = Box::pin(self.confirm_rules());
+        if Instant::now() >= *complete_at {
+            self.archive.sweep(Scope::All, confirming).await?;
+            *complete_at = Instant::now() + COMPLETE_SWEEP_INTERVAL;
+        } else if !tenants.is_empty() {
+            self.archive
+                .sweep(Scope::Lives(tenants), confirming)
+                .await
+                .inspect_err(|_| *complete_at = Instant::now())?;
+        }
+        Ok(())
+    }
+
+    /// Succeeds once the node uses every change that the leader has now. Without a history, all live nodes must agree.
+    async fn confirm_rules(&self) -> Result<(), ArchiveError> {
+        let shared = &self.peers.shared;
+        let unconfirmed = |cause: &str| ArchiveError::Unconfirmed(cause.into());
+        let Some(history) = &self.history else {
+            let agreeing = async {
+                while !self.has_documents_of_peers() {
+                    sleep(COMPARISON_PAUSE).await;
+                }
+            };
+            return timeout(CONFIRMATION_TIME_MAX, agreeing)
+                .await
+                .map_err(|_| unconfirmed("those of other nodes differ"));
+        };
+        let known =
+            history.confirmed_state().await.map_err(|error| ArchiveError::Unconfirmed(error.into()))?;
+        let position = Position::of(&known.catalogue);
+        drop(known);
+        let activating = timeout(CONFIRMATION_TIME_MAX, position.until_in_use(shared, history));
+        activating.await.map_err(|_| unconfirmed("it does not use the last change"))
+    }
+
+    fn has_documents_of_peers(&self) -> bool {
+        let digest = self.peers.shared.snapshot().policy.digest.to_string();
+        self.peers.view.borrow().live().all(|peer| peer.policy_digest == digest)
+    }
+
+    fn restricted(&self) -> MutexGuard<'_, BTreeSet<TenantLife>> {
+        self.restricted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_permitted(snapshot: &Snapshot, tenant: &TenantLife, class: DataClass) -> Option<bool> {
+    let tenant = snapshot.policy.tenant(snapshot.policy.tenant_in_life(&tenant.id, &tenant.life)?)?;
+    Some(class.is_permitted(tenant, snapshot.here.region))
+}
+
+/// Returns the tenants that forbid a class of data here, and did not before.
+fn newly_restricted(old: &Snapshot, new: &Snapshot) -> BTreeSet<TenantLife> {
+    // Both lists are sorted by id.
+    let mut earlier = old.policy.tenants.iter().peekable();
+    let changed = new.policy.tenants.iter().filter(|&tenant| {
+        while earlier.next_if(|known| known.id < tenant.id).is_some() {}
+        !earlier.peek().is_some_and(|&known| Arc::ptr_eq(known, tenant))
+    });
+    let is_restricted = |tenant: &TenantLife| {
+        let forbids =
+            |snapshot: &Snapshot, class: DataClass| is_permitted(snapshot, tenant, class) == Some(false);
+        DataClass::ALL.into_iter().any(|class| forbids(new, class) && !forbids(old, class))
+    };
+    changed.map(|tenant| TenantLife::of(tenant)).filter(is_restricted).collect()
+}
+
+const PROBE: &str = "probe";
+const RESIDENCY: &str = "residency";
+const ERASURE: &str = "erasure";
+const COMPARISON_PAUSE: Duration = Duration::from_millis(100);
+const CONFIRMATION_TIME_MAX: Duration = Duration::from_secs(10);
+const COMPLETE_SWEEP_INTERVAL: Duration = Duration::from_hours(1);

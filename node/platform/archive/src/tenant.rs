@@ -1,0 +1,146 @@
+//! The objects of one tenant: their names, and whether the region may have them.
+
+use std::fmt;
+
+use graticule_node_base::RegionIndex;
+use graticule_node_policy::policy::{Life, Tenant, TenantId};
+
+use crate::error::Result;
+use crate::vault::Vault;
+
+/// One incarnation of a tenant, written as `ID+LIFE`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TenantLife {
+    pub id: TenantId,
+    pub life: Life,
+}
+
+/// The regions that may keep a kind of a tenant's data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum DataClass {
+    Anywhere,
+    /// Those that all its rules permit.
+    Serving,
+    /// Those that some rule permits. The writer enforces the others.
+    PartlyServing,
+    /// Those that may serve its portal.
+    Portal,
+    /// Those that may have its private keys.
+    Receiving,
+}
+
+/// What a node's documents say about a class of a tenant's data in its region.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Permission {
+    Permitted,
+    /// The tenant is removed, or the node does not know it yet.
+    Unknown,
+    Forbidden,
+    Erased,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Written {
+    Stored,
+    /// The tenant is erased, or does not permit the region.
+    Refused,
+}
+
+pub(crate) type Rules = Box<dyn Fn(&TenantLife, DataClass) -> Permission + Send + Sync>;
+
+impl TenantLife {
+    pub fn of(tenant: &Tenant) -> Self {
+        Self { id: tenant.id.clone(), life: tenant.life.clone() }
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let (id, life) = text.split_once('+')?;
+        Some(Self { id: id.parse().ok()?, life: life.parse().ok()? })
+    }
+
+    /// Returns the full name of one of its objects or folders.
+    pub(crate) fn object(&self, class: DataClass, name: &str) -> String {
+        format!("{TENANTS}/{self}/{}/{name}", class.name())
+    }
+
+    pub(crate) fn erasure_marker(&self) -> String {
+        format!("{ERASED}/{self}")
+    }
+}
+
+impl fmt::Display for TenantLife {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}+{}", self.id, self.life)
+    }
+}
+
+impl DataClass {
+    pub const ALL: [Self; 5] =
+        [Self::Anywhere, Self::Serving, Self::PartlyServing, Self::Portal, Self::Receiving];
+
+    pub fn is_permitted(self, tenant: &Tenant, region: RegionIndex) -> bool {
+        match self {
+            Self::Anywhere => true,
+            Self::Serving => tenant.common_regions().contains(region),
+            Self::PartlyServing => tenant.permitted_regions().contains(region),
+            Self::Portal => tenant.portal_regions().contains(region),
+            Self::Receiving => !tenant.forbids_keys_in(region),
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Anywhere => "anywhere",
+            Self::Serving => "serving",
+            Self::PartlyServing => "partly-serving",
+            Self::Portal => "portal",
+            Self::Receiving => "receiving",
+        }
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|class| class.name() == name)
+    }
+}
+
+impl Vault {
+    pub(crate) fn may_keep(&self, tenant: &TenantLife, class: DataClass) -> bool {
+        matches!((self.rules)(tenant, class), Permission::Permitted | Permission::Unknown)
+    }
+
+    pub(crate) fn may_write(&self, tenant: &TenantLife, class: DataClass) -> bool {
+        matches!(
+            ((self.rules)(tenant, class), class),
+            (Permission::Permitted, _) | (Permission::Unknown, DataClass::Anywhere)
+        )
+    }
+
+    pub(crate) async fn put_tenant(
+        &self,
+        tenant: &TenantLife,
+        class: DataClass,
+        name: &str,
+        contents: Vec<u8>,
+    ) -> Result<Written> {
+        if !self.may_write(tenant, class) {
+            return Ok(Written::Refused);
+        }
+        let name = tenant.object(class, name);
+        self.put(&name, contents).await?;
+        // A sweep writes the marker and then lists, so either it finds the object, or this finds the marker.
+        if self.storage.get(&tenant.erasure_marker(), None).await?.is_none() && self.may_keep(tenant, class) {
+            return Ok(Written::Stored);
+        }
+        self.storage.delete(&name).await?;
+        Ok(Written::Refused)
+    }
+}
+
+/// Undoes [`TenantLife::object`]. A class of a later release is `None`.
+pub(crate) fn parse_object(name: &str) -> Option<(TenantLife, Option<DataClass>, &str)> {
+    let mut segments = name.splitn(4, '/').skip(1);
+    Some((TenantLife::parse(segments.next()?)?, DataClass::parse(segments.next()?), segments.next()?))
+}
+
+pub(crate) const TENANTS: &str = "tenants";
+pub(crate) const ERASED: &str = "erased";

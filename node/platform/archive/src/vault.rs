@@ -1,0 +1,121 @@
+//! Encrypts objects with the region's secret, and makes sure that the storage is this region's.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use minicbor::{Decode, Encode};
+use object_store::PutMode;
+
+use crate::cipher::Secret;
+use crate::data_keys::KeyCache;
+use crate::error::{ArchiveError, Result};
+use crate::storage::Storage;
+use crate::tenant::Rules;
+
+/// Whose an archive is.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Owner {
+    #[n(0)]
+    pub mesh: String,
+    #[n(1)]
+    pub region: String,
+}
+
+/// What the calls on the archive's thread share.
+pub(crate) struct Vault {
+    pub(crate) storage: Storage,
+    pub(crate) secret: Secret,
+    pub(crate) rules: Rules,
+    pub(crate) keys: KeyCache,
+    /// `None` for a command, which accepts any.
+    owner: Option<Owner>,
+    /// Whether the last check of the owner has succeeded.
+    is_verified: AtomicBool,
+    /// Whether any has.
+    has_existed: AtomicBool,
+}
+
+impl Vault {
+    pub(crate) fn new(storage: Storage, secret: Secret, owner: Option<Owner>, rules: Rules) -> Self {
+        Self {
+            storage,
+            secret,
+            rules,
+            keys: KeyCache::default(),
+            owner,
+            is_verified: AtomicBool::new(false),
+            has_existed: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) async fn put(&self, name: &str, contents: Vec<u8>) -> Result<()> {
+        let object = self.seal(name, &contents)?;
+        drop(contents);
+        self.storage.put(name, object, PutMode::Overwrite).await
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        let Some(object) = self.storage.get(name, None).await? else { return Ok(None) };
+        self.secret
+            .open(name, without_marker(name, &object)?)
+            .map(Some)
+            .ok_or_else(|| ArchiveError::damaged(name))
+    }
+
+    /// Precedes and follows every call. A directory is checked each time, because an unmounted one looks empty.
+    pub(crate) async fn guard(&self) -> Result<()> {
+        if self.storage.is_directory() || !self.is_verified.load(Ordering::Relaxed) {
+            self.verify().await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the secret and the owner. A node becomes the owner of an archive that has none.
+    pub(crate) async fn verify(&self) -> Result<Owner> {
+        let result = match self.find_owner().await {
+            Ok(found) if self.owner.as_ref().is_some_and(|own| *own != found) => {
+                Err(ArchiveError::Foreign(found))
+            }
+            Err(ArchiveError::Damaged { .. }) => Err(ArchiveError::WrongSecret),
+            result => result,
+        };
+        self.is_verified.store(result.is_ok(), Ordering::Relaxed);
+        self.has_existed.fetch_or(result.is_ok(), Ordering::Relaxed);
+        result
+    }
+
+    async fn find_owner(&self) -> Result<Owner> {
+        let has_existed = self.has_existed.load(Ordering::Relaxed);
+        let mut found = self.get(OWNER).await?;
+        if found.is_none() && !has_existed {
+            let own = minicbor::to_vec(self.owner.as_ref().ok_or(ArchiveError::Empty)?)
+                .map_err(ArchiveError::local)?;
+            // This fails if another node is faster, or if the storage has no conditional writes.
+            let created = self.storage.put(OWNER, self.seal(OWNER, &own)?, PutMode::Create).await;
+            if created.is_err() && self.get(OWNER).await?.is_none() {
+                self.put(OWNER, own).await?;
+            }
+            found = self.get(OWNER).await?;
+        }
+        minicbor::decode(&found.ok_or(ArchiveError::Vanished)?).map_err(ArchiveError::local)
+    }
+
+    fn seal(&self, name: &str, contents: &[u8]) -> Result<Vec<u8>> {
+        let mut object = MARKER.to_vec();
+        self.secret.seal(name, contents, &mut object)?;
+        Ok(object)
+    }
+}
+
+pub(crate) fn without_marker<'o>(name: &str, object: &'o [u8]) -> Result<&'o [u8]> {
+    match object.split_first_chunk::<8>() {
+        Some((marker, rest)) if marker == MARKER => Ok(rest),
+        Some((marker, _)) if marker[..7] == MARKER[..7] && marker > MARKER => {
+            Err(ArchiveError::Newer { name: name.to_owned() })
+        }
+        _ => Err(ArchiveError::damaged(name)),
+    }
+}
+
+/// Begins every object. The last byte is the version of the format.
+pub(crate) const MARKER: &[u8; 8] = b"GRATARC\x01";
+const OWNER: &str = "owner";
