@@ -15,6 +15,7 @@ mod entry;
 mod erasures;
 mod file_limits;
 mod in_force;
+mod inventory;
 mod long_votes;
 mod memo;
 mod messages;
@@ -41,8 +42,8 @@ pub use acceptance::{
 pub use catalogue::{
     Adoption, ArchivedTexts, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState,
     ChangedDocument, Completeness, Conflict, ConflictKind, DocumentVersions, Epoch, Failure, FailureOutcome,
-    KeptText, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof, Rejection, Relation,
-    TextArchive, TextOrigin, TextQuery, VoterRecord,
+    FrameEncoder, KeptText, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof, Rejection,
+    Relation, Snapshot, SnapshotDecoder, SnapshotError, TextArchive, TextOrigin, TextQuery, VoterRecord,
 };
 pub use claim_index::ClaimIndex;
 pub use contents::Contents;
@@ -51,6 +52,7 @@ pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
 pub use erasures::{Erasure, Erasures};
 pub use file_limits::{ALL_FILES_BYTES_MAX, FILE_BYTES_MAX, check_size_for};
 pub use in_force::DocumentsInForce;
+pub use inventory::{Backup, BackupId, Inventory, SnapshotSchedule, Timeline};
 pub use memo::{CallRecord, Memo};
 pub use messages::{Candidacy, Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
 pub use pages::{PageError, Pages};

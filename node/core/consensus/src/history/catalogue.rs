@@ -30,6 +30,7 @@ mod memos;
 mod reconciliation;
 mod record;
 mod recovery;
+mod snapshot;
 mod text_index;
 mod texts;
 mod update;
@@ -47,6 +48,7 @@ pub use reconciliation::{Adoption, Conflict, ConflictKind, Reconciled};
 pub use record::VoterRecord;
 use record::{Record, RecordKey};
 pub use recovery::RecoveryProof;
+pub use snapshot::{FrameEncoder, Snapshot, SnapshotDecoder, SnapshotError};
 pub use update::CatalogueUpdate;
 pub(super) use update::PageCursor;
 

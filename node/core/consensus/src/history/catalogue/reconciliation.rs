@@ -223,6 +223,10 @@ impl Catalogue {
         }
         let complete_until = if is_same_epoch && !is_other_branch { self.complete_until() } else { 0 };
         self.rejected_after = (!rejected.is_empty()).then_some(complete_until);
+        if !is_same_epoch && other.is_rebuilt() {
+            // A restore skips versions, so these do not show that it has gone back to the time before an erasure.
+            self.erasures = other.erasures.clone();
+        }
         self.history = other.history;
         self.index = other.index;
         for (_, record) in other.records.into_iter().filter(|(key, _)| !is_retained(key)) {

@@ -23,6 +23,20 @@ pub struct RecoveryProof {
 }
 
 impl Catalogue {
+    /// A history that replaces a lost one continues at the time in milliseconds, and at least at this index. So it repeats
+    /// no number of a change, and every node can tell that it was rebuilt, whichever releases have passed it on.
+    pub const REBUILT_INDEX_MIN: u64 = 1 << 40;
+
+    /// Returns whether the history comes from a backup, and so may not know all tenants that an id has had.
+    pub fn is_rebuilt(&self) -> bool {
+        self.index >= Self::REBUILT_INDEX_MIN
+    }
+
+    /// Returns the index of the last recovery, or 0.
+    pub(in crate::history) fn recovered_at(&self) -> u64 {
+        self.recovery().map_or(0, |recovery| recovery.modified)
+    }
+
     /// Returns how often the history was continued after the loss of its voters.
     pub fn recoveries(&self) -> u64 {
         self.recovery().map_or(0, |recovery| recovery.proof.version)
@@ -66,6 +80,32 @@ impl Catalogue {
         Ok(())
     }
 
+    /// Like [`recover`](Self::recover), for a catalogue that may lack the last changes. Discard it after an error.
+    pub fn recover_from_snapshot(
+        &mut self,
+        proof: RecoveryProof,
+        voter: VoterChange,
+        rights: &SignerRights,
+    ) -> Result<(), String> {
+        let order = proof.order.as_ref().and_then(|order| RecoveryOrder::parse(order.contents.as_ref()?));
+        let time_ms = order.ok_or("expected an order to recover this history")?.time_ms;
+        self.index = self.index.max(time_ms).max(Self::REBUILT_INDEX_MIN);
+        if self.index > RESTORED_INDEX_MAX {
+            return Err("the index or the time of the snapshot is too high; use another one".to_owned());
+        }
+        self.recover(proof, &VoterChange { wanted: Some(self.voters_wanted()), ..voter }, rights)?;
+        // Clients may hold entity tags of lost versions, also from an earlier restore of the same snapshot.
+        let skipped = SKIPPED_VERSIONS_MIN + time_ms.saturating_sub(self.head().accepted_ms) / 1_000;
+        let paths: Vec<_> =
+            self.documents().map(|record| record.path.clone()).filter(DocumentPath::is_tenant).collect();
+        for path in paths {
+            let Some(mut record) = self.document(&path).cloned() else { continue };
+            record.latest = record.latest.saturating_add(skipped);
+            self.put_document(record);
+        }
+        Ok(())
+    }
+
     /// Checks the signatures of the last recovery.
     pub(super) fn check_recovery(&self, rights: &SignerRights) -> Result<(), String> {
         self.recovery().ok_or("it lacks the signature of the recovery")?.check(self.history, rights)
@@ -101,6 +141,10 @@ impl Recovery {
             .map_err(|problem| format!("the recovery of the history: {problem}"))
     }
 }
+
+/// Leaves room below the largest integer that all readers of JSON represent exactly.
+const RESTORED_INDEX_MAX: u64 = 1 << 52;
+const SKIPPED_VERSIONS_MIN: u64 = 1_000;
 
 #[cfg(test)]
 mod tests {

@@ -36,7 +36,7 @@ pub struct CatalogueUpdate {
 
 /// The record with which a page begins; the first one by default.
 #[derive(Debug, Default)]
-pub(in crate::history) struct PageCursor(Option<RecordKey>);
+pub(in crate::history) struct PageCursor(pub(super) Option<RecordKey>);
 
 /// The records of an update, after the signatures of its documents were checked.
 #[derive(Default)]
