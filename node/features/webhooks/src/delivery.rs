@@ -121,7 +121,7 @@ impl Delivery<'_> {
             return None;
         }
         Some(Message {
-            id: event.id(owner),
+            id: event.id_in(owner, catalogue),
             timestamp_s: self.now_s(),
             body: event.body(standing.may_name_consumers()),
         })

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_node_base::backoff::Backoff;
+use graticule_node_consensus::history::{Catalogue, Timeline};
 use graticule_node_policy::policy::{Digest, DocumentVersion};
 use graticule_node_telemetry::access_log::rfc_3339;
 use serde::{Deserialize, Serialize};
@@ -308,6 +309,18 @@ impl Event {
     pub(crate) fn id(&self, owner: &Owner) -> String {
         let life = owner.life.as_deref().unwrap_or_default();
         Self::id_from(&format!("{}@{life} {} {} {}", owner.tenant, self.kind, self.subject.0, self.number))
+    }
+
+    /// Like [`id`](Self::id), also for a rebuilt fleet. That counts the events of domains from 1 again, so a receiver would
+    /// drop new ones. Other subjects name the fact itself, which must keep its id.
+    pub(crate) fn id_in(&self, owner: &Owner, catalogue: Option<&Catalogue>) -> String {
+        match catalogue {
+            Some(catalogue) if catalogue.is_rebuilt() && self.condition != Condition::Reached => {
+                let Timeline { history, recovered_ms, .. } = Timeline::of(catalogue);
+                Self::id_from(&format!("{} {history} {recovered_ms}", self.id(owner)))
+            }
+            _ => self.id(owner),
+        }
     }
 
     pub(crate) fn id_from(name: &str) -> String {
