@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use graticule_node_api::history::{self as api, UseQuery};
+use graticule_node_api::snapshots::FoundQuery;
 use graticule_node_api::{Problem, UnconfirmedNode};
 use graticule_node_consensus::history::{
     Change, ChangeRecord, ChangeState, Contents, DocumentPath, DocumentVersions, Entry, Erasures, Halt,
@@ -18,6 +19,7 @@ use graticule_node_consensus::history::{
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
 use graticule_node_control::problems::{bad_query, no_history, panicked};
+use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_control::{history_position, history_use};
 use graticule_node_tenant_api::long_bodies;
 use graticule_node_tenant_api::texts::{document_texts, kept_texts, signer_name};
@@ -27,6 +29,8 @@ use tokio::time::timeout;
 use super::AdminState;
 use super::problems::{by_a_page, in_background, parameters, problem};
 use super::requirement::Requirement;
+
+pub(super) mod snapshots;
 
 pub(super) async fn overview(
     State(state): State<Arc<AdminState>>,
@@ -180,13 +184,14 @@ pub(super) async fn found(
     State(state): State<Arc<AdminState>>,
     Extension(requirement): Extension<Requirement>,
     headers: HeaderMap,
+    query: Result<Query<FoundQuery>, QueryRejection>,
     body: Body,
 ) -> Response {
     let founding = async {
         let history = changeable(&state, &headers)?;
         let convert = |new: api::NewHistory| new.documents.into_iter().map(signed).collect();
         let documents: Vec<_> = read_large(&state, body, convert).await?;
-        committed(history.found(documents).await)
+        committed(history.found(documents, parameters(query)?.rebuild).await)
     };
     respond(&state, requirement, founding.await).await
 }
@@ -199,9 +204,7 @@ pub(super) async fn recover(
 ) -> Response {
     let recovering = async {
         let history = changeable(&state, &headers)?;
-        let api::NewRecovery { proof, order } = read(&body)?;
-        let proof = RecoveryProof { count: signed(proof)?, order: order.map(signed).transpose()? };
-        committed(history.recover(proof).await)
+        committed(history.recover(recovery_proof(read(&body)?)?).await)
     };
     respond(&state, requirement, recovering.await).await
 }
@@ -280,6 +283,10 @@ async fn read_large<T: DeserializeOwned + 'static, U: Send + 'static>(
     converted.ok_or_else(panicked)?
 }
 
+fn recovery_proof(api::NewRecovery { proof, order }: api::NewRecovery) -> Result<RecoveryProof, Problem> {
+    Ok(RecoveryProof { count: signed(proof)?, order: order.map(signed).transpose()? })
+}
+
 fn signed_change(new: api::NewChange) -> Result<Change, Problem> {
     let revision = |new: api::NewRevision| {
         Ok(Revision { document: signed(new.document)?, fallback: signed(new.fallback)? })
@@ -332,7 +339,12 @@ async fn respond(state: &AdminState, requirement: Requirement, index: Result<u64
             _ => Some(confirm(state, history, index, requirement == Requirement::All).await?),
         };
         let left_nodes = if unconfirmed_nodes.is_some() { state.peers.left_nodes() } else { Vec::new() };
-        Ok(Json(api::Committed { index, unconfirmed_nodes, left_nodes }).into_response())
+        let unconfirmed_archive = if unconfirmed_nodes.is_some() {
+            unconfirmed_archive(&state.peers, history, index).await
+        } else {
+            None
+        };
+        Ok(Json(api::Committed { index, unconfirmed_nodes, left_nodes, unconfirmed_archive }).into_response())
     };
     confirming.await.unwrap_or_else(problem)
 }
@@ -388,7 +400,9 @@ pub(super) async fn unconfirmed(
         let nodes =
             history_position::unconfirmed_nodes(&state.peers, history, index, UNCONFIRMED_WAIT_MAX).await;
         let left_nodes = state.peers.left_nodes();
-        Ok(Json(api::Committed { index, unconfirmed_nodes: Some(nodes), left_nodes }).into_response())
+        let unconfirmed_archive = unconfirmed_archive(&state.peers, history, index).await;
+        Ok(Json(api::Committed { index, unconfirmed_nodes: Some(nodes), left_nodes, unconfirmed_archive })
+            .into_response())
     };
     asking.await.unwrap_or_else(problem)
 }

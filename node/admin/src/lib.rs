@@ -258,6 +258,9 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::HistoryChanges => post(history::change),
         Route::HistoryVoters => post(history::voters),
         Route::HistoryHalt => post(history::halt),
+        Route::HistorySnapshot => get(history::snapshots::save),
+        Route::HistorySnapshots => get(history::snapshots::list),
+        Route::HistoryRestore => post(history::snapshots::restore),
         Route::Metrics => get(handlers::metrics),
         Route::OpenApi => get(handlers::openapi),
     }

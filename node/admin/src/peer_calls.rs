@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use graticule_node_control::peer_calls::CallRouter;
-use graticule_node_control::{current_rules, history_position, history_use, key_uses, missing_endpoints};
+use graticule_node_control::{
+    current_rules, history_position, history_use, key_uses, missing_endpoints, snapshots,
+};
 
 use super::{AdminState, cordon, demand, disconnect, drain, forget, lists, survey, waf_blocks, why};
 
@@ -24,6 +26,7 @@ pub fn call_router(state: &Arc<AdminState>) -> CallRouter {
     current_rules::add_calls(&mut router, shared, Arc::clone(&state.clock), history.clone());
     history_position::add_calls(&mut router, peers, history.clone());
     history_use::add_calls(&mut router, shared, history.clone());
+    snapshots::add_calls(&mut router, peers, history.as_ref());
     key_uses::add_calls(&mut router, shared);
     missing_endpoints::add_calls(&mut router, shared, Arc::clone(&state.background));
 

@@ -23,6 +23,7 @@ use crate::history::{
 };
 use crate::purge::{NewPurge, Purged};
 use crate::reports::Reported;
+use crate::snapshots::{NewRestore, RegionSnapshots, SnapshotQuery};
 use crate::survey::{SourceFile, Survey};
 use crate::tenant_text::{TenantText, TenantTextQuery};
 use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
@@ -358,6 +359,31 @@ pub fn recover_history(proof: &SignedDocument) -> Call<Committed> {
 /// Like [`recover_history`], with an order that identifies the recovery.
 pub fn order_recovery(recovery: &NewRecovery) -> Call<Committed> {
     Call::new("/v1/history/recover").with(recovery)
+}
+
+/// Like [`found_history`], in place of a lost history. Every tenant that is created later gets a life of its own.
+pub fn rebuild_history(history: &NewHistory) -> Call<Committed> {
+    Call::new("/v1/history/found?rebuild=true").with(history)
+}
+
+/// Gets a snapshot. Only errors are JSON, so do not [read](Call::read) a successful response.
+pub fn snapshot(query: &SnapshotQuery) -> Call<()> {
+    Call::new(format!("/v1/history/snapshot?{}", encode(query)))
+}
+
+/// Lists the snapshots in the archive of each region.
+pub fn snapshots() -> Call<Vec<RegionSnapshots>> {
+    Call::new("/v1/history/snapshots")
+}
+
+/// Restores a snapshot in a fleet without history. `file` is empty for one from the archive.
+pub fn restore_snapshot(restore: &NewRestore, file: &[u8]) -> Call<Committed> {
+    let mut call = Call::new("/v1/history/restore").with(restore);
+    if !file.is_empty() {
+        call.body.push(0);
+        call.body.extend_from_slice(file);
+    }
+    call
 }
 
 /// Publishes signed documents.

@@ -29,6 +29,7 @@ mod purge;
 mod reports;
 mod routes;
 mod sharing;
+pub mod snapshots;
 mod survey;
 mod tenant_text;
 pub mod tenants;

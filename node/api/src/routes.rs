@@ -22,6 +22,7 @@ use crate::history::{
 };
 use crate::purge::{NewPurge, Purged};
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
+use crate::snapshots::{FoundQuery, NewRestore, RegionSnapshots, SnapshotQuery};
 use crate::survey::{SourceFile, Survey};
 use crate::tenant_text::{TenantText, TenantTextQuery};
 use crate::types::{Change, Health, Node, Pool, Ready, ReadyQuery, Region, Reload, Tenant, Tunnel};
@@ -173,7 +174,7 @@ routes! {
     HistoryUnconfirmed: "/v1/history/unconfirmed", "The known nodes that do not confirm that they use the called node's history",
         query: UnconfirmedQuery, response: Json<Committed>;
     HistoryFound: "/v1/history/found", "Begins the history of a fleet",
-        body: NewHistory, response: Json<Committed>;
+        query: FoundQuery, body: NewHistory, response: Json<Committed>;
     HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter",
         body: NewRecovery, response: Json<Committed>;
     HistoryChanges: "/v1/history/changes", "Publishes signed documents",
@@ -182,6 +183,12 @@ routes! {
         query: VoterQuery, response: Json<Committed>;
     HistoryHalt: "/v1/history/halt", "Halts the rollout of a change",
         query: HaltQuery, response: Json<Committed>;
+    HistorySnapshot: "/v1/history/snapshot", "A snapshot of all replicated state",
+        query: SnapshotQuery, response: Binary;
+    HistorySnapshots: "/v1/history/snapshots", "The snapshots in the archive of each region",
+        response: Json<Vec<RegionSnapshots>>;
+    HistoryRestore: "/v1/history/restore", "Restores a snapshot in a fleet without history",
+        body: NewRestore, response: Json<Committed>;
     Metrics: "/metrics", "The node's metrics, in Prometheus's text format",
         response: Text;
     OpenApi: "/openapi.json", "This description",
@@ -233,6 +240,7 @@ impl Route {
             | Self::Disconnect => Some(Effect::Nodes),
             Self::HistoryFound
             | Self::HistoryRecover
+            | Self::HistoryRestore
             | Self::HistoryChanges
             | Self::HistoryVoters
             | Self::HistoryHalt => Some(Effect::History),
@@ -269,6 +277,7 @@ trait Content {
 struct Json<T>(PhantomData<T>);
 struct AnyJson;
 struct Text;
+struct Binary;
 /// Server-sent events, each with data of type `T`.
 struct Events<T>(PhantomData<T>);
 /// Server-sent events with the updates of lists.
@@ -288,6 +297,14 @@ impl Content for AnyJson {
     fn schema(_: &mut SchemaGenerator) -> Schema {
         // Some generators of clients do not accept the equivalent `true`.
         schemars::json_schema!({})
+    }
+}
+
+impl Content for Binary {
+    const MEDIA_TYPE: &'static str = "application/octet-stream";
+
+    fn schema(_: &mut SchemaGenerator) -> Schema {
+        schemars::json_schema!({ "type": "string", "format": "binary" })
     }
 }
 

@@ -70,6 +70,13 @@ pub(super) async fn download<T: DeserializeOwned>(
     Ok(response.into_body())
 }
 
+/// Sends a change whose body can be large, and which can take minutes.
+pub(super) async fn upload<T: DeserializeOwned>(caller: Caller<'_>, call: &Call<T>) -> Result<T, Failure> {
+    let message = Message { method: Method::POST, path: call.path(), headers: &[], body: call.body() };
+    let response = caller.send(&message, DOWNLOAD_TIMEOUT).await?;
+    call.read(response.status().as_u16(), response.body()).map_err(|error| Failure::Failed(error.to_string()))
+}
+
 /// Calls the tenant API. The inner error is its response.
 pub(super) async fn call_tenants<T: DeserializeOwned>(
     caller: Caller<'_>,

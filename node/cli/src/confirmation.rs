@@ -29,6 +29,7 @@ impl Confirmation {
 
     /// Like [`report`](Self::report), for an entry of the history.
     pub(super) fn report_entry(self, committed: &Committed) -> Result<(), Failure> {
+        warn_of_archive(committed.unconfirmed_archive.as_deref());
         self.report(committed.unconfirmed_nodes.as_deref(), &committed.left_nodes)
     }
 
@@ -98,8 +99,18 @@ pub(super) async fn ask_nodes(admin: Caller<'_>, index: Option<u64>) -> Committe
     asked.unwrap_or(Committed {
         index: index.unwrap_or_default(),
         unconfirmed_nodes: None,
+        unconfirmed_archive: None,
         left_nodes: Vec::new(),
     })
+}
+
+/// Prints why the archive has not confirmed a change, if it has not.
+pub(super) fn warn_of_archive(unconfirmed: Option<&str>) {
+    if let Some(reason) = unconfirmed {
+        print_error(format_args!(
+            "warning: the archive has not confirmed: {reason}; nodes keep trying, but a restore may lack this change"
+        ));
+    }
 }
 
 /// Prints why a node has not confirmed. The reason may come from that node.

@@ -34,6 +34,6 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Inspect the fleet", &["status", "why", "budget", "usage", "evidence", "webhooks"]),
     ("Change documents", &["check", "openapi", "plan", "apply", "verify", "history"]),
     ("Manage tenants", &["tenant", "consumer", "domains", "purge", "waf"]),
-    ("Maintain nodes", &["cordon", "uncordon", "drain", "undrain", "forget", "voter"]),
+    ("Maintain nodes", &["cordon", "uncordon", "drain", "undrain", "forget", "voter", "snapshot"]),
     ("Get help", &["completions", "help"]),
 ];

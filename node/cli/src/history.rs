@@ -6,13 +6,15 @@ use std::time::{Duration, UNIX_EPOCH};
 use clap::Subcommand;
 use graticule_node_api::client;
 use graticule_node_api::history::{Committed, HaltQuery, History, HistoryChange, NewHistory, NewRecovery};
-use graticule_node_consensus::history::{DocumentPath, RecoveryOrder};
+use graticule_node_consensus::history::{Catalogue, DocumentPath, RecoveryOrder};
+use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_editing::is_managed;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::world::World;
 use rand::Rng;
 use time::UtcDateTime;
 
-use super::client::{block_on, call_as};
+use super::client::{Caller, block_on, call_as};
 use super::confirmation::{self, Confirmation};
 use super::export_base::ExportBase;
 use super::init::write_new;
@@ -21,7 +23,7 @@ use super::output::{print, print_error, print_json, table};
 use super::published::{PublishedDocuments, ROLLING, conflict_notes};
 use super::signing::{DocumentSigner, KeyOption, PublishOptions};
 use super::texts::{self, TextOptions};
-use super::{AdminOptions, Failure};
+use super::{AdminOptions, Failure, snapshot};
 
 /// Begin, show and roll back the history of the fleet's documents.
 #[derive(Debug, clap::Args)]
@@ -38,6 +40,12 @@ enum HistoryCommand {
         /// The directory with fleet.toml and tenants/
         #[arg(value_name = "DIR")]
         directory: PathBuf,
+        /// The documents are those of a lost fleet, so give no new tenant anything of an earlier one; implied for an export
+        #[arg(long)]
+        rebuild: bool,
+        /// Begin a new history although the archive has snapshots of an earlier one, or cannot be read
+        #[arg(long)]
+        ignore_snapshots: bool,
         #[command(flatten)]
         publish: PublishOptions,
         #[command(flatten)]
@@ -105,7 +113,15 @@ enum HistoryCommand {
 
 pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
     match &options.command {
-        HistoryCommand::Found { directory, publish, admin } => found(directory, publish, admin),
+        HistoryCommand::Found { directory, rebuild, ignore_snapshots, publish, admin } => {
+            let local = LocalDocuments::read(directory)?;
+            let key = publish.key()?;
+            if !ignore_snapshots {
+                block_on(check_nothing_to_restore(admin.access.at_first()))??;
+            }
+            let is_rebuild = *rebuild || *ignore_snapshots || is_export(directory, &local);
+            publish.confirmation.report_entry(&found(local, &key, is_rebuild, admin)?)
+        }
         HistoryCommand::Recover { others_are_gone: _, key, confirmation, admin } => {
             confirmation.report_entry(&block_on(recover(key, admin))??)
         }
@@ -124,7 +140,11 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             // A fleet may have no tenants, but a directory of documents needs their folder.
             std::fs::create_dir_all(directory.join("tenants"))
                 .map_err(|error| Failure::with_cause("cannot create the folder `tenants`", error))?;
-            ExportBase::of(&published).write(directory)
+            ExportBase::of(&published).write(directory)?;
+            print_error(format_args!(
+                "note: {EXPORT_LIMITS}; for a backup, use `graticule snapshot save FILE`"
+            ));
+            Ok(())
         }
         HistoryCommand::Show { tenant, texts, admin } if texts.are_set() => {
             texts::show(tenant.as_ref(), texts, admin)
@@ -138,31 +158,62 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
     }
 }
 
-fn found(directory: &Path, publish: &PublishOptions, admin: &AdminOptions) -> Result<(), Failure> {
-    let mut local = LocalDocuments::read(directory)?;
-    let key = publish.key()?;
+/// Fails if the fleet has no history, and its archive may have one.
+async fn check_nothing_to_restore(node: Caller<'_>) -> Result<(), Failure> {
+    if call_as(node, &client::history()).await?.index > 0 {
+        return Ok(());
+    }
+    let archives = snapshot::archives(node).await?;
+    let region = call_as(node, &client::health()).await?.region;
+    let own = archives.iter().find(|archive| archive.region == region.as_str());
+    match snapshot::restore_advice(&archives).or_else(|| snapshot::unreadable(own?)) {
+        Some(reason) => {
+            Err(Failure::Failed(format!("{reason}; to begin a new history anyway, add --ignore-snapshots")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// A copy of an export may lack its hidden folder, but only an export has tenants of the tenant API.
+fn is_export(directory: &Path, local: &LocalDocuments) -> bool {
+    ExportBase::read_of_any_history(directory).is_some()
+        || local.texts.values().any(|text| is_managed(text.as_bytes()))
+}
+
+fn found(
+    mut local: LocalDocuments,
+    key: &SigningKey,
+    is_rebuild: bool,
+    admin: &AdminOptions,
+) -> Result<Committed, Failure> {
     local.name_lives(&block_on(call_as(admin.access.at_first(), &client::tenants()))??);
-    let history = NewHistory { documents: local.signed(&key)? };
-    let committed =
-        block_on(confirmation::commit(admin.access.at_first(), client::found_history(&history)))??;
+    let history = NewHistory { documents: local.signed(key)? };
+    let call = if is_rebuild {
+        print_error(format_args!("warning: {EXPORT_LIMITS}; `graticule snapshot restore` does"));
+        client::rebuild_history(&history)
+    } else {
+        client::found_history(&history)
+    };
+    let committed = block_on(confirmation::commit(admin.access.at_first(), call))??;
+    if is_rebuild && committed.index < Catalogue::REBUILT_INDEX_MIN {
+        print_error(
+            "warning: the node has an earlier release, so a new tenant can inherit from a removed one with its id",
+        );
+    }
     if admin.json {
         print_json(&committed)?;
     } else {
         print(format_args!("began the history with {} documents", history.documents.len()));
         print_error("the node at --admin is its only voter; add two more with `graticule voter add NODE`");
     }
-    publish.confirmation.report_entry(&committed)
+    Ok(committed)
 }
 
 async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<Committed, Failure> {
     let node = admin.access.at_named_node("give the address of the node that is to continue with --admin")?;
     let key = key.read()?;
     let history = call_as(node, &client::history()).await?;
-    let mesh = history.mesh.parse().map_err(|error| Failure::with_cause("unexpected response", error))?;
-    let signer = DocumentSigner { key: &key, mesh: &mesh };
-    let sign = |text| signer.sign(&DocumentPath::recovery(), history.recoveries.saturating_add(1), text);
-    let order = recovery_order(&history, &World::system()).map(|order| sign(Some(order.text())));
-    let recovery = NewRecovery { proof: sign(None)?, order: order.transpose()? };
+    let recovery = sign_recovery(&key, &history)?;
     let committed = confirmation::commit(node, client::order_recovery(&recovery)).await?;
     let last = history
         .changes
@@ -178,6 +229,15 @@ async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<Committed, Fai
         print("the history continues; add voters with `graticule voter add NODE`");
     }
     Ok(committed)
+}
+
+/// Signs the next recovery of a history.
+pub(super) fn sign_recovery(key: &SigningKey, history: &History) -> Result<NewRecovery, Failure> {
+    let mesh = history.mesh.parse().map_err(|error| Failure::with_cause("unexpected response", error))?;
+    let signer = DocumentSigner { key, mesh: &mesh };
+    let sign = |text| signer.sign(&DocumentPath::recovery(), history.recoveries.saturating_add(1), text);
+    let order = recovery_order(history, &World::system()).map(|order| sign(Some(order.text())));
+    Ok(NewRecovery { proof: sign(None)?, order: order.transpose()? })
 }
 
 /// Returns the order to continue a history in place of all that conflict with it; `None` for a node of release 0.2.0.
@@ -265,12 +325,15 @@ fn row(change: HistoryChange) -> Vec<String> {
 }
 
 /// Returns a time such as `2026-12-24 18:30:00`.
-fn utc(time: std::time::SystemTime) -> String {
+pub(super) fn utc(time: std::time::SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let time = i64::try_from(seconds).ok().and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds).ok());
     let time = time.unwrap_or(UtcDateTime::MAX);
     format!("{} {:02}:{:02}:{:02}", time.date(), time.hour(), time.minute(), time.second())
 }
+
+const EXPORT_LIMITS: &str = "documents alone do not restore spent quotas and credits, earlier texts, or the record of revoked keys \
+    and of removed and erased tenants";
 
 #[cfg(test)]
 mod tests {

@@ -56,6 +56,7 @@ pub mod run;
 mod serve;
 mod signer;
 mod signing;
+mod snapshot;
 mod status;
 mod tenant;
 mod tenant_flag;
@@ -134,6 +135,9 @@ enum Command {
     Signer(signer::SignerOptions),
     /// Begin, show and roll back the history of the fleet's documents
     History(history::HistoryOptions),
+    /// Save, inspect, list and restore backups of the replicated state
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
     /// Manage the nodes that decide about changes of documents
     Voter(voter::VoterOptions),
     /// Show what would change if documents were published
@@ -253,6 +257,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Forget(options) => forget::run(&options),
         Command::Signer(options) => signer::run(&options),
         Command::History(options) => history::run(&options),
+        Command::Snapshot(command) => snapshot::run(&command),
         Command::Voter(options) => voter::run(options),
         Command::Plan(options) => apply::plan(&options),
         Command::Apply(options) => apply::apply(&options),

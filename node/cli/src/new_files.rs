@@ -114,11 +114,24 @@ impl Drop for CreatedFiles {
 /// Replaces the file atomically, so that a program that starts meanwhile never reads a part of it.
 pub(super) fn replace_file(directory: &Path, name: &str, contents: &[u8]) -> io::Result<()> {
     fs::create_dir_all(directory)?;
+    replace(&directory.join(name), contents, 0o644)
+}
+
+/// Like [`replace_file`], for a file that only its owner can read, and that has to survive a crash.
+pub(super) fn replace_secret_file(path: &Path, contents: &[u8]) -> io::Result<()> {
+    if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(io::Error::other("expected a regular file, or a new name"));
+    }
+    replace(path, contents, 0o600)?;
+    File::open(parent(path))?.sync_all()
+}
+
+fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
     let mut file =
-        tempfile::Builder::new().permissions(Permissions::from_mode(0o644)).tempfile_in(directory)?;
+        tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(parent(path))?;
     file.write_all(contents)?;
     file.as_file().sync_all()?;
-    file.persist(directory.join(name))?;
+    file.persist(path)?;
     Ok(())
 }
 

@@ -80,10 +80,11 @@ pub(super) async fn follow(
         }
         seen.clone_from(&change);
         let mut unconfirmed_nodes = None;
+        let mut unconfirmed_archive = None;
         let mut left_nodes = Vec::new();
         if let Some(change) = &change {
             if change.state == ACTIVE {
-                Committed { unconfirmed_nodes, left_nodes, .. } =
+                Committed { unconfirmed_nodes, left_nodes, unconfirmed_archive, .. } =
                     confirmation::ask_nodes(admin.at(), Some(index)).await;
             }
             let progress = Some(progress(change, now, unconfirmed_nodes.as_deref(), &left_nodes));
@@ -92,7 +93,10 @@ pub(super) async fn follow(
         }
         match &change {
             Some(change) if change.state != ROLLING => {
-                return conclude(&Conclusion { change, unconfirmed_nodes, left_nodes }, admin.json);
+                return conclude(
+                    &Conclusion { change, unconfirmed_nodes, left_nodes, unconfirmed_archive },
+                    admin.json,
+                );
             }
             Some(_) if history.leader.is_some() || history.unreachable_leader.is_some() => {
                 led = Instant::now();
@@ -136,6 +140,8 @@ struct Conclusion<'c> {
     unconfirmed_nodes: Option<Vec<UnconfirmedNode>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     left_nodes: Vec<NodeName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unconfirmed_archive: Option<String>,
 }
 
 fn conclude(conclusion: &Conclusion<'_>, json: bool) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_api::client;
 use graticule_node_api::history::{History, HistoryDocument, NewRevision, PartialVersion};
-use graticule_node_consensus::history::{Contents, DocumentKind, DocumentPath};
+use graticule_node_consensus::history::{Catalogue, Contents, DocumentKind, DocumentPath};
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_policy::document::{
     LoadedDocuments, check_fleet, check_plan, check_tenant, load_with_files, with_life, with_version,
@@ -289,7 +289,7 @@ impl PublishedDocuments {
     }
 
     /// Returns the life that is to be added to a tenant's text: that of the tenant which it continues, or a new one if
-    /// another tenant has had its id.
+    /// another tenant may have had its id.
     fn life_of(&self, path: &DocumentPath, text: &str) -> Option<Life> {
         if self.is_successor(path, text) {
             return Some(Life::from_number(World::system().random.generator().next_u64()));
@@ -310,7 +310,7 @@ impl PublishedDocuments {
     fn is_successor(&self, path: &DocumentPath, text: &str) -> bool {
         matches!(path.kind(), DocumentKind::Tenant(_))
             && written_life(text).is_none()
-            && self.by_path.contains_key(path)
+            && (self.by_path.contains_key(path) || self.history.index >= Catalogue::REBUILT_INDEX_MIN)
             && self.continued_text(path, text).is_none()
     }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::client::{Caller, block_on, call_as};
 use super::output::{print, print_json, table, udp_ports};
-use super::{AdminOptions, Failure};
+use super::{AdminOptions, Failure, snapshot};
 
 mod history;
 mod pools;
@@ -56,6 +56,10 @@ pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
     status.reloads.iter().filter_map(refused).for_each(print);
     if let Some(history) = &status.history {
         history::notes(history).iter().for_each(print);
+    } else if let Ok(archives) = block_on(snapshot::archives(options.at()))?
+        && let Some(advice) = snapshot::restore_advice(&archives)
+    {
+        print(format_args!("\n{advice}"));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
     Catalogue, ChangeReport, DocumentPath, DocumentsInForce, Entry, KeptText, Notice, Pages, Progress,
     RecoveryProof, RejectedDocument, Relation, Request, Response, RootSigners, SignedDocument, SignerRights,
-    SubmitError,
+    Snapshot, SubmitError,
 };
 use graticule_node_consensus::lease::{Answer, Ask};
 use graticule_node_consensus::replication::Transfer;
@@ -19,15 +19,19 @@ use graticule_node_runtime::task::Background;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::snapshots::{BackupError, JournalState};
+
 pub(crate) mod conflicts;
 pub mod documents_disk;
 pub mod file;
+mod frames;
 mod peek;
 mod prepared;
 pub(crate) mod saved;
 pub mod signing_key;
 pub(crate) mod texts;
 
+pub use frames::Frames;
 pub use peek::saved_policy;
 pub use prepared::{PreparedNode, prepare};
 pub use texts::TextsError;
@@ -41,6 +45,7 @@ pub struct HistoryHandle {
     state: watch::Receiver<Arc<HistoryState>>,
     background: Arc<Background>,
     reader: FileReader,
+    pub(crate) journal: watch::Sender<JournalState>,
 }
 
 /// The other ends of the channels of a [`HistoryHandle`].
@@ -113,7 +118,9 @@ pub(crate) enum HistoryCall {
     /// Asks for the records that were modified after the entry at `since`.
     Pages { since: u64, reply: oneshot::Sender<Pages> },
     /// Begins a history with these documents.
-    Found { documents: Vec<SignedDocument>, reply: oneshot::Sender<Response> },
+    Found { documents: Vec<SignedDocument>, is_rebuild: bool, reply: oneshot::Sender<Response> },
+    /// Continues the history of a snapshot with this node as the only voter.
+    Restore { snapshot: Box<Snapshot>, proof: Box<RecoveryProof>, reply: oneshot::Sender<Response> },
     /// Continues the history with this node as the only voter, after the others were lost.
     Recover { proof: Box<RecoveryProof>, reply: oneshot::Sender<Response> },
     /// Asks for a response when the voters can do without this node, which is shutting down.
@@ -181,7 +188,14 @@ impl HistoryHandle {
             reads,
         };
         (
-            Self { calls: sender, consensus_calls: consensus_sender, state: receiver, background, reader },
+            Self {
+                calls: sender,
+                consensus_calls: consensus_sender,
+                state: receiver,
+                background,
+                reader,
+                journal: watch::Sender::default(),
+            },
             channels,
         )
     }
@@ -233,6 +247,14 @@ impl HistoryHandle {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         if bytes <= INLINE_BYTES_MAX { Some(job()) } else { self.background.run(job).await }
+    }
+
+    /// Runs a step of a backup on the background thread.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, BackupError> {
+        self.background.run(job).await.ok_or(BackupError::Panicked)
     }
 
     /// Returns the encoded response to a request of another node.
@@ -359,9 +381,15 @@ impl HistoryHandle {
         Ok(self.state())
     }
 
-    /// Begins a history with `documents`.
-    pub async fn found(&self, documents: Vec<SignedDocument>) -> Response {
-        self.call(|reply| HistoryCall::Found { documents, reply }).await
+    /// Begins a history with `documents`. `is_rebuild` says that it replaces a lost one.
+    pub async fn found(&self, documents: Vec<SignedDocument>, is_rebuild: bool) -> Response {
+        self.call(|reply| HistoryCall::Found { documents, is_rebuild, reply }).await
+    }
+
+    /// Continues the history of a snapshot, unless the fleet has one. `proof` is the signature of a root key.
+    pub async fn restore(&self, snapshot: Box<Snapshot>, proof: RecoveryProof) -> Response {
+        self.started().await;
+        self.call(|reply| HistoryCall::Restore { snapshot, proof: Box::new(proof), reply }).await
     }
 
     /// Continues the history with this node as the only voter. `proof` is the operator's signature.

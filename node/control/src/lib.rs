@@ -21,6 +21,7 @@ pub mod quotas;
 pub mod regional;
 pub mod replication;
 pub mod service;
+pub mod snapshots;
 pub mod tokens;
 pub mod usage;
 pub mod weights;

@@ -301,10 +301,11 @@ impl Proposal<'_> {
     }
 
     /// Returns the life that the next text names. That of the first tenant with an id names none, so that nodes of
-    /// earlier releases count for it under the same names.
+    /// earlier releases count for it under the same names. A rebuilt history cannot know who is first.
     fn life(&self, tenant: &TenantId, latest: &Latest) -> Option<Life> {
         if latest.contents.is_none() {
-            return (latest.version > 0).then(|| self.call.new_life.clone());
+            return (latest.version > 0 || self.history.catalogue.is_rebuilt())
+                .then(|| self.call.new_life.clone());
         }
         latest.continued_life(tenant, self.policy)
     }

@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{Rollout, RolloutState};
 use graticule_node_consensus::history::{ChangeState, ChangedDocument, DocumentPath};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_policy::policy::TenantId;
 use tokio::time::{sleep, timeout};
 
@@ -86,6 +87,8 @@ pub(super) async fn follow(
         RolloutState::Rolling => Some(state.peers.during_rollout()),
         RolloutState::RolledBack | RolloutState::Halted => None,
     };
+    rollout.unconfirmed_archive =
+        unconfirmed_archive(&state.peers, history, rollout.change.unwrap_or(0)).await;
     rollout
 }
 

@@ -121,6 +121,10 @@ pub struct Rollout {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<String>")]
     pub left_nodes: Vec<NodeName>,
+    /// Why the archives of some regions have not confirmed the change, so that a restore may lack it. Missing if all have,
+    /// and if the called node has no archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_archive: Option<String>,
     /// Probable mistakes in the document.
     pub warnings: Vec<FieldError>,
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::client::{block_on, call_tenants};
-use crate::confirmation::Confirmation;
+use crate::confirmation::{Confirmation, warn_of_archive};
 use crate::output::{listed, print, print_error, print_json};
 use crate::{AdminOptions, Failure};
 
@@ -86,6 +86,7 @@ impl ChangeOptions {
     fn confirm<T: Changed>(&self, changed: &T) -> Result<(), Failure> {
         match changed.rollout() {
             Some(rollout) if !rollout.dry_run => {
+                warn_of_archive(rollout.unconfirmed_archive.as_deref());
                 self.confirmation.report(rollout.unconfirmed_nodes.as_deref(), &rollout.left_nodes)
             }
             _ => Ok(()),

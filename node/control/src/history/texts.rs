@@ -74,6 +74,16 @@ impl FileReader {
         background: &Background,
     ) -> Option<CatalogueUpdate> {
         let (queries, mut update) = background.run(move || (update.archived(), update)).await?;
+        let archived = self.available(&queries, is_whole).await;
+        let filling = background.run(move || {
+            update.fill(archived);
+            update
+        });
+        filling.await
+    }
+
+    /// Answers the first queries, until the disk fails. See [`fill`](Self::fill) for `is_whole`.
+    pub(super) async fn available(&self, queries: &[TextQuery], is_whole: bool) -> Vec<ArchivedTexts> {
         let time = if is_whole { READ_TIME_MAX } else { FILL_TIME_MAX };
         let mut archived = Vec::new();
         while archived.len() < queries.len() {
@@ -86,11 +96,7 @@ impl FileReader {
                 }
             }
         }
-        let filling = background.run(move || {
-            update.fill(archived);
-            update
-        });
-        filling.await
+        archived
     }
 
     /// Runs a job, however long the disk takes.

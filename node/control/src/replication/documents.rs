@@ -29,7 +29,7 @@ pub(super) struct Documents {
 /// A catalogue with everything that is derived from it.
 pub(super) struct Updated {
     pub(super) catalogue: Arc<Catalogue>,
-    in_force: Arc<DocumentsInForce>,
+    pub(super) in_force: Arc<DocumentsInForce>,
     /// Saves what differs from the catalogue before.
     transaction: Transaction,
     /// The earlier texts that were taken out of the records in `transaction`.

@@ -89,8 +89,15 @@ impl Driver {
             HistoryCall::Pages { since, reply } => {
                 let _ = reply.send(self.requests.pages(since, self.documents.catalogue()));
             }
-            HistoryCall::Found { documents, reply } => {
-                let log = founding::found(&self.context, &self.documents, catch_up, documents).await;
+            HistoryCall::Found { documents, is_rebuild, reply } => {
+                let log =
+                    founding::found(&self.context, &self.documents, catch_up, documents, is_rebuild).await;
+                let _ = reply.send(self.begin_log(log).await);
+            }
+            HistoryCall::Restore { snapshot, proof, reply } => {
+                let log =
+                    Box::pin(founding::restore(&self.context, &self.documents, catch_up, *snapshot, *proof))
+                        .await;
                 let _ = reply.send(self.begin_log(log).await);
             }
             HistoryCall::Recover { proof, reply } => {

@@ -1,9 +1,10 @@
-//! Begins a history, and continues one whose voters were lost.
+//! Begins a history, and continues one whose voters or disks were lost.
 
 use std::sync::Arc;
 
 use graticule_node_consensus::history::{
-    Catalogue, Entry, RecoveryProof, SignedDocument, VoterChange, check_founding, check_readable,
+    Catalogue, Entry, RecoveryProof, RejectedDocument, SignedDocument, SignerRights, Snapshot, VoterChange,
+    check_founding, check_readable,
 };
 use graticule_node_consensus::raft::{Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_consensus::replication::CatchUp;
@@ -24,6 +25,7 @@ pub(super) async fn found(
     documents: &Documents,
     catch_up: &CatchUp,
     signed: Vec<SignedDocument>,
+    is_rebuild: bool,
 ) -> Result<NewLog, String> {
     if documents.catalogue().index() > 0 {
         return Err("the fleet has a history; publish changes with `graticule apply`".to_owned());
@@ -35,13 +37,14 @@ pub(super) async fn found(
     let oldest = context.mesh.oldest_node();
     let history = context.random();
     let accepted_ms = context.wall_ms();
+    let index = if is_rebuild { accepted_ms.max(Catalogue::REBUILT_INDEX_MIN) } else { FIRST_INDEX };
     let voter = new_voter(context);
     let id = VoterId(voter.id);
     let found = move |catalogue: &mut Catalogue| {
         check_founding(&signed, keys.root_signers())?;
         oldest.map_or(Ok(()), |(node, format)| check_readable(&signed, &node, format))?;
-        *catalogue = Catalogue::found(history, signed, FIRST_INDEX, accepted_ms);
-        catalogue.apply(FIRST_INDEX, &Entry::Voter(voter)).map_err(|rejection| rejection.to_string())
+        *catalogue = Catalogue::found(history, signed, index, accepted_ms);
+        catalogue.apply(index, &Entry::Voter(voter)).map_err(|rejection| rejection.to_string())
     };
     let (result, updated) = documents.prepare(Arc::default(), found).await;
     result?;
@@ -79,6 +82,51 @@ pub(super) async fn recover(
         index = updated.catalogue.index(),
         "continuing the history with this node as its only voter"
     );
+    new_log(context, id, updated)
+}
+
+/// Prepares to continue the history of a snapshot. It is a recovery, so nodes that return with their old disks follow.
+pub(super) async fn restore(
+    context: &Context,
+    documents: &Documents,
+    catch_up: &CatchUp,
+    snapshot: Snapshot,
+    proof: RecoveryProof,
+) -> Result<NewLog, String> {
+    let Snapshot { mesh, catalogue, .. } = snapshot;
+    if documents.catalogue().index() > 0 || !catch_up.peers().is_empty() {
+        return Err(
+            "the fleet has a history; if its voters are lost, run `graticule history recover`".to_owned()
+        );
+    }
+    if mesh != context.keys.mesh {
+        return Err(format!("the snapshot is of mesh `{mesh}`, this node of `{}`", context.keys.mesh));
+    }
+    let index = catalogue.index();
+    let rights = SignerRights::new(mesh, &context.keys.root, None);
+    let oldest = context.mesh.oldest_node();
+    let voter = new_voter(context);
+    let id = VoterId(voter.id);
+    let recover = move |catalogue: &mut Catalogue| {
+        oldest.map_or(Ok(()), |(node, format)| check_readable(catalogue.all_active(), &node, format))?;
+        catalogue.recover_from_snapshot(proof, voter, &rights)
+    };
+    // This also checks the signatures of the documents, as after a start.
+    let (result, updated) = documents.prepare(Arc::new(catalogue), recover).await;
+    result?;
+    if let Some(RejectedDocument { path, problem, .. }) = updated.in_force.rejected.first() {
+        return Err(format!(
+            "{path} of the snapshot: {problem}; `history.root` needs the keys of the lost fleet"
+        ));
+    }
+    let fleet = updated.in_force.fleet().ok_or("this release cannot read fleet.toml of the snapshot")?;
+    let present = context.mesh.shared().snapshot();
+    if let Some(own) = present.policy.fleet.region(present.here.region)
+        && fleet.region_by_name(&own.name).is_none()
+    {
+        return Err(format!("the snapshot has no region `{}`; call a node of one of its regions", own.name));
+    }
+    tracing::warn!(index, "restoring a snapshot of the history");
     new_log(context, id, updated)
 }
 

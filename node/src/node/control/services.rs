@@ -10,6 +10,7 @@ use graticule_node_control::key_uses::KeyUseKeeper;
 use graticule_node_control::missing_endpoints::EndpointWatcher;
 use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::service::supervise;
+use graticule_node_control::snapshots;
 use graticule_node_evidence::reports::Evidence;
 use graticule_node_portal::secrets::PortalSecrets;
 use graticule_node_portal::{Applications, NameStore, PortalServer};
@@ -100,6 +101,7 @@ impl Services {
         let archive = ArchiveKeeper::new(&fleet.peers, fleet.history.clone());
         tasks.extend(archive.clone().map(|keeper| keeper.start(Arc::clone(&self.background))));
         if let Some(history) = &fleet.history {
+            tasks.extend(snapshots::start(&fleet.peers, history, world, config.archive.as_deref()));
             let rules = RuleConfirmer {
                 shared: Arc::clone(shared),
                 world: world.clone(),

@@ -1,0 +1,125 @@
+//! Saves, lists and restores snapshots of the replicated state.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use futures_util::{StreamExt, stream};
+use graticule_node_api::Problem;
+use graticule_node_api::snapshots::{ArchivedSnapshot, NewRestore, SnapshotQuery};
+use graticule_node_consensus::history::{Snapshot, Timeline};
+use graticule_node_control::history::{Frames, HistoryHandle};
+use graticule_node_control::problems::{no_history, panicked};
+use graticule_node_control::snapshots::{self, BackupError};
+use graticule_node_tenant_api::long_bodies;
+
+use super::{changeable, committed, read, recovery_proof, refusal, respond};
+use crate::problems::{self, parameters};
+use crate::requirement::Requirement;
+use crate::{AdminState, problem};
+
+pub(crate) async fn list(State(state): State<Arc<AdminState>>) -> Response {
+    Json(snapshots::list(&state.peers, state.history.as_ref()).await).into_response()
+}
+
+pub(crate) async fn save(
+    State(state): State<Arc<AdminState>>,
+    query: Result<Query<SnapshotQuery>, QueryRejection>,
+) -> Response {
+    let saving = async {
+        let query = parameters(query)?;
+        let history = state.history.as_ref().ok_or_else(no_history)?;
+        match query.archived {
+            Some(index) => archived(&state, history, index).await,
+            None => present(&state, history, query.stale).await,
+        }
+    };
+    let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
+    saving.await.map_or_else(problems::problem, |body| (headers, body).into_response())
+}
+
+async fn present(state: &AdminState, history: &HistoryHandle, may_be_stale: bool) -> Result<Body, Problem> {
+    let mut known = history.state();
+    // The request for a confirmation also explains that there is no history.
+    if !may_be_stale || known.catalogue.index() == 0 {
+        known = history.confirmed_state().await.map_err(|error| refusal(&error))?;
+    }
+    let mesh = state.shared.snapshot().policy.fleet.mesh.clone();
+    let now_ms = state.shared.time.since_1970(&*state.clock).as_millis() as u64;
+    let frames =
+        Frames::new(history, &known.catalogue, 0, mesh, now_ms).await.map_err(|error| failure(&error))?;
+    Ok(Body::from_stream(stream::try_unfold(frames, |mut frames| async move {
+        let frame = frames.read(1).await?;
+        Ok::<_, BackupError>((!frame.is_empty()).then_some((frame, frames)))
+    })))
+}
+
+async fn archived(state: &AdminState, history: &HistoryHandle, index: u64) -> Result<Body, Problem> {
+    let archive = state.shared.archive().ok_or_else(no_archive)?.clone();
+    let inventory = snapshots::inventory(&archive, history).await.map_err(|error| failure(&error))?;
+    let found = inventory.complete().filter(|backup| backup.id.is_snapshot() && backup.id.index == index);
+    let backup =
+        found.max_by_key(|backup| backup.id.saved_ms).ok_or_else(|| failure(&BackupError::NoSnapshot))?;
+    Ok(Body::from_stream(stream::iter(backup.objects.clone()).then(move |name| {
+        let archive = archive.clone();
+        async move { snapshots::read_part(&archive, &name).await }
+    })))
+}
+
+pub(crate) async fn restore(
+    State(state): State<Arc<AdminState>>,
+    Extension(requirement): Extension<Requirement>,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
+    let restoring = async {
+        let history = changeable(&state, &headers)?;
+        let body = long_bodies::read(body, BODY_BYTES_MAX).await?;
+        let json = body[..body.len().min(JSON_BYTES_MAX)].split(|byte| *byte == 0).next().unwrap_or_default();
+        let NewRestore { recovery, archived } = read(json)?;
+        let proof = recovery_proof(recovery)?;
+        let snapshot = if let Some(archived) = archived {
+            load(&state, history, &archived).await?
+        } else {
+            let start = body.len().min(json.len() + 1);
+            let decoded =
+                state.background.run(move || Snapshot::decode(&body[start..])).await.ok_or_else(panicked)?;
+            Box::new(
+                decoded.map_err(|error| problem(400, "bad-snapshot", "Bad snapshot", error.to_string()))?,
+            )
+        };
+        committed(history.restore(snapshot, proof).await)
+    };
+    respond(&state, requirement, Box::pin(restoring).await).await
+}
+
+async fn load(
+    state: &AdminState,
+    history: &HistoryHandle,
+    archived: &ArchivedSnapshot,
+) -> Result<Box<Snapshot>, Problem> {
+    let archive = state.shared.archive().ok_or_else(no_archive)?;
+    let timeline = Timeline {
+        history: u64::from_str_radix(&archived.history, 16).map_err(|_| failure(&BackupError::NoSnapshot))?,
+        recovered_ms: archived.recovered_ms,
+        recoveries: archived.recoveries,
+    };
+    snapshots::load(archive, history, timeline, archived.index).await.map_err(|error| failure(&error))
+}
+
+fn no_archive() -> Problem {
+    problem(409, "no-archive", "No archive", "add `[archive]` to the node.toml of this node".to_owned())
+}
+
+fn failure(error: &BackupError) -> Problem {
+    let status = if matches!(error, BackupError::Archive(_)) { 503 } else { 409 };
+    problem(status, "no-snapshot", "No snapshot", error.detail())
+}
+
+/// Commands save no larger snapshot.
+const BODY_BYTES_MAX: usize = (1 << 30) + (1 << 20);
+const JSON_BYTES_MAX: usize = 64 << 10;

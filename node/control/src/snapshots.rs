@@ -1,0 +1,96 @@
+//! Keeps the replicated state in the archive of each region, as snapshots and a journal of the records changed since.
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_archive::{Archive, ArchiveError};
+use graticule_node_consensus::history::Inventory;
+
+use crate::history::HistoryHandle;
+use crate::peer_calls::{CallError, CallRouter, Peers};
+
+mod confirmation;
+mod listing;
+mod reader;
+mod writer;
+
+pub(crate) use confirmation::JournalState;
+pub use confirmation::unconfirmed_archive;
+pub use listing::list;
+pub use reader::{load, read_part};
+pub use writer::start;
+
+/// Why the replicated state cannot be saved or loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error(
+        "this node has rejected documents of the history, so its copy is incomplete; see `graticule status`"
+    )]
+    Incomplete,
+    #[error(
+        "the archive has a later recovery or another branch of this node's history; if this lasts, restore the fleet \
+         from it, or move its folder `snapshots` away"
+    )]
+    Diverged,
+    #[error(
+        "the archive is intact only up to entry {0}; call a node of another region, or accept the loss of later changes \
+         with --allow-stale"
+    )]
+    Stale(u64),
+    #[error(
+        "the archive has no such snapshot that is intact; see `graticule snapshot list`, and try another region"
+    )]
+    NoSnapshot,
+    #[error("the computation has panicked; see the log of this node")]
+    Panicked,
+}
+
+impl BackupError {
+    /// Returns the message for operators, which may name the bucket.
+    pub fn detail(&self) -> String {
+        if let Self::Archive(error) = self { error.detail() } else { self.to_string() }
+    }
+}
+
+impl From<BackupError> for ArchiveError {
+    fn from(error: BackupError) -> Self {
+        if let BackupError::Archive(error) = error { error } else { Self::local(error) }
+    }
+}
+
+pub fn add_calls(router: &mut CallRouter, peers: &Peers, history: Option<&HistoryHandle>) {
+    let handles = (peers.clone(), history.cloned());
+    router.add(&handles, async |(peers, history), call: confirmation::Journal| {
+        Ok(call.answer(peers, history.as_ref()).await)
+    });
+    router.add(&handles, async |(peers, history), _: listing::ListSnapshots| {
+        Ok(listing::list_own(peers, history.as_ref()).await)
+    });
+}
+
+pub async fn inventory(archive: &Archive, history: &HistoryHandle) -> Result<Inventory, BackupError> {
+    let entries = archive.list(Inventory::FOLDER).await?;
+    history.compute(move || Inventory::new(entries.into_iter().map(|entry| (entry.name, entry.bytes)))).await
+}
+
+fn regions(peers: &Peers) -> Vec<RegionName> {
+    peers.shared.snapshot().policy.fleet.regions.iter().map(|region| region.name.clone()).collect()
+}
+
+/// Returns the live nodes of a region by name. The first one that can write to its archive does so.
+fn candidates(peers: &Peers, region: &RegionName) -> Vec<NodeName> {
+    let view = peers.view.borrow();
+    let others = view.live().filter(|live| live.region == *region && live.node != peers.node);
+    let mut nodes: Vec<_> = others.map(|live| live.node.clone()).collect();
+    nodes.extend((*region == peers.region).then(|| peers.node.clone()));
+    nodes.sort();
+    nodes
+}
+
+/// Releases up to 0.4.0 refuse an unknown call, or demand a token for it.
+fn is_earlier_release(error: &CallError) -> bool {
+    matches!(error.status(), Some(400 | 401))
+}
+
+/// How many objects are read or deleted at a time.
+const CONCURRENT_OBJECTS_MAX: usize = 8;

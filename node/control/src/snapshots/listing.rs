@@ -1,0 +1,121 @@
+//! Lists the snapshots in the archives of all regions, through a node of each.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use graticule_gossip_core::RegionName;
+use graticule_node_api::snapshots::{ArchivedSnapshot, RegionSnapshots};
+use graticule_node_consensus::history::{Backup, BackupId, Inventory};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{candidates, inventory, is_earlier_release, regions};
+use crate::history::HistoryHandle;
+use crate::peer_calls::{Access, PeerCall, Peers};
+
+/// Asks what a node's archive has.
+pub(super) struct ListSnapshots;
+
+/// Returns an element for each region, or none if this node has no archive.
+pub async fn list(peers: &Peers, history: Option<&HistoryHandle>) -> Vec<RegionSnapshots> {
+    if peers.shared.archive().is_none() {
+        return Vec::new();
+    }
+    let ask = |region: RegionName| async move {
+        let listed = if region == peers.region {
+            list_own(peers, history).await
+        } else {
+            list_other(peers, &region).await
+        };
+        RegionSnapshots { region: region.to_string(), ..listed.unwrap_or_default() }
+    };
+    join_all(regions(peers).into_iter().map(ask)).await
+}
+
+pub(super) async fn list_own(peers: &Peers, history: Option<&HistoryHandle>) -> Option<RegionSnapshots> {
+    let (snapshots, error) = match timeout(TIME_MAX, inventory(peers.shared.archive()?, history?)).await {
+        Ok(Ok(inventory)) => (describe(&inventory), None),
+        Ok(Err(error)) => (Vec::new(), Some(error.detail())),
+        Err(_) => (Vec::new(), Some(format!("it has not responded within {} s", TIME_MAX.as_secs()))),
+    };
+    Some(RegionSnapshots {
+        region: peers.region.to_string(),
+        node: Some(peers.node.to_string()),
+        error,
+        snapshots,
+    })
+}
+
+async fn list_other(peers: &Peers, region: &RegionName) -> Option<RegionSnapshots> {
+    let deadline = Instant::now() + TIME_MAX;
+    // Nodes that have just started may have no tunnels yet.
+    loop {
+        let mut failure = None;
+        for node in candidates(peers, region) {
+            match peers.ask(&node, &ListSnapshots, None).await {
+                Ok(Some(listed)) => return Some(listed),
+                Err(error) if !is_earlier_release(&error) => {
+                    let error = Some(error.to_string());
+                    failure = Some(RegionSnapshots {
+                        node: Some(node.to_string()),
+                        error,
+                        ..RegionSnapshots::default()
+                    });
+                    if Instant::now() >= deadline {
+                        return failure;
+                    }
+                }
+                Ok(None) | Err(_) => {}
+            }
+        }
+        failure?;
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn describe(inventory: &Inventory) -> Vec<ArchivedSnapshot> {
+    let backups: Vec<_> = inventory.complete().rev().collect();
+    let histories = backups.chunk_by(|one, other| one.id.timeline.history == other.id.timeline.history);
+    let shown = histories.flat_map(|backups| {
+        // The last segment is listed also after a gap, so that a restore notices what it would lose.
+        let last = backups[0].id;
+        backups.iter().filter(move |backup| backup.id.is_snapshot() || backup.id == last).take(LISTED_MAX)
+    });
+    let describe_one = |backup: &&Backup| {
+        let BackupId { timeline, index, saved_ms, .. } = backup.id;
+        ArchivedSnapshot {
+            history: format!("{:016x}", timeline.history),
+            recoveries: timeline.recoveries,
+            recovered_ms: timeline.recovered_ms,
+            index,
+            saved_ms,
+            bytes: backup.bytes,
+            journal: !backup.id.is_snapshot(),
+        }
+    };
+    shown.map(describe_one).collect()
+}
+
+impl PeerCall for ListSnapshots {
+    /// `None` if the node has no archive.
+    type Reply = Option<RegionSnapshots>;
+
+    const PREFIX: &'static str = "/v1/snapshots";
+
+    /// Every node may copy the history.
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        String::new()
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        arguments.is_empty().then_some(Self)
+    }
+}
+
+const TIME_MAX: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// For each history.
+const LISTED_MAX: usize = 500;
