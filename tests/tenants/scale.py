@@ -6,6 +6,8 @@ The programs must be optimised.
 import argparse
 import hashlib
 import os
+import secrets
+import shutil
 import statistics
 import tempfile
 import time
@@ -68,6 +70,32 @@ def measure(source, fleet, node, sign_up, count):
     )
 
 
+def measure_restores(fleet, node):
+    """Loses the disk twice, and restores from the archive and from a file."""
+    file = fleet.directory / "fleet.snapshot"
+    started = time.monotonic()
+    node.admin("snapshot", "save", file)
+    print(f"\nsaved {file.stat().st_size / 2**20:.0f} MiB in {time.monotonic() - started:.1f} s")
+    eventually("the archive has all", lambda: "unconfirmed_archive" not in node.get_json("/v1/history/unconfirmed"))
+    shutil.rmtree(fleet.documents / "tenants")
+    (fleet.documents / "tenants").mkdir()
+    for source, arguments in ("the archive", ()), ("the file", (file, "--without-archive")):
+        node.kill()
+        shutil.rmtree(node.home / "data")
+        restart(node)
+        started = time.monotonic()
+        node.admin("snapshot", "restore", *arguments, "--key", fleet.root_key)
+        assert node.status_for("old-0") == node.status_for(f"history-{SIGN_UPS - 1}") == 200
+        print(f"restored from {source} in {time.monotonic() - started:.1f} s, with {memory_mib(node):.0f} MiB then", flush=True)
+
+
+def create_archive(directory):
+    """Returns its lines of node.toml."""
+    (directory / "archive").mkdir()
+    (directory / "archive.secret").write_text(secrets.token_hex(32))
+    return 'archive = { url = "../archive", secret_file = "../archive.secret" }'
+
+
 def add_keys(fleet):
     for path in (fleet.directory / "documents/tenants").iterdir():
         with path.open("a") as file:
@@ -79,6 +107,7 @@ def main():
     parser.add_argument("port", type=int, help="the first of 40 free ports")
     parser.add_argument("--tenants", type=int, default=99_900)
     parser.add_argument("--keys", action="store_true", help="give each tenant a consumer with an API key")
+    parser.add_argument("--restore", action="store_true", help="add an archive, and measure snapshots and restores")
     parser.add_argument("--binary", type=Path, help="the program `graticule`; by default the one in PATH")
     options = parser.parse_args()
     if options.binary:
@@ -86,7 +115,8 @@ def main():
             parser.error(f"{options.binary} is not a file with the name `graticule`")
         os.environ["PATH"] = f"{options.binary.parent.absolute()}{os.pathsep}{os.environ['PATH']}"
     with tempfile.TemporaryDirectory() as directory:
-        fleet = Fleet(Path(directory), options.port, options.tenants, regions=1)
+        settings = create_archive(Path(directory)) if options.restore else ""
+        fleet = Fleet(Path(directory), options.port, options.tenants, regions=1, settings=settings)
         [node] = fleet.nodes
         try:
             if options.keys:
@@ -95,6 +125,8 @@ def main():
             measure("directory", fleet, node, add_file, 3)
             fleet.found()
             measure("history", fleet, node, call_api, SIGN_UPS)
+            if options.restore:
+                measure_restores(fleet, node)
         finally:
             fleet.close()
 
