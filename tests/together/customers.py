@@ -5,6 +5,7 @@ import hashlib
 import math
 import uuid
 from dataclasses import replace
+from subprocess import TimeoutExpired
 
 from domains import prove, upload_certificate
 from features import PORTAL, PROOF, UPLOAD
@@ -111,17 +112,47 @@ class Customers:
             for node in self.run.fleet.nodes:
                 node.confirm_secrets(self.life)
 
+    async def add_key(self):
+        new = self.life.keys[-1]._replace(serial=self.life.keys[-1].serial + 1)
+        self.rules = replace(self.rules, keys=self.rules.keys | {new})
+        await self.publish("new key", new, "PUT", key_path(new), {"digest": digest(new)})
+        self.life.keys.append(new)
+
     async def rotate_key(self):
         if not self.life.keys:
             return
         old = self.life.keys[-1]
-        new = old._replace(serial=old.serial + 1)
-        self.rules = replace(self.rules, keys=self.rules.keys | {new})
-        await self.publish("new key", new, "PUT", key_path(new), {"digest": digest(new)})
-        self.life.keys.append(new)
+        await self.add_key()
         self.rules = replace(self.rules, keys=self.rules.keys - {old})
         await self.publish("revocation", old, "DELETE", key_path(old))
         await asyncio.sleep(LINGER_S - 2)
+
+    async def roll_back(self):
+        """Undoes a mistake that a rotation has followed. The new key goes with it, but the revoked one must not return."""
+        if not self.life.keys:
+            return
+        version = (await self.publish("note", "", "PATCH", "", {"metadata": {"note": "right"}}))["rollout"]["version"]
+        await self.publish("note", "", "PATCH", "", {"metadata": {"note": "wrong"}})
+        await self.rotate_key()
+        self.rules = replace(self.rules, keys=self.rules.keys - {self.life.keys[-1]})
+        change = Change("rollback", f"to version {version}", self.rules, now())
+        latest = self.timeline.changes[-1].version
+        self.timeline.changes.append(change)
+        failure = None
+        while not change.version:
+            assert now() < change.began + CALL_TIMEOUT_S, f"cannot roll {self.tenant} back: {failure}"
+            node = self.node_random.choice(self.run.fleet.nodes)
+            command = "history", "rollback", self.tenant, "--to", str(version), "--key", self.run.fleet.directory / "signup.key"
+            try:
+                await asyncio.to_thread(node.admin, *command)
+            except (AssertionError, TimeoutExpired) as error:
+                failure = error
+                await asyncio.sleep(1)
+            # A command that fails can still have taken effect.
+            status, tenant = await node.call_async("GET", f"/v1/tenants/{self.tenant}")
+            if status == 200 and tenant["version"] > latest and tenant["document"]["metadata"]["note"] == "right":
+                change.version = tenant["version"]
+        await self.add_key()
 
     async def suspend(self):
         self.rules = replace(self.rules, is_suspended=True)
@@ -222,7 +253,7 @@ class Customers:
 
 
 # Moves take longest, and fail most often.
-STEPS = (Customers.rotate_key, Customers.suspend, Customers.change_plan, Customers.move, Customers.move, Customers.rotate_key)
+STEPS = (Customers.rotate_key, Customers.suspend, Customers.change_plan, Customers.move, Customers.move, Customers.roll_back)
 
 
 def residency(regions):

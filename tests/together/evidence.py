@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Iterator
 
 from features import BASE_HOST, PORTAL
-from harness import TIMEOUT_S, run
-from journal import BEGAN_UNIX, Journal
+from harness import TIMEOUT_S
+from journal import BEGAN_UNIX, STOPS, Journal
 from timeline import PossibleRules
 
 Violations = Iterator[tuple[str, str]]
@@ -17,14 +17,15 @@ UNCONFINED_EVENTS = {"key", "decrypted", "received"}
 
 
 def collect_audits(fleet, journal: Journal) -> None:
-    """Reads the directories of the stopped nodes."""
-    directories = [word for node in fleet.nodes for word in ("--data", node.home / "data")]
+    """Starts the stopped nodes again, because they also answer for the machines that they have replaced."""
+    fleet.launch()
+    fleet.until_ready()
     authority = fleet.nodes[0].home / "ca.pem"
     report = fleet.directory / "report.json"
     for life in journal.lives:
         if life.exchanges and not life.is_erased:
             name = "--life", life.name or "first"
-            report.write_text(run("graticule", "evidence", "report", life.tenant, *name, *directories))
+            report.write_text(fleet.nodes[0].admin("evidence", "report", life.tenant, *name))
             command = ["graticule", "evidence", "verify", report, "--ca", authority, "--tenant", life.tenant, *name, "--json"]
             done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
             assert done.stdout, done.stderr
@@ -47,7 +48,9 @@ def gaps_of_evidence_are_the_crashes(journal: Journal, _: PossibleRules) -> Viol
             # A report has the month in which it is made.
             if fault.kind == "crash" and not is_reported and BEGAN_UNIX + fault.began >= audit["period"]["from"]:
                 yield life.tenant, f"the evidence of life {life.number} hides the crash at {fault.began:.2f}"
-        stops = [(fault.regions[0], fault.began, fault.ended) for fault in journal.faults if fault.kind in ("crash", "restart")]
+        stops = [(region, one.began, one.ended) for one in journal.faults if one.kind in STOPS for region in one.regions]
+        # While the fleet has no node, the gap is nobody's.
+        stops += [("", fault.began, fault.ended) for fault in journal.faults if fault.kind == "restore"]
         for gap in gaps:
             if not any(overlap(gap, *stop) for stop in [*stops, (gap[0], journal.stopped, math.inf)]):
                 yield life.tenant, f"the evidence of life {life.number} has a gap at {gap[0]} from {gap[1]:.2f} to {gap[2]:.2f}"
@@ -102,6 +105,9 @@ def is_counted_at_entry(journal: Journal, possible: PossibleRules, exchange) -> 
         return False
     if exchange.is_served:
         return True
+    replacements = [one for one in journal.faults if one.replaced < math.inf and exchange.entry in one.regions]
+    if any(one.stopped <= exchange.responded and exchange.sent <= one.replaced for one in replacements):
+        return False
     timeline = journal.timelines[life.tenant]
     signed_up = timeline.arrival(next(one for one in timeline.changes if one.rules.life == life.number), exchange.entry)
     rules = possible.at(exchange.entry, life.tenant, exchange.sent, exchange.responded)
@@ -112,7 +118,7 @@ def is_counted_at_entry(journal: Journal, possible: PossibleRules, exchange) -> 
 def gaps_of(audit) -> list[tuple[str, float, float]]:
     """Returns the region of each gap, and its times on the clock of the test. They are whole seconds, which are included."""
     gaps = (finding for finding in audit["findings"] if finding["kind"] != "violation")
-    return [((gap["node"] or "").removesuffix("-1"), gap["from"] - BEGAN_UNIX, gap["to"] + 1 - BEGAN_UNIX) for gap in gaps]
+    return [((gap["node"] or "").partition("-")[0], gap["from"] - BEGAN_UNIX, gap["to"] + 1 - BEGAN_UNIX) for gap in gaps]
 
 
 def overlap(gap: tuple[str, float, float], region: str, since: float, until: float) -> bool:

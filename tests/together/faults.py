@@ -1,17 +1,18 @@
-"""Restarts of nodes, failures of links and backends, dials, and nodes that are forgotten by mistake, one at a time."""
+"""Restarts and replacements of nodes, restores, failures of links and backends, dials, and forgotten nodes, one at a time."""
 
 import asyncio
 
 from goals import SPILLS_MIN, detoured
-from harness import TIMEOUT_S, run
+from harness import TIMEOUT_S, eventually, run
 from journal import Fault, Journal, now
 from nodes import Fleet, Node
+from observers import Disk
 from places import REGIONS
 from plans import Deck
 
 # The number of regions that each kind of fault names.
 KINDS = {"restart": 1, "crash": 1, "cut link": 2, "cut one direction": 2, "cut off region": 1, "forget": 1}
-KINDS |= {"failing backends": 1, "dial": 1}
+KINDS |= {"failing backends": 1, "dial": 1, "replacement": 1, "restore": len(REGIONS)}
 # A cut of one link lasts up to this much longer, until a request has taken the detour.
 DETOUR_PATIENCE_S = 30
 SPILL_PATIENCE_S = 120
@@ -34,6 +35,8 @@ async def inject_faults(fleet, journal, random, seconds):
             await asyncio.sleep(duration_s / 3)
             node.start()
             await until_ready(node)
+        elif kind in ("replacement", "restore"):
+            await replace_machines(fleet, fault, journal)
         elif kind == "failing backends":
             await fail_until_spilled(node, journal)
         elif kind == "dial":
@@ -51,6 +54,31 @@ async def until_ready(node):
     while (await node.call_async("GET", "/v1/ready"))[0] != 200:
         assert now() < deadline and node.child.poll() is None, f"{node.name} does not become ready"
         await asyncio.sleep(0.2)
+
+
+async def replace_machines(fleet: Fleet, fault: Fault, journal: Journal) -> None:
+    """Stops the nodes in order, and starts others without their disks. No command moves a vote."""
+    nodes = [fleet.by_region[region] for region in fault.regions]
+    old_name = nodes[0].name
+    await asyncio.gather(*(asyncio.to_thread(node.stop) for node in nodes))
+    fault.stopped = now()
+    for node in nodes:
+        await Disk(node, journal).search_stopped()
+        node.change_machine()
+        await asyncio.to_thread(fleet.configure, node, has_documents=fault.kind == "restore")
+        node.start()
+    if fault.kind == "restore":
+        await asyncio.to_thread(fleet.until_connected)
+        await asyncio.to_thread(fleet.command, "snapshot", "restore", "--key", fleet.root_key)
+    for node in nodes:
+        await asyncio.to_thread(node.until_ready)
+        node.is_in_service = True
+    fault.replaced = now()
+    names = {node.name for node in fleet}
+    await asyncio.to_thread(eventually, "the new nodes vote", lambda: set(nodes[0].get_json("/v1/history")["voters"]) == names)
+    if fault.kind == "replacement":
+        other = next(node for node in fleet if node not in nodes)
+        await asyncio.to_thread(other.admin, "forget", old_name)
 
 
 async def fail_until_spilled(node: Node, journal: Journal) -> None:

@@ -7,7 +7,7 @@ from collections import Counter
 from features import FEATURES, PARTNER_REQUEST, PORTAL, stayed_open
 from invariants import usage_bounds
 from markers import APPLICATION, Marker, Name
-from places import CALLS, REGIONS
+from places import BUCKET, CALLS, REGIONS
 from timeline import PossibleRules
 
 EXCHANGES_MIN = 3
@@ -32,6 +32,7 @@ def coverage(journal):
 
     changes = [change for timeline in journal.timelines.values() for change in timeline.changes]
     goals["change of plan"] = sum(change.kind == "change of plan" and bool(change.version) for change in changes), 1
+    goals["rollback"] = sum(change.kind == "rollback" and bool(change.version) for change in changes), 1
     met = Counter(change.kind for change in changes_with_open_connections(journal))
     goals |= {f"{kind} with an open connection": (met[kind], 1) for kind in ENDING_CHANGES}
     met_http3 = list(changes_with_open_connections(journal, lambda exchange: exchange.is_http3))
@@ -49,6 +50,7 @@ def coverage(journal):
     goals["successor with a quota"] = len({one.life for one in journal.quota_readings if one.life.predecessor in counted}), 1
 
     goals |= {f"portal: {goal}": (count, 1) for goal, count in portal_counts(journal, changes).items()}
+    goals |= {f"archive: {goal}": (count, 1) for goal, count in archive_counts(journal, served).items()}
 
     places = Counter(place for _, place, kind, _ in journal.sightings if kind is Marker)
     goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span", "exported log")}
@@ -84,6 +86,18 @@ def portal_counts(journal, changes: list) -> dict[str, int]:
         "call on a disk": sum(place.startswith(CALLS) for _, place, _, _ in journal.sightings),
         "name on a disk": sum(kind is Name for _, _, kind, _ in journal.sightings),
         "file of a life that is then erased": sum(life.erased_everywhere < math.inf for _, life, _ in journal.portal_files),
+    }
+
+
+def archive_counts(journal, served: list) -> dict[str, int]:
+    kinds = Counter(kind for _, place, kind, _ in journal.sightings if place.startswith(BUCKET))
+    restores = [fault for fault in journal.faults if fault.kind == "restore"]
+    return {
+        "call": kinds[Marker],
+        "name": kinds[Name],
+        "uploaded key": sum(one.place.startswith(BUCKET) for one in journal.upload_sightings),
+        "object of a life that is then erased": sum(one.life.erased_everywhere < math.inf for one in journal.archive_sightings),
+        "request of a restored life": sum(one.life.exchanges[0].sent < fault.stopped < one.sent for one in served for fault in restores),
     }
 
 

@@ -5,16 +5,17 @@ from datetime import datetime
 
 from evidence import evidence_equals_what_was_observed, evidence_shows_no_violation, gaps_of_evidence_are_the_crashes
 from features import IDEMPOTENCY_KEYS, INVALID_ORDER, UNGRANTED_REQUEST, VALID_ORDER
-from journal import BEGAN_UNIX
+from journal import BEGAN_UNIX, STOPS
 from markers import ADMIN, ANONYMOUS, PLATFORM, Marker, Name, Secret
-from places import NAMES, REGIONS, STRANGER
+from places import BUCKET, NAMES, REGIONS, STRANGER
 from timeline import GRACE_S
 
 # A worker assigns usage to a period late, and a request that was admitted in time may still wait for its backend.
 USAGE_DELAY_S = 3
 # The manual says 750 ms and the duration of the writes. The rest is for a node that waits for a processor.
 CRASH_LOSS_S = 2
-STOPS = ("restart", "crash")
+# A node first has the leader confirm its documents, and then deletes from the archive.
+ARCHIVE_GRACE_S = 20
 UPLOADS = "data/acme/uploads/"
 
 
@@ -200,8 +201,10 @@ def uploaded_keys_stay_in_their_store(journal, possible):
         was_never_inside = all(
             region not in one.rules.regions for one in journal.timelines[life.tenant].changes if one.rules.life == life.number
         )
-        is_misplaced = was_never_inside or (is_outside and not was_down(journal, region, since, sighting.time))
-        if not sighting.place.startswith(UPLOADS) or (life.is_confined and is_misplaced):
+        # `archives_follow_the_rules` judges how long an archive keeps it.
+        is_on_disk, is_archived = map(sighting.place.startswith, (UPLOADS, f"{BUCKET}receiving/"))
+        is_misplaced = was_never_inside or (is_on_disk and is_outside and not was_down(journal, region, since, sighting.time))
+        if not (is_on_disk or is_archived) or (life.is_confined and is_misplaced):
             yield life.tenant, f"the key of life {life.number} was in {sighting.place} of {region} at {sighting.time:.2f}"
 
 
@@ -308,7 +311,8 @@ def names_stay_in_their_store(journal, possible):
         if kind is Name:
             life = journal.lives[name.life - 1]
             so_far = possible.at(region, life.tenant, 0, found)
-            if not (place.startswith(NAMES) and any(one.life == life.number and region in one.regions for one in so_far)):
+            is_in_store = place.startswith((NAMES, f"{BUCKET}portal/"))
+            if not (is_in_store and any(one.life == life.number and region in one.regions for one in so_far)):
                 yield life.tenant, f"{name} is in {place} of {region}, found at {found:.2f}"
 
 
@@ -316,6 +320,26 @@ def erased_lives_leave_no_calls_or_names(journal, _):
     for (region, life, place), seen in journal.portal_files.items():
         if seen > life.erased_everywhere and not was_forgotten(journal, region, life.erased_everywhere):
             yield life.tenant, f"{place} was on the disk of {region} at {seen:.2f}, after the erasure of life {life.number}"
+
+
+def archives_follow_the_rules(journal, possible):
+    """Only data that is deleted with its class may have a marker. Any fault can delay that deletion, but not a confirmed one."""
+    for region, place, kind, text in journal.sightings:
+        if kind is Marker and BUCKET in place and not place.startswith((f"{BUCKET}serving/", f"{BUCKET}partly-serving/")):
+            yield journal.lives[text.life - 1].tenant, f"{text} is in {place} of {region}"
+    for sighting in journal.archive_sightings:
+        life, region, since = sighting.life, sighting.region, sighting.since - ARCHIVE_GRACE_S
+        subject = f"the archive of {region} had `{sighting.data_class}` of life {life.number} at {sighting.since:.2f}"
+        if sighting.since > life.erased_everywhere and not was_forgotten(journal, region, life.erased_everywhere):
+            yield life.tenant, f"{subject}, after the erasure"
+        if sighting.data_class == "anywhere" or (sighting.data_class == "receiving" and not life.is_confined):
+            continue
+        so_far, lately = (possible.at(region, life.tenant, start, sighting.until) for start in (0, since))
+        was_inside = any(one.life == life.number and region in one.regions for one in so_far)
+        is_outside = all(one.life == life.number and not one.is_removed and region not in one.regions for one in lately)
+        is_delayed = any(one.began <= sighting.until and one.ended >= since for one in journal.faults)
+        if not was_inside or (is_outside and not is_delayed and sighting.until < journal.stopped):
+            yield life.tenant, f"{subject}, which its rules forbade"
 
 
 def usage_bounds(journal, possible):
@@ -372,6 +396,7 @@ INVARIANTS = (
     pages_show_only_their_team,
     names_stay_in_their_store,
     erased_lives_leave_no_calls_or_names,
+    archives_follow_the_rules,
     evidence_shows_no_violation,
     gaps_of_evidence_are_the_crashes,
     evidence_equals_what_was_observed,

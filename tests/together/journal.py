@@ -11,6 +11,8 @@ from timeline import Timeline
 
 BEGAN = time.monotonic()
 BEGAN_UNIX = time.time()
+# The kinds of faults that end the processes of their regions.
+STOPS = ("restart", "crash", "replacement", "restore")
 
 
 def now():
@@ -148,6 +150,8 @@ class Fault:
     began: float
     # When the process of a node that stops was gone.
     stopped: float = math.inf
+    # When new machines had all tenants.
+    replaced: float = math.inf
     ended: float = math.inf
     # Between these times, packets were certainly dropped.
     dropping_since: float = math.inf
@@ -174,6 +178,17 @@ class UploadSighting:
     life: Life
     place: str
     time: float
+
+
+@dataclass
+class ArchiveSighting:
+    """Between these times, a region's archive had an object or a data key of a life, in this class of residency."""
+
+    region: str
+    life: Life
+    data_class: str
+    since: float
+    until: float
 
 
 @dataclass
@@ -216,6 +231,7 @@ class Journal:
     hidden_sightings: set = field(default_factory=set)
     key_sightings: list = field(default_factory=list)
     upload_sightings: list = field(default_factory=list)
+    archive_sightings: list = field(default_factory=list)
     visits: list = field(default_factory=list)
     # When a file with calls or names was last seen, by region, life and place.
     portal_files: dict = field(default_factory=dict)

@@ -9,6 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from buckets import Bucket
 from customers import STEPS, Customers
 from domains import claim_as_stranger
 from evidence import collect_audits
@@ -63,6 +64,7 @@ class Run:
             await until_ready(node)
             self.tasks.start(watch_documents(node, journal))
             self.tasks.start(Disk(node, journal).watch())
+            self.tasks.start(Bucket(self.fleet.s3, node.region, journal).watch())
         await claim_as_stranger(self.fleet)
         customers = [self.tasks.start(Customers(self, tenant).live()) for tenant in list(SERVICE_PORTS)[: self.options.ids]]
 
@@ -81,12 +83,10 @@ class Run:
             await asyncio.to_thread(search_memory, node, journal)
         journal.stopped = now()
         journal.usage_records = await asyncio.to_thread(self.fleet.stop)
-        await asyncio.to_thread(collect_audits, self.fleet, journal)
         for node in nodes:
-            disk = Disk(node, journal)
-            await disk.search()
-            journal.logged_hits += disk.logged_hits()
-            assert "panicked" not in node.log.read_text(errors="replace"), f"{node.name} has panicked"
+            await Disk(node, journal).search_stopped()
+            await Bucket(self.fleet.s3, node.region, journal).search()
+        await asyncio.to_thread(collect_audits, self.fleet, journal)
 
 
 def main():

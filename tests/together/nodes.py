@@ -1,4 +1,4 @@
-"""One node in each region, with a history, the tenant API, a CA, and every kind of record."""
+"""One node in each region, with a history, the tenant API, a CA, an archive, and every kind of record."""
 
 import asyncio
 import itertools
@@ -11,17 +11,19 @@ from descriptions import DESCRIPTIONS
 from domains import STRANGERS_PLAN
 from harness import ADMIN_PORT, TIMEOUT_S, BaseFleet, eventually, new_signer, run, self_signed
 from harness.pebble import NameServer, Pebble
+from harness.s3 import S3
 from journal import now
 from markers import PLATFORM, Secret
-from places import REGIONS, SERVICE_PORTS, STRANGER, acme_host, server
+from places import REGIONS, SERVICE_PORTS, STRANGER, acme_host, bucket_of, server
 
 
 class Fleet(BaseFleet["Node"]):
     def __init__(self, directory, plans):
         super().__init__(directory, "together")
         self.usage_file = directory / "usage.jsonl"
-        # Each has the time at which its export began in `exported`.
-        self.usage_records = []
+        # By their ids. Each has the time at which its first export began in `exported`.
+        self.usage_records = {}
+        self.usage_lines = 0
         self.write("fleet.toml", toml(fleet_document(new_signer(directory / "signup.key"), plans)))
         for plan in plans:
             self.write(f"plans/{plan.name}.toml", toml(plan.document()))
@@ -34,14 +36,25 @@ class Fleet(BaseFleet["Node"]):
         write_file(directory / "secret", "whsec_" + "A" * 32)
         self.name_server = self.push(NameServer(directory))
         self.pebble = self.push(Pebble(directory))
+        self.s3 = self.push(S3(directory))
         for region in REGIONS:
             self.add(Node(self.mesh, region))
         self.by_region = {node.region: node for node in self}
-        history = self.create_root_key()
+        self.history_settings = self.create_root_key()
         for node in self:
-            node.configure(self, history + toml(node.settings(self.pebble)))
+            self.configure(node, has_documents=True)
+
+    def configure(self, node: "Node", has_documents: bool) -> None:
+        archive = {"archive": self.s3.settings(bucket_of(node.region), save_interval="5s")}
+        node.configure(self, self.history_settings + toml(node.settings(self.pebble) | archive), has_documents)
+
+    def command(self, *words) -> str:
+        return run("graticule", *words, "--admin", ",".join(node.admin_address for node in self))
 
     def start(self):
+        self.s3.start()
+        for region in REGIONS:
+            self.s3.create_bucket(bucket_of(region))
         self.name_server.start()
         self.pebble.start()
         for tenant, region in zip(SERVICE_PORTS, itertools.cycle(REGIONS.values())):
@@ -52,24 +65,27 @@ class Fleet(BaseFleet["Node"]):
         return self.certificate.read_text() + self.pebble.roots.read_text()
 
     def export_usage(self):
-        nodes = ",".join(node.admin_address for node in self.nodes)
         began = now()
-        eventually("usage is exported", lambda: [run("graticule", "usage", "export", self.usage_file, "--admin", nodes)])
+        eventually("usage is exported", lambda: [self.command("usage", "export", self.usage_file)])
         self.read_usage(began)
 
     def read_usage(self, began):
-        lines = self.usage_file.read_text().splitlines()[len(self.usage_records) :]
-        self.usage_records += [json.loads(line) | {"exported": began} for line in lines]
+        lines = self.usage_file.read_text().splitlines()[self.usage_lines :]
+        self.usage_lines += len(lines)
+        for record in map(json.loads, lines):
+            first = self.usage_records.setdefault(record["id"], record | {"exported": began})
+            assert first["requests"] == record["requests"], f"two records have one id: {first}, {record}"
 
     def stop(self):
         """Returns all usage records."""
+        self.export_usage()
         for node in self.nodes:
             node.child.terminate()
         for node in self.nodes:
             assert node.child.wait(TIMEOUT_S) == 0, f"{node.name} has failed to stop"
             run("graticule", "usage", "export", self.usage_file, "--data", node.home / "data")
         self.read_usage(now())
-        return self.usage_records
+        return list(self.usage_records.values())
 
 
 class Node(harness.Node):
@@ -78,9 +94,20 @@ class Node(harness.Node):
     def __init__(self, mesh, region):
         super().__init__(mesh, region, REGIONS[region].node)
         self.secrets = mesh.directory / f"secrets-{region}"
-        self.access_log = self.home / "access.jsonl"
+        self.numbers = itertools.count(2)
+        # The operator keeps the sign-up service away until a new machine has the tenants.
+        self.is_in_service = True
         write_file(self.secrets / "providers/provider", str(Secret(PLATFORM, region)))
         write_file(self.secrets / "fleet/portal", "0123456789abcdef" * 4)
+
+    @property
+    def access_log(self):
+        return self.home / "access.jsonl"
+
+    def change_machine(self) -> None:
+        """The stopped node becomes one with a new name and an empty disk, at the same address."""
+        self.is_in_service = False
+        super().__init__(self.mesh, self.region, self.address, f"{self.region}-{next(self.numbers)}")
 
     def settings(self, pebble):
         return {
@@ -111,6 +138,8 @@ class Node(harness.Node):
 
     async def call_async(self, method, path, body=None, more_headers=()):
         """Calls the admin API, and returns the status and the JSON. The status is None if there is no response."""
+        if not self.is_in_service:
+            return None, None
         try:
             reader, writer = await asyncio.open_connection(self.address, ADMIN_PORT)
         except wire.BROKEN:

@@ -27,6 +27,20 @@ def search_memory(node, journal) -> None:
         journal.note_hidden(node.region, "memory", hidden_in(data))
 
 
+def search_file(journal, place: str, data: bytes) -> tuple:
+    """Returns the place, the marked texts, the hidden values, and the lives whose uploaded key is in `data`."""
+    issued = [key for life in journal.lives for key, text in life.issued_keys.copy().items() if text.encode() in data]
+    uploaders = [life for life in journal.lives if any(trace in data for trace in life.key_traces)]
+    return place, [*markers_in(data), *secrets_in(data), *names_in(data), *issued], hidden_in(data), uploaders
+
+
+def note_findings(journal, region: str, found: list, began: float) -> None:
+    for place, texts, hidden, uploaders in found:
+        journal.note_sightings(region, place, texts)
+        journal.note_hidden(region, place, hidden)
+        journal.upload_sightings += [UploadSighting(region, life, place, began) for life in uploaders]
+
+
 class Disk:
     """Searches all files of a node, including its logs and databases."""
 
@@ -44,10 +58,9 @@ class Disk:
         began = now()
         for tenant in await asyncio.to_thread(self.tenants_with_keys):
             self.journal.key_sightings.append(KeySighting(self.node.region, tenant, began))
-        for place, texts, hidden, uploaders in await asyncio.to_thread(self.read):
-            self.journal.note_sightings(self.node.region, place, texts)
-            self.journal.note_hidden(self.node.region, place, hidden)
-            self.journal.upload_sightings += [UploadSighting(self.node.region, life, place, began) for life in uploaders]
+        found = await asyncio.to_thread(self.read)
+        note_findings(self.journal, self.node.region, found, began)
+        for place, *_ in found:
             if place.startswith((CALLS, NAMES)):
                 for life in self.journal.lives:
                     if life.name and life.name in place:
@@ -62,20 +75,22 @@ class Disk:
         return tenants
 
     def read(self):
-        found = []
-        issued = [(key, text.encode()) for life in self.journal.lives for key, text in life.issued_keys.copy().items()]
-        for path in self.node.home.rglob("*"):
+        found, home = [], self.node.home
+        for path in home.rglob("*"):
             with contextlib.suppress(IsADirectoryError, FileNotFoundError), path.open("rb") as file:
                 file.seek(self.offsets.get(path, 0))
                 data = file.read()
                 # Logs only grow, so their complete lines are read once.
                 if path in (self.node.log, self.node.access_log):
                     self.offsets[path] = self.offsets.get(path, 0) + data.rfind(b"\n") + 1
-                uploaders = [life for life in self.journal.lives if any(trace in data for trace in life.key_traces)]
-                place = str(path.relative_to(self.node.home))
-                texts = [*markers_in(data), *secrets_in(data), *names_in(data), *(key for key, text in issued if text in data)]
-                found.append((place, texts, hidden_in(data), uploaders))
+                found.append(search_file(self.journal, str(path.relative_to(home)), data))
         return found
+
+    async def search_stopped(self) -> None:
+        """Reads the files of a node that has stopped for good."""
+        await self.search()
+        self.journal.logged_hits += self.logged_hits()
+        assert "panicked" not in self.node.log.read_text(errors="replace"), f"{self.node.name} has panicked"
 
     def logged_hits(self):
         hits = []

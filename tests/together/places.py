@@ -25,6 +25,12 @@ STRANGER = "stranger"
 # Where a node keeps the call logs, and the names that people write in portals.
 CALLS = "data/calls/"
 NAMES = "data/portal-names/"
+# A place in a region's archive begins with this, and with the class of residency.
+BUCKET = "bucket/"
+
+
+def bucket_of(region: str) -> str:
+    return f"archive-{region}"
 
 
 def own_host(tenant: str) -> str:

@@ -16,9 +16,21 @@ from features import (
     Request,
 )
 from invariants import INVARIANTS
-from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading, UploadSighting, Visit
+from journal import (
+    BEGAN_UNIX,
+    ArchiveSighting,
+    Arrival,
+    Exchange,
+    Fault,
+    Journal,
+    KeySighting,
+    Life,
+    QuotaReading,
+    UploadSighting,
+    Visit,
+)
 from markers import ADMIN, Hidden, Marker, Name, Secret
-from places import CALLS, NAMES, REGIONS, STRANGER
+from places import BUCKET, CALLS, NAMES, REGIONS, STRANGER
 from plans import Plan
 from timeline import Change, PossibleRules, Rules
 
@@ -295,6 +307,22 @@ class Invariants(unittest.TestCase):
         self.expect("erased_lives_leave_no_calls_or_names")
         self.journal.faults.append(Fault("forget", ("us",), began=15, ended=25))
         self.expect()
+
+    def test_archive_has_nothing_of_a_life_that_is_elsewhere_or_erased(self) -> None:
+        self.change(MOVED)
+        self.life.erased_everywhere = 60
+        permitted = ("us", "serving", 39), ("eu", "portal", 59), ("ap", "anywhere", 59)
+        for case in *permitted, ("us", "serving", 41), ("ap", "portal", 5), ("eu", "anywhere", 61):
+            region, data_class, time = case
+            self.journal.archive_sightings = [ArchiveSighting(region, self.life, data_class, time, time)]
+            self.expect(*([] if case in permitted else ["archives_follow_the_rules"]))
+
+    def test_archived_marker_has_a_class_that_a_move_deletes(self) -> None:
+        marker = self.send(5).marker
+        self.journal.sightings["us", f"{BUCKET}partly-serving/calls/1", Marker, marker] = 6
+        self.expect()
+        self.journal.sightings["us", f"{BUCKET}common/calls/1", Marker, marker] = 6
+        self.expect("archives_follow_the_rules")
 
     def audit(self, counts: dict, violated: tuple = (), gaps: tuple = ()) -> None:
         """Sets the evidence of the American node. Each gap has its first and its last second."""
