@@ -61,7 +61,7 @@ fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
 
 fn level(domain: &Domain) -> Level {
     match domain.state.as_str() {
-        "failed" | "overdue" => Level::Error,
+        "failed" | "overdue" | "key-lost" => Level::Error,
         "pending" | "unresolved" => Level::Warning,
         _ => Level::Normal,
     }

@@ -71,7 +71,8 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
         domains.into_iter().find(|domain| domain.host == pattern.to_string())
     });
     let Some(domain) = finding.await.flatten().filter(|domain| {
-        domain.orderer.is_some() || !matches!(domain.state.as_str(), "file" | "uploaded" | "unmanaged")
+        domain.orderer.is_some()
+            || !matches!(domain.state.as_str(), "file" | "uploaded" | "key-lost" | "unmanaged")
     }) else {
         let detail =
             format!("`{host}` gets no automatic certificate; `graticule domains` lists the hosts that do");

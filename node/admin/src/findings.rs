@@ -40,6 +40,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
             .iter()
             .flat_map(|acme| local::domains(&graticule_node_acme::report(acme, |_| true).domains, now_s)),
     );
+    findings.extend(local::lost_keys(state.domains.uploads.with_lost_keys()));
     let misplaced = state.domains.certificates.removable_keys(&snapshot.policy.tenants, snapshot.here.region);
     let keys = misplaced.into_iter().map(|key| KeyOutside {
         tenant: key.tenant.to_string(),

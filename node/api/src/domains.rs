@@ -28,7 +28,7 @@ pub struct Domain {
     pub host: String,
     /// The tenant's id.
     pub tenant: String,
-    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file`, `uploaded`, `unmanaged` or `unproven`.
+    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file`, `uploaded`, `key-lost`, `unmanaged` or `unproven`.
     pub state: String,
     /// The wildcard whose certificate it uses or waits for. State and dates are then those of that certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -111,6 +111,8 @@ kinds! {
         "Read the node's log, and make room on its disk; after an hour, reports have a gap.";
     ClockSkew: "clock-skew", "clock-skew",
         "Set the node's clock, and repair its time service; no restart is needed.";
+    KeyLost: "key-lost", "uploaded-key-lost",
+        "Start a node that has the key, upload the certificate again, or remove the upload.";
     CertificateExpires: "certificate-expires", "certificate-expires",
         "Replace the certificate and its key; no restart is needed.";
     CertificateOrderFails: "certificate-order-fails", "certificate-expires",

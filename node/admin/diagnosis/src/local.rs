@@ -160,6 +160,17 @@ pub fn certificates(mut certificates: Vec<Certificate>, now_s: u64) -> Vec<Findi
     certificates.into_iter().take(CERTIFICATES_MAX).filter_map(finding).collect()
 }
 
+/// Returns one finding for all tenants whose uploaded keys no node has.
+pub fn lost_keys(mut tenants: Vec<String>) -> Option<Finding> {
+    if tenants.is_empty() {
+        return None;
+    }
+    let summary = format!("no node has the uploaded key of {}", listed(&tenants));
+    let cause = "the nodes that had it are gone, or a change of the documents has deleted it".to_owned();
+    tenants.truncate(NAMES_MAX);
+    Some(Finding { tenants, ..Kind::KeyLost.finding(Severity::Warning, "uploads", summary, cause) })
+}
+
 /// Returns one finding for all keys that a node of `region` must not have.
 pub fn keys_outside(region: &str, keys: &[KeyOutside]) -> Option<Finding> {
     if keys.is_empty() {

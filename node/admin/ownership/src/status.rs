@@ -85,7 +85,7 @@ impl DomainFacts<'_> {
             (Some(ProofState::EarlyCname | ProofState::EarlyTxt), _) if is_away => "pending-dns",
             _ if is_away && was_here => "moved",
             _ if is_away => "pending-dns",
-            (_, "pending" | "failed" | "unresolved") => "pending-certificate",
+            (_, "pending" | "failed" | "unresolved" | "key-lost") => "pending-certificate",
             _ => "active",
         }
     }
@@ -259,6 +259,12 @@ impl DomainFacts<'_> {
 fn certificate_error(domain: &Domain) -> Option<DomainError> {
     let has_failed = match domain.state.as_str() {
         "failed" | "overdue" => domain.error.is_some(),
+        "key-lost" => {
+            return Some(error(
+                "certificate-failed",
+                "the key of the uploaded certificate is lost; upload it again",
+            ));
+        }
         // Without a cause, the text is a warning, or says that the host waits for a wildcard.
         "pending" => domain.cause.is_some(),
         _ => false,
@@ -333,6 +339,7 @@ mod tests {
             (WWW, Some(Txt), "valid", &[FOREIGN], "moved points-elsewhere"),
             (WWW, None, "pending", &[own], "pending-certificate"),
             ("*.shop.example", None, "pending", &[own], "pending-certificate challenge-missing"),
+            (WWW, None, "key-lost", &[own], "pending-certificate certificate-failed"),
             (WWW, None, "valid", &[own], "active"),
             (WWW, None, "unmanaged", &[OURS], "active"),
             ("shop.example", None, "valid", &[OURS, FOREIGN], "active foreign-address"),

@@ -23,7 +23,7 @@ pub struct CertificateResource {
     /// The tenant's id.
     pub tenant: String,
     /// `active`; `expiring`, when automatic certificates are ordered again; `expired`; `unused`, if it covers none of the
-    /// tenant's hosts; or `key-lost`, if the rules have left all regions that had the key, or its hosts have gone to others.
+    /// tenant's hosts; or `key-lost`, if no node has its key any more.
     pub state: String,
     /// The serial number, in hexadecimal digits.
     pub serial: String,

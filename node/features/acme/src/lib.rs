@@ -23,6 +23,7 @@ mod files;
 mod handle;
 mod issued;
 mod jobs;
+mod key_search;
 mod leadership;
 mod lookup;
 pub mod metrics;

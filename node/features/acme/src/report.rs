@@ -112,7 +112,7 @@ pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
                     Some(upload) if uploads.serves(&name, has_other) => {
                         Domain { error: domain.error, cause: domain.cause, ..upload }
                     }
-                    Some(expired) if domain.state == "unmanaged" => expired,
+                    Some(unusable) if domain.state == "unmanaged" => unusable,
                     _ => domain,
                 };
                 domains.push(Domain { host: name, tenant: tenant.id.to_string(), ..domain });

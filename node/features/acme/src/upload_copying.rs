@@ -15,12 +15,17 @@ use graticule_node_tls::identity::protocol_version;
 use tokio::time::{sleep, timeout};
 
 use super::calls::call_peer;
+use super::key_search;
 use super::pull::{Replica, pull};
 use super::uploads::Uploads;
 
 /// Waits until the node has an upload or hears of one. Then it copies from all peers, until the future is dropped.
 pub async fn copy_uploads(uploads: Arc<Uploads>, mesh: Rc<Mesh>) {
     let _ = uploads.is_used.subscribe().wait_for(|is_used| *is_used).await;
+    tokio::join!(follow_all(&uploads, &mesh), Box::pin(key_search::run(&uploads, &mesh)));
+}
+
+async fn follow_all(uploads: &Arc<Uploads>, mesh: &Rc<Mesh>) {
     let mut snapshots = uploads.shared.published();
     let mut peers = BTreeMap::<NodeName, Task>::new();
     loop {
@@ -38,7 +43,7 @@ pub async fn copy_uploads(uploads: Arc<Uploads>, mesh: Rc<Mesh>) {
         });
         for node in nodes {
             peers.entry(node).or_insert_with_key(|node| {
-                task::spawn("upload copies", follow(Arc::clone(&uploads), Rc::clone(&mesh), node.clone()))
+                task::spawn("upload copies", follow(Arc::clone(uploads), Rc::clone(mesh), node.clone()))
             });
         }
         let applied = Arc::downgrade(&uploads.shared.snapshot().policy);

@@ -27,7 +27,7 @@ mod served;
 mod state;
 
 use files::Files;
-use served::Served;
+use served::{Served, Stage};
 use state::State;
 
 /// The arguments of [`Uploads::new`].
@@ -197,10 +197,7 @@ impl Uploads {
     pub fn domains(&self, tenant: Option<&str>) -> Vec<Domain> {
         let served = self.served();
         let selected = served.by_tenant.iter().filter(|(id, _)| tenant.is_none_or(|tenant| tenant == *id));
-        selected
-            .flat_map(|(_, upload)| &upload.resource.hosts)
-            .filter_map(|host| served.domain(host))
-            .collect()
+        selected.flat_map(|(_, upload)| &upload.hosts).filter_map(|host| served.domain(host)).collect()
     }
 
     /// Returns the tenants whose hosts have nothing but their upload, each with its expiry.
@@ -211,6 +208,13 @@ impl Uploads {
         let resources = served.by_tenant.values().map(|upload| &upload.resource);
         let needed = resources.filter(|upload| upload.has_key && !upload.hosts.iter().all(has_other));
         needed.map(|upload| (upload.tenant.clone(), upload.expires)).collect()
+    }
+
+    /// Returns the tenants whose uploads have not expired, and whose keys no node has.
+    pub fn with_lost_keys(&self) -> Vec<String> {
+        let served = self.served();
+        let lost = served.by_tenant.iter().filter(|(_, upload)| upload.stage == Stage::KeyLost);
+        lost.map(|(tenant, _)| tenant.clone()).collect()
     }
 
     /// Returns the hosts that need no orders.

@@ -96,7 +96,7 @@ fn fact(owner: Owner, domain: &Domain) -> Option<Fact> {
     let status = match (&domain.status, domain.state.as_str()) {
         (Some(status), _) => status.as_str(),
         (None, "valid" | "file" | "uploaded") => "active",
-        (None, "failed" | "overdue") => {
+        (None, "failed" | "overdue" | "key-lost") => {
             errors.push(CERTIFICATE_FAILED.to_owned());
             "pending-certificate"
         }

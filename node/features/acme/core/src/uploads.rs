@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::copy_set::{BUCKETS, CopySet, Fetch, Offered, Page};
 use crate::hosts::restricted_regions;
+use crate::lost_keys::UploadId;
 use crate::record::{Regions, Secret};
 use crate::stable_hash;
 use crate::wildcards::{claimed_hosts, parent_of};
@@ -69,6 +70,8 @@ pub enum UploadCall {
         digest: u64,
     },
     Fetch(Fetch),
+    /// Asks which of these uploads the node has no key for. Nodes before 0.5.0 do not answer.
+    FindKeys(Vec<UploadId>),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -77,6 +80,7 @@ pub enum UploadAnswer {
     Done,
     Digests(Vec<u64>),
     Uploads { uploads: Vec<Upload>, has_more: bool },
+    Lacking(BTreeSet<UploadId>),
 }
 
 #[derive(Debug)]
@@ -91,6 +95,10 @@ pub struct UploadStore {
 }
 
 impl Upload {
+    pub fn id(&self) -> UploadId {
+        UploadId { tenant: self.tenant.clone(), counter: self.counter }
+    }
+
     pub fn uploaded_s(&self) -> u64 {
         self.counter / 1_000
     }
@@ -101,6 +109,10 @@ impl Upload {
         let ordering_s = (expires.saturating_sub(not_before) / 3).min(ORDERING_S_MAX);
         let handover_s = (expires.saturating_sub(self.uploaded_s()) / 10).clamp(2, HANDOVER_S_MAX);
         Some([ordering_s.max(handover_s), handover_s].map(|span| expires.saturating_sub(span)))
+    }
+
+    pub fn lacks_key(&self) -> bool {
+        self.certificate.is_some() && self.key.is_none()
     }
 
     /// Nodes can have different names for a life that no document names. Then the time decides.
@@ -161,6 +173,11 @@ impl UploadStore {
 
     pub fn get(&self, tenant: &str) -> Option<&Upload> {
         self.entries.get(tenant).filter(|upload| !self.absent_since.contains_key(&upload.tenant))
+    }
+
+    /// Returns whether this node has a tenant's change with this counter or a later one, and any key that belongs to it.
+    pub fn has_whole(&self, tenant: &str, counter: u64) -> bool {
+        self.get(tenant).is_some_and(|upload| upload.counter >= counter && !upload.lacks_key())
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Upload> {
@@ -224,9 +241,8 @@ impl UploadStore {
         // No later change could outrank a counter from the far future.
         let is_plausible = other.uploaded_s() <= now + CLOCK_ERROR_S_MAX;
         let is_better = self.get(&other.tenant).is_none_or(|own| {
-            let lacks_key = other.certificate.is_some() && other.key.is_none();
             if own.key.is_some() {
-                other.rank() > own.rank() && !lacks_key
+                other.rank() > own.rank() && !other.lacks_key()
             } else {
                 other.rank() > own.rank() || other.rank() == own.rank() && other.key.is_some()
             }
@@ -264,6 +280,10 @@ impl UploadStore {
             UploadCall::Fetch(fetch) => {
                 let Page { records, has_more } = self.page(to, fetch);
                 UploadAnswer::Uploads { uploads: records, has_more }
+            }
+            UploadCall::FindKeys(ids) => {
+                let lacking = ids.iter().filter(|id| !self.has_whole(&id.tenant, id.counter));
+                UploadAnswer::Lacking(lacking.cloned().collect())
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use graticule_node_acme_core::{Upload, UploadStore};
+use graticule_node_acme_core::{LostKeys, Upload, UploadStore};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::CertificateResource;
 
@@ -21,6 +21,8 @@ pub(crate) struct Served {
 pub(super) struct Description {
     pub(super) resource: CertificateResource,
     pub(super) stage: Stage,
+    /// The hosts that it serves, or would serve with its key.
+    pub(super) hosts: Vec<String>,
     /// When orders begin again.
     renews: u64,
 }
@@ -32,22 +34,27 @@ pub(super) enum Stage {
     Expiring,
     /// Any other certificate is preferred.
     Ending,
+    /// No node has its key.
+    KeyLost,
     Expired,
 }
 
 impl Served {
-    pub(super) fn of(store: &UploadStore, now: u64) -> Self {
+    pub(super) fn of(store: &UploadStore, lost_keys: &LostKeys, now: u64) -> Self {
         let mut served = Self { valid_until: u64::MAX, ..Self::default() };
         let mut suspended = BTreeSet::new();
         for upload in store.all() {
-            let Some(description) = Description::of(store, upload, now).map(Arc::new) else { continue };
-            let CertificateResource { hosts, expires, has_key, .. } = &description.resource;
+            let Some(description) = Description::of(store, lost_keys, upload, now).map(Arc::new) else {
+                continue;
+            };
+            let Description { resource: CertificateResource { expires, has_key, .. }, hosts, stage, .. } =
+                &*description;
             let times = upload.deadlines().into_iter().flatten().chain([*expires]);
             served.valid_until = times.filter(|time| *time > now).fold(served.valid_until, u64::min);
-            if *has_key && description.stage == Stage::Active {
+            if *has_key && *stage == Stage::Active {
                 suspended.extend(hosts.iter().cloned());
             }
-            if *has_key || !upload.regions.contains(store.region()) {
+            if *has_key || *stage == Stage::KeyLost || !upload.regions.contains(store.region()) {
                 served.by_host.extend(hosts.iter().map(|host| (host.clone(), Arc::clone(&description))));
             }
             served.by_tenant.insert(upload.tenant.clone(), description);
@@ -66,19 +73,25 @@ impl Served {
     }
 
     pub(crate) fn domain(&self, host: &str) -> Option<Domain> {
-        let Description { resource, stage, renews } = &**self.by_host.get(host)?;
-        let has_expired = *stage == Stage::Expired;
+        let Description { resource, stage, renews, .. } = &**self.by_host.get(host)?;
+        let (label, error) = match stage {
+            Stage::Active | Stage::Expiring | Stage::Ending => ("uploaded", None),
+            Stage::KeyLost => {
+                ("key-lost", Some("no node has the key of its uploaded certificate; upload it again"))
+            }
+            Stage::Expired => ("failed", Some("its uploaded certificate has expired; upload another")),
+        };
         Some(Domain {
             host: host.to_owned(),
             tenant: resource.tenant.clone(),
-            state: if has_expired { "failed" } else { "uploaded" }.to_owned(),
+            state: label.to_owned(),
             serial: Some(resource.serial.clone()),
             issuer: Some(resource.issuer.clone()),
             expires: Some(resource.expires),
             renews: Some(*renews),
             regions: resource.regions.clone(),
             has_key: resource.has_key,
-            error: has_expired.then(|| "its uploaded certificate has expired; upload another".to_owned()),
+            error: error.map(str::to_owned),
             ..Domain::default()
         })
     }
@@ -86,18 +99,19 @@ impl Served {
 
 impl Description {
     /// Returns `None` for a removal.
-    pub(super) fn of(store: &UploadStore, upload: &Upload, now: u64) -> Option<Self> {
+    pub(super) fn of(store: &UploadStore, lost_keys: &LostKeys, upload: &Upload, now: u64) -> Option<Self> {
         let certificate = upload.certificate.as_ref()?;
         let [renews, handover] = upload.deadlines()?;
         let beginnings =
             [(certificate.expires, Stage::Expired), (handover, Stage::Ending), (renews, Stage::Expiring)];
         let stage =
             beginnings.into_iter().find(|(since, _)| now >= *since).map_or(Stage::Active, |(_, stage)| stage);
-        let is_lost = upload.regions.is_empty();
-        let hosts = if is_lost { Vec::new() } else { Vec::from_iter(store.hosts(upload)) };
+        let is_lost = upload.regions.is_empty() || upload.lacks_key() && lost_keys.contains(&upload.id());
+        let stage = if is_lost { stage.max(Stage::KeyLost) } else { stage };
+        let hosts = Vec::from_iter(store.hosts(upload));
         let label = match stage {
             Stage::Expired => "expired",
-            _ if is_lost => "key-lost",
+            Stage::KeyLost => "key-lost",
             _ if hosts.is_empty() => "unused",
             Stage::Expiring | Stage::Ending => "expiring",
             Stage::Active => "active",
@@ -108,13 +122,13 @@ impl Description {
             serial: certificate.serial.clone(),
             issuer: certificate.issuer.clone(),
             names: certificate.names.clone(),
-            hosts,
+            hosts: if is_lost { Vec::new() } else { hosts.clone() },
             uploaded: upload.uploaded_s(),
             expires: certificate.expires,
             regions: upload.regions.iter().map(ToString::to_string).collect(),
             has_key: upload.key.is_some(),
             ..CertificateResource::default()
         };
-        Some(Self { resource, stage, renews })
+        Some(Self { resource, stage, hosts, renews })
     }
 }

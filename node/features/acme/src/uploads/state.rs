@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_acme_core::{Upload, UploadStore};
+use graticule_node_acme_core::{KeyAbsence, LostKeys, Upload, UploadId, UploadStore};
 use graticule_node_policy::policy::{Policy, PresentedCertificate};
 use graticule_node_tls::certificates::{PresentedUpload, UploadedCertificates};
 use rustls::sign::CertifiedKey;
@@ -18,6 +19,7 @@ pub(crate) struct State {
     files: Files,
     /// By tenant.
     keys: BTreeMap<String, Arc<CertifiedKey>>,
+    lost_keys: LostKeys,
     /// Until when what was published holds.
     published_until: u64,
 }
@@ -39,11 +41,17 @@ impl State {
             }
         }
         let store = UploadStore::new(region, policy, absence_s_max, saved, now);
-        Self { store, files, keys, published_until: 0 }
+        Self { store, files, keys, lost_keys: LostKeys::default(), published_until: 0 }
     }
 
     pub(super) fn follow(&mut self, policy: &Arc<Policy>, now: u64) {
         if self.store.follow(policy, now) {
+            self.published_until = 0;
+        }
+    }
+
+    pub(crate) fn handle_search(&mut self, missing: Vec<(UploadId, KeyAbsence)>, now: Duration) {
+        if self.lost_keys.handle_search(missing, now) {
             self.published_until = 0;
         }
     }
@@ -60,7 +68,8 @@ impl State {
         let accepted = accepted.transpose().map_err(UploadError::Pair)?;
         let upload = self.store.draft(tenant, accepted.as_ref().map(pair::stored), now_ms);
         let upload = upload.map_err(UploadError::Refused)?;
-        let mut certificate = Description::of(&self.store, &upload, now).map(|upload| upload.resource);
+        let mut certificate =
+            Description::of(&self.store, &self.lost_keys, &upload, now).map(|upload| upload.resource);
         if let Some((certificate, pair)) = certificate.as_mut().zip(accepted)
             && pair.lacks_issuers
         {
@@ -80,11 +89,8 @@ impl State {
     }
 
     pub(super) fn has(&self, tenant: &str, counter: u64) -> bool {
-        let is_complete = |upload: &Upload| {
-            upload.certificate.is_none()
-                || upload.key.is_some()
-                || !upload.regions.contains(self.store.region())
-        };
+        let is_complete =
+            |upload: &Upload| !upload.lacks_key() || !upload.regions.contains(self.store.region());
         self.store.get(tenant).is_some_and(|upload| upload.counter >= counter && is_complete(upload))
     }
 
@@ -108,7 +114,7 @@ impl State {
         if now < self.published_until {
             return None;
         }
-        let served = Served::of(&self.store, now);
+        let served = Served::of(&self.store, &self.lost_keys, now);
         self.published_until = served.valid_until;
         let mut presented = UploadedCertificates::default();
         let mut wildcards = BTreeMap::new();

@@ -93,6 +93,7 @@ fn certificate(state: &str) -> &str {
         "unproven" => "Waits for the proof",
         "file" => "Provided by the operator",
         "uploaded" => "Uploaded",
+        "key-lost" => "The uploaded key is lost",
         "unmanaged" => "Not managed here",
         other => other,
     }

@@ -1,0 +1,79 @@
+//! Asks the receiving regions for the uploaded keys that this node lacks, to find those that no node has.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_acme_core::{Answer, Call, KeyAbsence, Regions, UploadAnswer, UploadCall, UploadId};
+use graticule_node_control::peers::{Link, Mesh};
+use tokio::time::{Instant, sleep};
+
+use super::calls::{call_peer, peers};
+use super::uploads::Uploads;
+
+struct SoughtKey {
+    id: UploadId,
+    regions: Regions,
+    absence: KeyAbsence,
+}
+
+/// Runs until the future is dropped.
+pub(super) async fn run(uploads: &Arc<Uploads>, mesh: &Mesh) {
+    let started = Instant::now();
+    loop {
+        let batches = sought_keys(uploads).await.unwrap_or_default();
+        let pause = INTERVAL_PER_BATCH * batches.len().max(1) as u32;
+        let mut missing = Vec::new();
+        for mut batch in batches {
+            for link in peers(mesh) {
+                ask(&link, &mut batch).await;
+                tokio::task::yield_now().await;
+            }
+            missing.push(batch);
+        }
+        let now = started.elapsed();
+        let noting = uploads.with(move |state, _| {
+            state
+                .handle_search(missing.into_iter().flatten().map(|key| (key.id, key.absence)).collect(), now);
+        });
+        noting.await;
+        sleep(pause).await;
+    }
+}
+
+/// Returns them in batches that fit into a call.
+async fn sought_keys(uploads: &Arc<Uploads>) -> Option<Vec<Vec<SoughtKey>>> {
+    let listing = uploads.with(move |state, _| {
+        let store = &state.store;
+        let mut keys = store.all().filter(|upload| upload.lacks_key()).map(|upload| {
+            let is_inside = upload.regions.contains(store.region());
+            let absence = if is_inside { KeyAbsence::Lacking } else { KeyAbsence::Unreachable };
+            SoughtKey { id: upload.id(), regions: upload.regions.clone(), absence }
+        });
+        let batches = std::iter::repeat_with(|| keys.by_ref().take(BATCH_KEYS_MAX).collect::<Vec<_>>());
+        batches.take_while(|batch| !batch.is_empty()).collect()
+    });
+    listing.await
+}
+
+/// Removes the keys that a peer has.
+async fn ask(link: &Link, keys: &mut Vec<SoughtKey>) {
+    let is_asked = |key: &SoughtKey| key.regions.contains(&link.peer.region);
+    let ids: Vec<_> = keys.iter().filter(|key| is_asked(key)).map(|key| key.id.clone()).collect();
+    if ids.is_empty() {
+        return;
+    }
+    let lacking = match call_peer(link, &Call::Uploads(UploadCall::FindKeys(ids))).await {
+        Some(Answer::Uploads(UploadAnswer::Lacking(ids))) => ids,
+        Some(_) => return,
+        // A node of an earlier release does not answer, and may have them all.
+        None => BTreeSet::new(),
+    };
+    keys.retain(|key| !is_asked(key) || lacking.contains(&key.id));
+    for key in keys.iter_mut().filter(|key| is_asked(key)) {
+        key.absence = KeyAbsence::Lacking;
+    }
+}
+
+const INTERVAL_PER_BATCH: Duration = Duration::from_secs(3);
+const BATCH_KEYS_MAX: usize = 1_024;
