@@ -12,6 +12,7 @@ pub mod issuers;
 pub mod key_uses;
 pub mod leases;
 pub mod members;
+pub mod mirror;
 pub mod missing_endpoints;
 pub mod own_certificates;
 pub mod peer_calls;
