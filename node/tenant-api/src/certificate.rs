@@ -77,9 +77,12 @@ pub(super) struct HasUpload {
     counter: u64,
 }
 
+#[derive(Default)]
 pub(super) struct Held {
     /// Whether the node presents it to clients.
     is_presented: bool,
+    /// Whether its archive lacks the change. A peer that presents an upload cannot say so, but after a removal none does.
+    is_unarchived: bool,
 }
 
 impl PeerCall for HasUpload {
@@ -107,17 +110,24 @@ impl PeerCall for HasUpload {
 
 impl Reply for Held {
     fn into_answer(self) -> AdminAnswer {
-        AdminAnswer { status: SERVED, body: if self.is_presented { "" } else { "not presented" }.into() }
+        let body = match self {
+            Self { is_presented: true, .. } => "",
+            Self { is_unarchived: true, .. } => NOT_ARCHIVED,
+            Self { .. } => "not presented",
+        };
+        AdminAnswer { status: SERVED, body: body.into() }
     }
 
     fn from_answer(answer: AdminAnswer) -> Result<Self, CallError> {
-        Ok(Self { is_presented: body_of(answer, SERVED)?.is_empty() })
+        let body = body_of(answer, SERVED)?;
+        Ok(Self { is_presented: body.is_empty(), is_unarchived: body == NOT_ARCHIVED.as_bytes() })
     }
 }
 
 pub(super) async fn answer_peer(state: &Arc<TenantApiState>, call: HasUpload) -> Result<Held, CallRefusal> {
     let waiting = timeout(ANSWER_DELAY_MAX, until_served_here(state, call.tenant.as_str(), call.counter));
-    Ok(Held { is_presented: waiting.await.map_err(|_| CallRefusal::Status(NOT_SERVED))? })
+    waiting.await.map_err(|_| CallRefusal::Status(NOT_SERVED))?;
+    Ok(held_here(state, call.tenant.as_str()).await)
 }
 
 /// Checks that the tenant exists. A sign-up service cannot change the certificates of the operator's own tenants.
@@ -245,11 +255,12 @@ async fn until_served(
         let older = &older;
         async move {
             if node == state.peers.node {
-                Ok(until_served_here(state, tenant.as_str(), counter).await)
+                until_served_here(state, tenant.as_str(), counter).await;
+                Ok(held_here(state, tenant.as_str()).await)
             } else if !older.contains(&node) {
-                Ok(state.peers.ask_until(&node, call, Result::ok).await.is_presented)
+                Ok(state.peers.ask_until(&node, call, Result::ok).await)
             } else if is_removal {
-                Ok(false)
+                Ok(Held::default())
             } else {
                 Err(CallError::Unable(
                     "it runs an earlier release, which serves no uploaded certificates".to_owned(),
@@ -265,23 +276,36 @@ async fn until_served(
     let late = answers.late();
     let pending =
         unconfirmed.iter().map(|one| &one.node).filter(|node| late.contains(node) || older.contains(node));
+    let unarchived = answers.replies.iter().find(|(_, held)| held.is_unarchived);
     let spread = CertificateSpread {
         pending_nodes: pending.map(ToString::to_string).collect(),
         unconfirmed_nodes: unconfirmed,
         left_nodes: state.peers.left_nodes(),
+        unconfirmed_archive: unarchived.map(|(node, _)| unarchived_at(node)),
     };
-    (spread, answers.replies.iter().any(|(_, presents)| *presents))
+    (spread, answers.replies.iter().any(|(_, held)| held.is_presented))
 }
 
-/// Returns whether this node presents the upload to clients.
-async fn until_served_here(state: &TenantApiState, tenant: &str, counter: u64) -> bool {
+async fn until_served_here(state: &TenantApiState, tenant: &str, counter: u64) {
     while !state.domains.uploads.has(tenant.to_owned(), counter).await {
         sleep(RETRY_PAUSE).await;
     }
-    state.has_https && state.domains.uploads.get(tenant).is_some_and(|upload| upload.has_key)
+}
+
+async fn held_here(state: &TenantApiState, tenant: &str) -> Held {
+    let uploads = &state.domains.uploads;
+    Held {
+        is_presented: state.has_https && uploads.get(tenant).is_some_and(|upload| upload.has_key),
+        is_unarchived: uploads.is_unarchived(tenant).await,
+    }
+}
+
+pub(super) fn unarchived_at(node: &NodeName) -> String {
+    format!("`{node}` has not archived the change yet, and keeps trying")
 }
 
 const NOT_PRESENTED: &str = "no client gets this certificate, because none of the nodes that have confirmed it has both its key and `ingress.https`; set that in node.toml in the tenant's receiving regions";
+const NOT_ARCHIVED: &str = "not archived";
 const SERVED: u16 = 204;
 const NOT_SERVED: u16 = 404;
 /// The document format of the first release with uploads.

@@ -297,10 +297,12 @@ async fn respond_about_certificate(
     let body = call::bytes(body).await?;
     let repetition = Repetition::begin(state, &call, &body).await?;
     if repetition.is_repeated() && call.route == TenantRoute::DeleteCertificate {
+        let is_unarchived = state.domains.uploads.is_unarchived(call.tenant()?.as_str()).await;
         let spread = CertificateSpread {
             pending_nodes: Vec::new(),
             unconfirmed_nodes: state.peers.dead_nodes(),
             left_nodes: state.peers.left_nodes(),
+            unconfirmed_archive: is_unarchived.then(|| certificate::unarchived_at(&state.peers.node)),
         };
         return Ok(repetition
             .finish(Json(CertificateRemoval { existed: true, spread }).into_response())

@@ -70,6 +70,9 @@ pub struct CertificateSpread {
     /// The nodes that were not asked, because they have left in order.
     #[schemars(with = "Vec<String>")]
     pub left_nodes: Vec<NodeName>,
+    /// Why an archive has not confirmed the change; absent if it has, or without one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_archive: Option<String>,
 }
 
 impl std::fmt::Debug for CertificateUpload {

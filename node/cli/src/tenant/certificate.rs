@@ -117,6 +117,9 @@ fn show(certificate: &CertificateResource, admin: &AdminOptions) -> Result<(), F
 
 /// Fails unless all live nodes have the change.
 fn conclude(spread: &CertificateSpread, confirmation: Confirmation) -> Result<(), Failure> {
+    if let Some(reason) = &spread.unconfirmed_archive {
+        print_error(format_args!("warning: the archive has not confirmed: {reason}"));
+    }
     confirmation.report(Some(&spread.unconfirmed_nodes), &spread.left_nodes)?;
     if spread.pending_nodes.is_empty() {
         return Ok(());

@@ -54,16 +54,24 @@ impl Files {
 
     /// Reads the accounts. Those of another region, from a disk that was cloned, are deleted.
     pub(super) fn accounts(&self) -> Accounts {
-        let loaded = self.accounts.load_usable("", FILE_BYTES_MAX, |contents| {
-            let file: AccountsFile = serde_json::from_slice(&contents)?;
-            if file.region == self.region { Ok(file.accounts) } else { Err(Invalid::Foreign) }
-        });
+        let loaded =
+            self.accounts.load_usable("", FILE_BYTES_MAX, |contents| self.decode_accounts(&contents));
         loaded.unwrap_or_default()
     }
 
     pub(super) fn save_accounts(&self, accounts: Accounts) {
+        self.accounts.queue("", Change::Replace(self.encode_accounts(accounts)));
+    }
+
+    pub(super) fn encode_accounts(&self, accounts: Accounts) -> Vec<u8> {
         let file = AccountsFile { format: FORMAT, region: self.region.clone(), accounts };
-        self.accounts.queue("", Change::Replace(serde_json::to_vec(&file).unwrap_or_default()));
+        serde_json::to_vec(&file).unwrap_or_default()
+    }
+
+    pub(super) fn decode_accounts(&self, contents: &[u8]) -> Result<Accounts, Invalid> {
+        Invalid::check_format(contents)?;
+        let file: AccountsFile = serde_json::from_slice(contents)?;
+        if file.region == self.region { Ok(file.accounts) } else { Err(Invalid::Foreign) }
     }
 
     /// Makes one attempt to write the changes. The stores report failures, and try again.
@@ -116,7 +124,7 @@ pub(super) fn certified(record: &Record) -> Result<Option<CertifiedKey>, &'stati
     record.key.as_ref().map(|key| chain.with_key(&key.0)).transpose()
 }
 
-fn encode(mut record: Record) -> String {
+pub(super) fn encode(mut record: Record) -> String {
     let key = record.key.take().map(|key| key.0).unwrap_or_default();
     let chain = record
         .certificate
@@ -127,7 +135,7 @@ fn encode(mut record: Record) -> String {
     format!("{}\n{key}{chain}", serde_json::to_string(&Head { format: FORMAT, record }).unwrap_or_default())
 }
 
-fn decode(contents: &[u8]) -> Option<Record> {
+pub(super) fn decode(contents: &[u8]) -> Option<Record> {
     let (head, blocks) = str::from_utf8(contents).ok()?.split_once('\n')?;
     let Head { format, mut record } = serde_json::from_str(head).ok()?;
     let (key, chain) = blocks.split_at(blocks.find(END_OF_KEY).map_or(0, |at| at + END_OF_KEY.len()));

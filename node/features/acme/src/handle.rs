@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::Request;
 use graticule_node_config::config::{AcmeConfig, NodeConfig};
+use graticule_node_control::mirror::Mirror;
 use graticule_node_data::DataDirectory;
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
@@ -48,6 +49,7 @@ pub struct Acme {
     pub(crate) counts: Counts,
     renewal_sender: mpsc::Sender<Renewal>,
     pub(super) files: Files,
+    pub(super) mirror: Arc<Mirror>,
     /// Only background threads take the lock, and none waits for the disk meanwhile.
     state: Mutex<State>,
     thread: Background,
@@ -94,7 +96,8 @@ impl Acme {
         let policy = Arc::clone(&shared.snapshot().policy);
         let own_region = region.clone();
         let own_files = files.clone();
-        let loading = thread.run(move || State::load(own_files, own_region, policy, certificates));
+        let mirror = Mirror::new(shared);
+        let loading = thread.run(move || State::load(own_files, mirror, own_region, policy, certificates));
         let loaded = loading.await.ok_or("cannot read the certificates in the data directory")?;
         let mut state = loaded.map_err(|error| {
             format!("cannot list {}: {error}; correct its permissions", files.certificates.path("").display())
@@ -122,6 +125,7 @@ impl Acme {
             counts: Counts::default(),
             renewal_sender,
             files,
+            mirror: Arc::clone(&state.mirror),
             state: Mutex::new(state),
             thread,
         }))

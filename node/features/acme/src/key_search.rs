@@ -43,9 +43,12 @@ pub(super) async fn run(uploads: &Arc<Uploads>, mesh: &Mesh) {
 
 /// Returns them in batches that fit into a call.
 async fn sought_keys(uploads: &Arc<Uploads>) -> Option<Vec<Vec<SoughtKey>>> {
+    let own = Arc::clone(uploads);
     let listing = uploads.with(move |state, _| {
         let store = &state.store;
-        let mut keys = store.all().filter(|upload| upload.lacks_key()).map(|upload| {
+        let sought =
+            store.all().filter(|upload| upload.lacks_key() && !own.awaits(store.policy(), &upload.tenant));
+        let mut keys = sought.map(|upload| {
             let is_inside = upload.regions.contains(store.region());
             let absence = if is_inside { KeyAbsence::Lacking } else { KeyAbsence::Unreachable };
             SoughtKey { id: upload.id(), regions: upload.regions.clone(), absence }

@@ -65,7 +65,11 @@ pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
         if is_caught_up {
             last_caught_up = Instant::now();
         }
-        if is_caught_up && !(acme.has_seeds && sources.is_empty()) || started.elapsed() >= ISOLATION_TIMEOUT {
+        let is_fetching = (acme.mirror.is_starting() || acme.uploads.mirror.is_starting())
+            && started.elapsed() < ARCHIVE_WAIT_MAX;
+        if is_caught_up && !is_fetching && !(acme.has_seeds && sources.is_empty())
+            || started.elapsed() >= ISOLATION_TIMEOUT
+        {
             readiness.lacks_certificates.send_replace(false);
         }
         let has_started = !*readiness.lacks_certificates.borrow()
@@ -84,7 +88,8 @@ pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
         let may_order = leader == Some(&acme.node)
             && orderer.has_whole_survey.get()
             && known_since.elapsed() >= HANDOVER_TIME
-            && (is_caught_up || last_caught_up.elapsed() >= ISOLATION_TIMEOUT);
+            && (is_caught_up || last_caught_up.elapsed() >= ISOLATION_TIMEOUT)
+            && !acme.awaits_accounts().await;
         orderer.leads.set(may_order);
         let connected = mesh.links().all().iter().map(|link| link.peer.node.clone()).collect();
         let fleet = Fleet { view, connected, leaders, may_order };
@@ -159,6 +164,7 @@ fn due_jobs(
     let zone = policy.fleet.dns.as_ref().map(|zone| (&zone.name, &zone.name_servers));
     let other_files: Vec<_> =
         peers.values().filter_map(|peer| Some((&peer.region, peer.files.as_ref()?))).collect();
+    let awaited = acme.awaited_hosts(state);
     let surroundings = Surroundings {
         node: &acme.node,
         leaders: &state.leaders,
@@ -170,10 +176,11 @@ fn due_jobs(
         fleet_changed: state.survey.changed,
         documents_agree: view.live().all(|node| node.policy_digest == digest),
         has_file: &|name, host: &Host| {
-            state.certificates.has_file_for(name)
-                && other_files
-                    .iter()
-                    .all(|(region, files)| !host.regions.contains(*region) || files.covers(name))
+            awaited.contains(name)
+                || state.certificates.has_file_for(name)
+                    && other_files
+                        .iter()
+                        .all(|(region, files)| !host.regions.contains(*region) || files.covers(name))
         },
         now,
     };
@@ -223,4 +230,6 @@ const STEP_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const HANDOVER_TIME: Duration = Duration::from_secs(3);
 /// How long a node waits for the certificates of its peers before it orders without them.
 const ISOLATION_TIMEOUT: Duration = Duration::from_mins(5);
+/// How long the archive can delay the readiness of a node.
+const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(3);
 const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1_400), Duration::from_secs(30));

@@ -12,6 +12,7 @@ use graticule_node_control::peers::Mesh;
 use graticule_node_tls::http_client::HttpClient;
 
 mod accounts;
+mod archive;
 mod authority;
 mod ca_error;
 mod calls;

@@ -9,6 +9,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::{
     Account, Accounts, FileNames, Hosts, Inventory, Leaders, Queue, Record, Registration, Survey, Trouble,
 };
+use graticule_node_control::mirror::Mirror;
 use graticule_node_policy::policy::Policy;
 use graticule_node_state::ErasedLives;
 use graticule_node_tls::certificates::{Certificates, WildcardExceptions};
@@ -34,7 +35,8 @@ pub(super) struct State {
     pub(super) obstacle: Option<Trouble>,
     /// Whether the caller of the present job has to wait for the disk.
     pub(super) needs_flush: bool,
-    files: Files,
+    pub(super) files: Files,
+    pub(super) mirror: Arc<Mirror>,
     /// The hosts whose own certificates have given way to a wildcard.
     superseded: BTreeSet<String>,
     unsaved: BTreeSet<String>,
@@ -44,6 +46,7 @@ pub(super) struct State {
 impl State {
     pub(super) fn load(
         files: Files,
+        mirror: Arc<Mirror>,
         region: RegionName,
         policy: Arc<Policy>,
         certificates: Certificates,
@@ -67,6 +70,7 @@ impl State {
             obstacle: None,
             needs_flush: false,
             files,
+            mirror,
             superseded: BTreeSet::new(),
             unsaved: BTreeSet::new(),
             are_accounts_unsaved: false,
@@ -119,6 +123,7 @@ impl State {
     /// Applies changes to handshakes. Keys that this node has lost leave its disk at once.
     pub(super) fn publish(&mut self) {
         for host in self.inventory.take_changed() {
+            self.mirror.handle_change();
             self.present(&host);
             let record = self.inventory.get(&host);
             let is_keyless = record.is_none_or(|record| record.certificate.is_some() && record.key.is_none());
@@ -142,6 +147,7 @@ impl State {
         self.publish();
         self.needs_flush = true;
         if std::mem::take(&mut self.are_accounts_unsaved) {
+            self.mirror.handle_change();
             self.files.save_accounts(self.accounts.get(self.inventory.region()).cloned().unwrap_or_default());
         }
         let has_key = |host: &&String| {

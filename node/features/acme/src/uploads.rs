@@ -1,6 +1,6 @@
 //! The access to a node's uploaded certificates, with or without `[acme]`.
 //!
-//! Until a node has an upload or hears of one, it has neither their state nor their thread, and makes no calls.
+//! Until a node has an upload or hears of one, it makes no calls. Without an archive, it has no state or thread either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +12,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::{Upload, UploadAnswer, UploadCall, UploadRefusal, UploadStore};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::CertificateResource;
+use graticule_node_control::mirror::Mirror;
 use graticule_node_data::{DataDirectory, ErasureRound, StoreKind};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::task::{Background, Threads};
@@ -21,6 +22,7 @@ use graticule_node_tls::certificates::{Certificates, PairError};
 use graticule_node_tls::identity::PeerIdentity;
 use tokio::sync::watch;
 
+mod archive;
 mod files;
 mod pair;
 mod served;
@@ -52,6 +54,7 @@ pub struct Uploads {
     pub(crate) hints: watch::Sender<BTreeMap<NodeName, u64>>,
     /// Whether a peer knows no uploads, and so still needs automatic certificates.
     pub(crate) has_older_peer: AtomicBool,
+    pub(crate) mirror: Arc<Mirror>,
     world: World,
     files: Files,
     certificates: Option<Certificates>,
@@ -94,6 +97,7 @@ impl Uploads {
             revision: watch::Sender::default(),
             hints: watch::Sender::default(),
             has_older_peer: AtomicBool::new(false),
+            mirror: Mirror::new(shared),
             world: world.clone(),
             files: Files(data.store(StoreKind::Uploads)),
             certificates,
@@ -242,7 +246,15 @@ impl Uploads {
             self.hints.send_modify(|hints| *hints.entry(from.node.clone()).or_default() += 1);
         }
         let region = from.region.clone();
-        self.with(move |state, _| state.store.answer(&region, &call)).await
+        let uploads = Arc::clone(self);
+        let answering = self.with(move |state, _| {
+            let mut answer = state.store.answer(&region, &call);
+            if let UploadAnswer::Lacking(ids) = &mut answer {
+                ids.retain(|id| !uploads.awaits(state.store.policy(), &id.tenant));
+            }
+            answer
+        });
+        answering.await
     }
 
     /// Runs `job` with the state and the time on the thread for uploads. It always sees the newest documents.
@@ -250,11 +262,23 @@ impl Uploads {
         self: &Arc<Self>,
         job: impl FnOnce(&mut State, u64) -> T + Send + 'static,
     ) -> Option<T> {
+        self.mark_used();
+        self.on_thread(job).await
+    }
+
+    fn mark_used(&self) {
+        self.is_used.send_if_modified(|is_used| !std::mem::replace(is_used, true));
+    }
+
+    /// Like [`with`](Self::with), but the node begins to call its peers only if `job` changes an upload.
+    async fn on_thread<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&mut State, u64) -> T + Send + 'static,
+    ) -> Option<T> {
         let thread = self.thread.get_or_init(|| {
             let started = Background::start_urgent("uploads", self.threads);
             started.inspect_err(|error| tracing::error!(%error, "cannot start the thread for uploads")).ok()
         });
-        self.is_used.send_if_modified(|is_used| !std::mem::replace(is_used, true));
         let uploads = Arc::clone(self);
         thread.as_ref()?.run(move || uploads.with_blocking(job)).await
     }
@@ -280,6 +304,8 @@ impl Uploads {
             drop(self.served.send_replace(Arc::new(served)));
         }
         if has_changed {
+            self.mark_used();
+            self.mirror.handle_change();
             self.revision.send_modify(|revision| *revision += 1);
         }
         result

@@ -15,6 +15,7 @@ use graticule_node_runtime::task::Task;
 
 use crate::backend::{EditPublisher, PortalEdit};
 
+mod archive;
 mod copies;
 mod error;
 mod overview;

@@ -7,6 +7,7 @@ use graticule_node_calls::fleet::FleetCalls;
 use graticule_node_control::archive_keeper::ArchiveKeeper;
 use graticule_node_control::current_rules::RuleConfirmer;
 use graticule_node_control::key_uses::KeyUseKeeper;
+use graticule_node_control::mirror;
 use graticule_node_control::missing_endpoints::EndpointWatcher;
 use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::service::supervise;
@@ -32,6 +33,7 @@ pub(super) struct Services {
     pub(super) purger: Arc<Purger>,
     pub(super) webhooks: Arc<Webhooks>,
     pub(super) portal: Arc<PortalServer>,
+    names: Arc<NameStore>,
 }
 
 impl Services {
@@ -63,10 +65,10 @@ impl Services {
             world.clone(),
             peers.clone(),
             Arc::clone(&tenants.portal_secrets),
-            Applications { names, publisher: tenants.clone() },
+            Applications { names: Arc::clone(&names), publisher: tenants.clone() },
             tenants.clone(),
         ));
-        Self { background, tenants, purger, webhooks, portal }
+        Self { background, tenants, purger, webhooks, portal, names }
     }
 
     pub(super) fn start(&self, setup: &ControlSetup, fleet: &FleetState) -> Vec<Task> {
@@ -74,6 +76,9 @@ impl Services {
         let mut tasks = graticule_node_tenant_api::start(&self.tenants);
         tasks.extend(self.purger.start());
         tasks.extend(self.portal.start(net.http_client(world)));
+        tasks.extend(mirror::start(&self.names, &fleet.peers));
+        tasks.extend(mirror::start(&setup.resources.uploads, &fleet.peers));
+        tasks.extend(setup.resources.acme.as_ref().and_then(|acme| mirror::start(acme, &fleet.peers)));
         let unguarded = World { net: net.unguarded(), ..world.clone() };
         tasks.push(graticule_node_webhooks::start(
             Arc::clone(&self.webhooks),

@@ -44,7 +44,7 @@ pub struct Surroundings<'a> {
     pub fleet_changed: u64,
     /// Whether all live nodes have the same documents.
     pub documents_agree: bool,
-    /// Whether all nodes that receive a host have a certificate file for it.
+    /// Whether all nodes that receive a host have a certificate file for it, or one may still come from the archive.
     pub has_file: &'a dyn Fn(&str, &Host) -> bool,
     pub now: u64,
 }

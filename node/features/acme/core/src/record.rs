@@ -216,6 +216,23 @@ impl Record {
         self.progress.renews = start + stable_hash(&certificate.chain) % (end - start).max(1);
     }
 
+    /// Returns what is worth restoring: the certificate, its key, and what an operator has asked for. The progress of any
+    /// node that knows this certificate outranks it.
+    pub fn archived(&self) -> Self {
+        let Progress { renews, challenge, request, revoking, attempts, .. } = self.progress.clone();
+        let attempts = Attempts { revocations: attempts.revocations, ..Attempts::default() };
+        let progress = Progress { renews, challenge, request, revoking, attempts, ..Progress::default() };
+        Self { progress, ..self.clone() }
+    }
+
+    /// Returns a hash that checks and failed attempts do not change; `None` without a key.
+    pub fn archived_digest(&self) -> Option<u64> {
+        let Certificate { counter, serial, regions, owner, .. } =
+            self.key.as_ref().and(self.certificate.as_ref())?;
+        let parts = (counter, serial, regions, owner, self.progress.request, self.unrevoked().count());
+        Some(stable_hash(serde_json::to_vec(&parts).unwrap_or_default()))
+    }
+
     /// Merges a peer's copy. A certificate with its key is never given up for one without.
     pub(crate) fn merge(&mut self, other: Self) {
         let order = other

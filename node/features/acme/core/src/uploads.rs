@@ -115,6 +115,12 @@ impl Upload {
         self.certificate.is_some() && self.key.is_none()
     }
 
+    /// Returns a hash that tells the changes of a tenant apart; `None` without the key.
+    pub fn archived_digest(&self) -> Option<u64> {
+        let (counter, serial) = self.rank();
+        (!self.lacks_key()).then(|| stable_hash(format!("{counter} {}", serial.unwrap_or_default())))
+    }
+
     /// Nodes can have different names for a life that no document names. Then the time decides.
     fn belongs_to(&self, tenant: &Tenant) -> bool {
         let is_named = self.is_life_written || tenant.is_life_written;
@@ -164,6 +170,10 @@ impl UploadStore {
 
     pub fn region(&self) -> &RegionName {
         &self.region
+    }
+
+    pub fn policy(&self) -> &Policy {
+        &self.policy
     }
 
     /// Returns what the disk must have for a tenant, even one that is missing.

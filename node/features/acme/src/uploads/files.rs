@@ -24,7 +24,7 @@ impl Files {
     pub(super) fn uploads(&self, names: &[String]) -> Vec<Upload> {
         let load = |name: &String| {
             self.0.load_usable(name, FILE_BYTES_MAX, |contents| {
-                let UploadFile { upload, .. } = serde_json::from_slice(&contents)?;
+                let upload = decode(&contents)?;
                 if file_name(&upload.tenant) == *name { Ok(upload) } else { Err(Invalid::Damaged) }
             })
         };
@@ -59,7 +59,12 @@ impl Files {
     }
 }
 
-fn encode(upload: &Upload) -> Vec<u8> {
+pub(super) fn decode(contents: &[u8]) -> Result<Upload, Invalid> {
+    Invalid::check_format(contents)?;
+    Ok(serde_json::from_slice::<UploadFile>(contents)?.upload)
+}
+
+pub(super) fn encode(upload: &Upload) -> Vec<u8> {
     // It has only texts, numbers and lists, which JSON can represent.
     serde_json::to_vec(&UploadFile { format: FORMAT, upload: upload.clone() }).unwrap_or_default()
 }

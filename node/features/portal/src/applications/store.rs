@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use graticule_node_control::mirror::Mirror;
 use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::regional::permits_all_data;
 use graticule_node_data::{DataDirectory, Invalid, Loaded, Store, StoreFault, StoreKind};
@@ -29,6 +30,7 @@ pub struct NameStore {
     pub(super) peers: Peers,
     /// The thread for the work that needs no file.
     pub(super) background: Arc<Background>,
+    pub(super) mirror: Arc<Mirror>,
     files: Store,
     /// The index of the files. Only background threads take the lock, and hold it while they use the disk.
     slots: Mutex<Option<BTreeMap<Owner, Slot>>>,
@@ -73,6 +75,7 @@ impl NameStore {
         data: &DataDirectory,
     ) -> Arc<Self> {
         let store = Arc::new(Self {
+            mirror: Mirror::new(&shared),
             shared,
             world,
             peers,
@@ -185,6 +188,7 @@ impl Files<'_> {
             let written = store.files.replace(&owner.file_name(), &bytes);
             store.files.report(&written);
             written?;
+            store.mirror.handle_change();
         }
         let slot = self.slots.entry(owner.clone()).or_insert_with(|| Slot::new(digest));
         slot.digest = digest;
