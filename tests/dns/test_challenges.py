@@ -3,6 +3,7 @@
 from harness import ANYWHERE, RESTRICTED, Case, backend, eventually, run
 from harness.clients import curl, serial
 from harness.pebble import Pebble, acme_settings, domain, until_cause
+from harness.replacement import add_archives, archived, replace_all
 from resolvers import ZONE, delegated_fleet, dig
 
 # Nothing listens here, so only DNS-01 can succeed for a host with this address.
@@ -84,6 +85,26 @@ class Challenges(Case):
     def fetch(self, url):
         """Requests a URL at the address that DNS gives."""
         return eventually(f"{url} is served", lambda: run("curl", "--fail", "--cacert", self.pebble.roots, url))
+
+
+class ArchivedWildcard(Case):
+    def test_neither_the_wildcard_nor_a_host_below_it_is_ordered_after_the_loss_of_all_disks(self):
+        pebble = self.enterContext(Pebble(self.directory))
+        fleet, root = delegated_fleet(type(self), ("us-east", "eu-central"), acme_settings(pebble.authority()))
+        add_archives(fleet)
+        root.add(*(challenge_record(host, "shop") for host in ("shop.test", "www.shop.test")))
+        root.add(challenge_record("late.test", "late"))
+        fleet.add_tenant("shop", match='host = "*.shop.test"')
+        fleet.start()
+        first = pebble.until_served(fleet, "www.shop.test")
+        eventually("it is archived", lambda: all(archived(node, "shop", "acme") for node in fleet))
+        orders = pebble.orders()
+        fleet.add_tenant("shop", match='hosts = ["*.shop.test", "www.shop.test"]', version=2)
+        replace_all(fleet)
+        fleet.until_ready()
+        fleet.add_tenant("late")
+        pebble.until_served(fleet, "late.test")
+        self.assertEqual((pebble.until_served(fleet, "www.shop.test"), pebble.orders()), (first, orders + 1))
 
 
 def challenge_record(host, tenant):

@@ -5,13 +5,14 @@ import shutil
 
 from case import EU_ONLY, PortalCase, write
 from harness import Node, eventually
+from harness.replacement import add_archives, archived, replace, restore
 from steps import create_application, decide, issue_key, opened, request_access
 
 US_ONLY = {"allow": ["country:US"]}
 WORDS = ("name", "description", "team", "developer", "admin", "reason", "note", "label")
 
 
-class Names(PortalCase):
+class NamesCase(PortalCase):
     def fill(self, tenant: str) -> str:
         """Writes each of the `WORDS` into the portal, and returns the path of the application."""
         text = {word: marker(tenant, word) for word in WORDS}
@@ -45,6 +46,8 @@ class Names(PortalCase):
             other.until_ready()
             other.until("the nodes meet", lambda other=other: other.usable_peers() == 2)
 
+
+class Names(NamesCase):
     def test_names_survive_the_loss_of_a_node_and_return_to_its_empty_disk(self) -> None:
         tenant = self.sign_up(residency=EU_ONLY)
         application = self.fill(tenant)
@@ -112,6 +115,36 @@ class Names(PortalCase):
         )
         self.until_shown(tenant, application, self.irish)
         self.assertEqual(self.sign_in(tenant, teams=["blue"]).get(application).status, 404)
+
+
+class ArchivedNames(NamesCase):
+    @classmethod
+    def prepare(cls) -> None:
+        add_archives(cls.fleet)
+
+    def until_archived(self, tenant: str, counts: list[int]) -> None:
+        eventually(f"the archives have {counts}", lambda: [len(archived(node, tenant, "portal")) for node in self.fleet] == counts)
+
+    def test_names_outlast_their_only_node_and_all_disks_but_not_their_tenant(self) -> None:
+        moved, reused, erased = (self.sign_up(residency=EU_ONLY) for _ in range(3))
+        applications = {tenant: self.fill(tenant) for tenant in (moved, reused, erased)}
+        for tenant in applications:
+            self.until_archived(tenant, [1, 1, 0])
+        self.change("PATCH", moved, {"residency": US_ONLY})
+        for tenant in reused, erased:
+            self.change("DELETE", tenant)
+        self.sign_up(reused)
+        eventually("the erasure is accepted", lambda: self.call("DELETE", f"{erased}/texts")[0] in (200, 202))
+        self.until_archived(erased, [0, 0, 0])
+        self.until_archived(moved, [0, 0, 1])
+        self.until_held_by(moved, [self.american])
+
+        self.restart(replace(self.fleet, self.american))
+        self.until_shown(moved, applications[moved], self.fleet.nodes[2])
+
+        restore(self.fleet)
+        self.until_shown(moved, applications[moved], self.fleet.nodes[2])
+        self.assertEqual([self.holders(tenant) for tenant in applications], [self.fleet.nodes[2:], [], []])
 
 
 def marker(tenant: str, word: str) -> str:
