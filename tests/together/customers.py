@@ -112,29 +112,25 @@ class Customers:
             for node in self.run.fleet.nodes:
                 node.confirm_secrets(self.life)
 
-    async def add_key(self):
-        new = self.life.keys[-1]._replace(serial=self.life.keys[-1].serial + 1)
-        self.rules = replace(self.rules, keys=self.rules.keys | {new})
-        await self.publish("new key", new, "PUT", key_path(new), {"digest": digest(new)})
-        self.life.keys.append(new)
-
     async def rotate_key(self):
         if not self.life.keys:
             return
         old = self.life.keys[-1]
-        await self.add_key()
+        new = old._replace(serial=old.serial + 1)
+        self.rules = replace(self.rules, keys=self.rules.keys | {new})
+        await self.publish("new key", new, "PUT", key_path(new), {"digest": digest(new)})
+        self.life.keys.append(new)
         self.rules = replace(self.rules, keys=self.rules.keys - {old})
         await self.publish("revocation", old, "DELETE", key_path(old))
         await asyncio.sleep(LINGER_S - 2)
 
     async def roll_back(self):
-        """Undoes a mistake that a rotation has followed. The new key goes with it, but the revoked one must not return."""
+        """Undoes a mistake that a rotation has followed. The revoked key must not return."""
         if not self.life.keys:
             return
         version = (await self.publish("note", "", "PATCH", "", {"metadata": {"note": "right"}}))["rollout"]["version"]
         await self.publish("note", "", "PATCH", "", {"metadata": {"note": "wrong"}})
         await self.rotate_key()
-        self.rules = replace(self.rules, keys=self.rules.keys - {self.life.keys[-1]})
         change = Change("rollback", f"to version {version}", self.rules, now())
         latest = self.timeline.changes[-1].version
         self.timeline.changes.append(change)
@@ -152,7 +148,7 @@ class Customers:
             status, tenant = await node.call_async("GET", f"/v1/tenants/{self.tenant}")
             if status == 200 and tenant["version"] > latest and tenant["document"]["metadata"]["note"] == "right":
                 change.version = tenant["version"]
-        await self.add_key()
+        await asyncio.sleep(2)
 
     async def suspend(self):
         self.rules = replace(self.rules, is_suspended=True)
