@@ -311,7 +311,7 @@ def names_stay_in_their_store(journal, possible):
         if kind is Name:
             life = journal.lives[name.life - 1]
             so_far = possible.at(region, life.tenant, 0, found)
-            is_in_store = place.startswith((NAMES, f"{BUCKET}portal/"))
+            is_in_store = place.startswith(NAMES) or (place.startswith(f"{BUCKET}serving/") and "/portal/names/" in place)
             if not (is_in_store and any(one.life == life.number and region in one.regions for one in so_far)):
                 yield life.tenant, f"{name} is in {place} of {region}, found at {found:.2f}"
 
