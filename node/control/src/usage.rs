@@ -1,7 +1,7 @@
 //! Usage records for billing: saves what the workers count, and provides it for export.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use graticule_node_config::config::UsageConfig;
@@ -12,6 +12,10 @@ use graticule_node_state::{NodeState, UsageQueue};
 use graticule_node_storage::usage::{Origin, UsageError, UsageStore};
 use tokio::time::timeout;
 
+use crate::disks::{Disks, Figures};
+
+mod archiver;
+pub mod departed;
 mod erasure;
 mod writer;
 
@@ -25,6 +29,7 @@ pub struct UsageLog {
     /// Only jobs of `background` take the lock.
     writer: Arc<Mutex<Writer>>,
     background: Arc<Background>,
+    disks: Arc<OnceLock<Arc<Disks>>>,
 }
 
 impl UsageLog {
@@ -40,7 +45,7 @@ impl UsageLog {
             config.records_max.into(),
         );
         let background = Arc::new(Background::start("usage", data.threads())?);
-        Ok(Self { queue, writer: Arc::new(Mutex::new(writer)), background })
+        Ok(Self { queue, writer: Arc::new(Mutex::new(writer)), background, disks: Arc::default() })
     }
 
     /// Returns the queue that workers add their counts to.
@@ -52,7 +57,13 @@ impl UsageLog {
     pub async fn run(self, shared: Arc<NodeState>) {
         self.with_writer(|writer| writer.shared = Some(shared)).await;
         loop {
-            self.with_writer(Writer::save).await;
+            let saving = self.with_writer(|writer| {
+                writer.save();
+                writer.loss.take()
+            });
+            if let Some(((cause, span), disks)) = saving.await.flatten().zip(self.disks.get()) {
+                disks.note_loss(Figures::Usage, cause, None, span);
+            }
             tokio::time::sleep(if self.queue.is_writable() { SAVE_INTERVAL } else { RETRY_INTERVAL }).await;
         }
     }

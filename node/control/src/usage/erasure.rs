@@ -16,7 +16,7 @@ pub fn register_erasure(data: &DataDirectory, shared: &Arc<NodeState>, log: Opti
         log.map(|log| (Arc::clone(&log.queue), Arc::downgrade(&log.writer), Arc::clone(&log.background)));
     data.store(StoreKind::Usage).on_erasure(shared, move |shared, file, round| {
         let log = parts.clone().and_then(|(queue, writer, background)| {
-            Some(UsageLog { queue, writer: writer.upgrade()?, background })
+            Some(UsageLog { queue, writer: writer.upgrade()?, background, disks: Arc::default() })
         });
         async move {
             if let Some(log) = &log {

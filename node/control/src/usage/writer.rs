@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use graticule_node_api::GapCause;
 use graticule_node_data::{Retirement, Store};
 use graticule_node_runtime::world::World;
 use graticule_node_state::{NodeState, UsageQueue};
@@ -11,6 +12,9 @@ use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
 use graticule_node_telemetry::usage::{Amounts, PlanChanges};
 use rand::Rng;
 use rand::rngs::SmallRng;
+
+use super::archiver::Unarchived;
+use crate::disks::Span;
 
 /// Owns the store of a running node. Its calls block until the disk responds.
 pub(super) struct Writer {
@@ -34,6 +38,10 @@ pub(super) struct Writer {
     pub(super) shared: Option<Arc<NodeState>>,
     /// Whether an erased tenant has got usage since the last erasure began.
     pub(super) has_late_usage: bool,
+    /// `None` without an archive, and when it has to resume from its checkpoint.
+    pub(super) unarchived: Option<Unarchived>,
+    /// A loss that the list of disks does not have yet.
+    pub(super) loss: Option<(GapCause, Span)>,
 }
 
 impl Writer {
@@ -58,6 +66,8 @@ impl Writer {
             logged_loss: Amounts::default(),
             shared: None,
             has_late_usage: false,
+            unarchived: None,
+            loss: None,
         }
     }
 
@@ -84,7 +94,7 @@ impl Writer {
     /// Saves for the last time, and closes the file. Usage that cannot be saved is logged.
     pub(super) fn finish(&mut self) {
         self.save();
-        self.store = None;
+        self.close();
         let unconfirmed = self.unconfirmed.take();
         let (queued, _) = self.queue.take();
         let mut unsaved = Amounts::default();
@@ -105,6 +115,11 @@ impl Writer {
         }
     }
 
+    /// Closes the file until its next use.
+    pub(super) fn close(&mut self) {
+        self.store = None;
+    }
+
     /// Runs `call` with the store, which is opened first if necessary.
     pub(super) fn with_store<T>(
         &mut self,
@@ -122,6 +137,10 @@ impl Writer {
         let mut store = self.take_store()?;
         if let Some(batch) = &self.unconfirmed {
             self.queue.lose(self.file.watch(|| store.write(batch, &self.origin, &mut self.random))?);
+            if let Some(unarchived) = &mut self.unarchived {
+                unarchived.new.note(&batch.usage);
+            }
+            self.unarchived.take_if(|unarchived| unarchived.is_full());
         }
         self.unconfirmed = None;
         self.keep_store(store);
@@ -145,7 +164,13 @@ impl Writer {
                     }
                     Ok((store, other_node))
                 },
-                UsageError::is_damage,
+                |error: &UsageError| {
+                    if error.is_damage() {
+                        self.loss = Some((GapCause::LostDisk, Span::since(0)));
+                        self.unarchived = None;
+                    }
+                    error.is_damage()
+                },
             )?;
             let Some(other_node) = other_node else {
                 self.has_recovered = true;
@@ -172,6 +197,10 @@ impl Writer {
         }
         let lost = self.queue.lost();
         if std::mem::replace(&mut self.logged_loss, lost) != lost {
+            self.loss.get_or_insert((
+                GapCause::Evicted,
+                Span::since(self.queue.now_s().saturating_sub(LOSS_DELAY_S)),
+            ));
             let Amounts { requests, bytes_up, bytes_down, .. } = lost;
             tracing::error!(
                 requests,
@@ -189,6 +218,9 @@ impl fmt::Debug for Writer {
         f.debug_struct("Writer").field("file", &self.file).finish_non_exhaustive()
     }
 }
+
+/// How long it can take the writer to notice that usage was dropped.
+const LOSS_DELAY_S: u64 = 5;
 
 #[cfg(test)]
 mod tests;

@@ -14,6 +14,7 @@ mod cursor;
 mod erasure;
 mod error;
 mod format;
+mod rows;
 mod tables;
 mod totals;
 
@@ -21,8 +22,10 @@ pub use cursor::Cursor;
 pub use erasure::{ErasureCursor, IsErased, UsageCopy, UsageSnapshot};
 pub use error::UsageError;
 use format::{COMPLETE, FORMAT, FORMAT_KEY, NODE_KEY, OPEN, OWNER, STORE, StoredRecord};
+pub use rows::{ChangedKeys, UsageRow};
+pub use tables::TOTALS_RETENTION_S;
 use tables::Tables;
-pub use totals::{Selection, add_up};
+pub use totals::{Selection, add_up, select_archived};
 
 /// The usage on disk. Calls block until the disk responds. After an error of the disk, open the store again.
 #[derive(Debug)]

@@ -25,6 +25,8 @@ pub(super) const ERASED: TableDefinition<u64, ()> = TableDefinition::new("erased
 
 /// Rises with each export of records of erased tenants, until the file is replaced.
 pub(super) const RESIDUE_KEY: &str = "residue";
+/// The generation of the last process that has saved this file in the archive.
+pub(super) const ARCHIVED_KEY: &str = "archived";
 pub(super) const FORMAT_KEY: &str = "format";
 pub(super) const NODE_KEY: &str = "node";
 /// The id of the last batch that was added.

@@ -11,6 +11,7 @@ use super::format::{
 use super::{Batch, Origin, UsageError};
 use crate::usage::Cursor;
 
+mod archived;
 mod erased;
 
 /// The tables in a transaction.
@@ -196,4 +197,4 @@ fn new_record(key: &UsageKey, period: Period, origin: &Origin, random: &mut dyn 
 /// The maximum number of open records: one for each tenant, consumer and model with usage in a period.
 const OPEN_RECORDS_MAX: u64 = 1_000_000;
 /// How long the totals of a month are kept after its end: 400 days.
-const TOTALS_RETENTION_S: u64 = 400 * 86_400;
+pub const TOTALS_RETENTION_S: u64 = 400 * 86_400;

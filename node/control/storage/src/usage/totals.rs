@@ -32,56 +32,88 @@ impl UsageStore {
 
     /// Returns some totals of a month.
     pub fn select_totals(&self, month: &str, selection: &Selection) -> Result<UsageTotals, UsageError> {
-        let mut sums = self.read_totals(month, selection)?;
-        let mut truncated = sums.len() > TOTALS_MAX;
-        if selection.by_plan {
-            // What no plan accounts for was used without one, or recorded by an earlier release.
-            for (names, amounts) in self.read_totals(&format!("{month}+"), selection)? {
-                if let Some(rest) = sums.get_mut(&TotalNames { plan: None, ..names.clone() }) {
-                    *rest = without(*rest, amounts);
-                }
-                sums.insert(names, amounts);
-            }
-            sums.retain(|_, rest| {
-                [rest.requests, rest.bytes_up, rest.bytes_down, rest.cache_hits, rest.model.requests]
-                    != [0; 5]
-            });
-            truncated |= sums.len() > TOTALS_MAX;
-        }
-        while sums.len() > TOTALS_MAX {
-            sums.pop_last();
-        }
-        Ok(UsageTotals { month: month.to_owned(), truncated, unexported: self.unexported, ..listed(sums) })
-    }
-
-    /// Reads the totals whose keys have this first segment, and at most one more than a response can have.
-    fn read_totals(
-        &self,
-        segment: &str,
-        selection: &Selection,
-    ) -> Result<BTreeMap<TotalNames, Amounts>, UsageError> {
-        let prefixes = match (&selection.tenant, &selection.life) {
-            (Some(tenant), Some(life)) => vec![format!("{segment}/{}/", format::tenant_key(tenant, life))],
-            (Some(tenant), None) => vec![format!("{segment}/{tenant}/"), format!("{segment}/{tenant}@")],
-            (None, _) => vec![format!("{segment}/")],
-        };
         let table = self.database.begin_read()?.open_table(TOTALS)?;
-        let mut sums = BTreeMap::<TotalNames, Amounts>::new();
-        for prefix in prefixes {
-            for entry in table.range(prefix.as_str()..)? {
+        let totals = select(month, selection, &|first, visit| {
+            for entry in table.range(first..)? {
                 let (key, amounts) = entry?;
-                if !key.value().starts_with(&prefix) || sums.len() > TOTALS_MAX {
+                if !visit(key.value(), amounts.value())? {
                     break;
                 }
-                let mut names = TotalNames::of(key.value());
-                if !selection.has_consumers {
-                    names.consumer = None;
-                }
-                *sums.entry(names).or_default() += format::decode::<Amounts>(amounts.value())?;
+            }
+            Ok(())
+        })?;
+        Ok(UsageTotals { unexported: self.unexported, ..totals })
+    }
+}
+
+/// Like [`UsageStore::select_totals`], for the [rows](super::UsageRow) of another store.
+pub fn select_archived(
+    rows: &BTreeMap<String, Vec<u8>>,
+    month: &str,
+    selection: &Selection,
+) -> Result<UsageTotals, UsageError> {
+    select(month, selection, &|first, visit| {
+        for (key, amounts) in rows.range(first.to_owned()..) {
+            if !visit(key, amounts)? {
+                break;
             }
         }
-        Ok(sums)
+        Ok(())
+    })
+}
+
+/// Visits the totals from a key on, until the visitor returns `false`.
+type Scan<'s> = &'s dyn Fn(&str, Visitor<'_>) -> Result<(), UsageError>;
+type Visitor<'v> = &'v mut dyn FnMut(&str, &[u8]) -> Result<bool, UsageError>;
+
+fn select(month: &str, selection: &Selection, scan: Scan<'_>) -> Result<UsageTotals, UsageError> {
+    let mut sums = read_totals(month, selection, scan)?;
+    let mut truncated = sums.len() > TOTALS_MAX;
+    if selection.by_plan {
+        // What no plan accounts for was used without one, or recorded by an earlier release.
+        for (names, amounts) in read_totals(&format!("{month}+"), selection, scan)? {
+            if let Some(rest) = sums.get_mut(&TotalNames { plan: None, ..names.clone() }) {
+                *rest = without(*rest, amounts);
+            }
+            sums.insert(names, amounts);
+        }
+        sums.retain(|_, rest| {
+            [rest.requests, rest.bytes_up, rest.bytes_down, rest.cache_hits, rest.model.requests] != [0; 5]
+        });
+        truncated |= sums.len() > TOTALS_MAX;
     }
+    while sums.len() > TOTALS_MAX {
+        sums.pop_last();
+    }
+    Ok(UsageTotals { month: month.to_owned(), truncated, ..listed(sums) })
+}
+
+/// Reads the totals whose keys have this first segment, and at most one more than a response can have.
+fn read_totals(
+    segment: &str,
+    selection: &Selection,
+    scan: Scan<'_>,
+) -> Result<BTreeMap<TotalNames, Amounts>, UsageError> {
+    let prefixes = match (&selection.tenant, &selection.life) {
+        (Some(tenant), Some(life)) => vec![format!("{segment}/{}/", format::tenant_key(tenant, life))],
+        (Some(tenant), None) => vec![format!("{segment}/{tenant}/"), format!("{segment}/{tenant}@")],
+        (None, _) => vec![format!("{segment}/")],
+    };
+    let mut sums = BTreeMap::<TotalNames, Amounts>::new();
+    for prefix in prefixes {
+        scan(&prefix, &mut |key, amounts| {
+            if !key.starts_with(&prefix) || sums.len() > TOTALS_MAX {
+                return Ok(false);
+            }
+            let mut names = TotalNames::of(key);
+            if !selection.has_consumers {
+                names.consumer = None;
+            }
+            *sums.entry(names).or_default() += format::decode::<Amounts>(amounts)?;
+            Ok(true)
+        })?;
+    }
+    Ok(sums)
 }
 
 fn without(all: Amounts, part: Amounts) -> Amounts {
