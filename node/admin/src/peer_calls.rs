@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use graticule_node_control::peer_calls::CallRouter;
 use graticule_node_control::{
-    current_rules, history_position, history_use, key_uses, missing_endpoints, snapshots,
+    current_rules, disks, history_position, history_use, key_uses, missing_endpoints, snapshots,
 };
 
 use super::{AdminState, cordon, demand, disconnect, drain, forget, lists, survey, waf_blocks, why};
@@ -24,6 +24,7 @@ pub fn call_router(state: &Arc<AdminState>) -> CallRouter {
     why::add_calls(&mut router, state);
 
     current_rules::add_calls(&mut router, shared, Arc::clone(&state.clock), history.clone());
+    disks::add_calls(&mut router, &state.tenants.disks);
     history_position::add_calls(&mut router, peers, history.clone());
     history_use::add_calls(&mut router, shared, history.clone());
     snapshots::add_calls(&mut router, peers, history.as_ref());

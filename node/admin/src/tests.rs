@@ -7,6 +7,7 @@ use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, Refus
 use graticule_node_api as api;
 use graticule_node_cache_purge::Purger;
 use graticule_node_calls::fleet::FleetCalls;
+use graticule_node_control::disks::{Disks, DisksSetup};
 use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::peer_calls::{Peers, RemoteCall, TransportError};
 use graticule_node_evidence::reports::Evidence;
@@ -106,6 +107,16 @@ fn no_data() -> DataDirectory {
 
 fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Background>) -> TenantApiState {
     let world = World::system();
+    let disks = Disks::open(DisksSetup {
+        peers: peers.clone(),
+        history: None,
+        clock: Arc::clone(&world.clock),
+        background: Arc::clone(background),
+        data: &no_data(),
+        generation: graticule_gossip_core::Generation(1),
+        is_restart: false,
+        figures: None,
+    });
     TenantApiState {
         shared: Arc::clone(shared),
         peers: peers.clone(),
@@ -128,7 +139,9 @@ fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Backgroun
             name_server: Arc::default(),
         }),
         usage: None,
+        disks: Arc::clone(&disks),
         calls: Arc::new(FleetCalls {
+            disks,
             shared: Arc::clone(shared),
             peers: peers.clone(),
             background: Arc::clone(background),

@@ -8,9 +8,17 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use graticule_node_api::{Problem, UsageAcknowledgeQuery, UsageAcknowledged, UsagePageQuery, UsageQuery};
+use graticule_node_api::{
+    Problem, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
+};
+use graticule_node_archive::ArchiveError;
+use graticule_node_calls::fleet::span_of_month;
+use graticule_node_control::disks::{Figures, Mirror, Subject};
 use graticule_node_control::problems::{bad_query, panicked};
+use graticule_node_control::regional::find_tenant;
 use graticule_node_control::usage::UsageLog;
+use graticule_node_control::usage::departed::{self, ArchiveCursor};
+use graticule_node_data::DiskId;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_storage::usage::{Cursor, Selection, UsageError, UsageStore};
 use graticule_node_telemetry::usage::{is_month, month_of};
@@ -25,14 +33,18 @@ pub(super) async fn totals(
 ) -> Response {
     let totals = async {
         let log = enabled(&state)?;
-        let UsageQuery { month, tenant, by_plan, .. } = parameters(query)?;
+        let UsageQuery { month, tenant, by_plan, disk } = parameters(query)?;
         let month = month.unwrap_or_else(|| month_of(log.queue().now_s()));
         if !is_month(&month) {
             return Err(bad_query("invalid month; expected a year and a month such as `2026-12`"));
         }
         let tenant = tenant.map(|tenant| tenant.parse::<TenantId>()).transpose().map_err(bad_query)?;
         let selection = Selection { tenant, life: None, by_plan, has_consumers: true };
-        respond(log, move |store| store.select_totals(&month, &selection)).await
+        let totals = match disk {
+            Some(disk) => Box::pin(archived_totals(&state, &disk, month, selection)).await?,
+            None => Box::pin(own_totals(&state, log, month, selection)).await?,
+        };
+        respond(&state, totals).await
     };
     totals.await.unwrap_or_else(problems::problem)
 }
@@ -44,8 +56,7 @@ pub(super) async fn records(
     let page = async {
         let log = enabled(&state)?;
         let UsagePageQuery { after } = parameters(query)?;
-        let after = after.map(|cursor| cursor.parse::<Cursor>()).transpose().map_err(bad_query)?;
-        respond(log, move |store| store.page(after.as_ref())).await
+        respond(&state, Box::pin(page(&state, log, after)).await?).await
     };
     page.await.unwrap_or_else(problems::problem)
 }
@@ -61,19 +72,103 @@ pub(super) async fn acknowledge(
     let acknowledged = async {
         let log = enabled(&state)?;
         let UsageAcknowledgeQuery { cursor } = parameters(query)?;
-        let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
-        respond(log, move |store| Ok(UsageAcknowledged { removed: store.acknowledge(&cursor)? })).await
+        let removed = if let Some((cursor, mirror)) =
+            ArchiveCursor::parse(&cursor).zip(Mirror::of(&state.tenants.disks))
+        {
+            from_archive(departed::acknowledge(&mirror, cursor)).await?
+        } else {
+            let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
+            let removed = from_store(log, move |store| store.acknowledge(&cursor)).await?;
+            log.archive_soon();
+            removed
+        };
+        respond(&state, UsageAcknowledged { removed }).await
     };
     acknowledged.await.unwrap_or_else(problems::problem)
 }
 
-/// Calls the store, and encodes the result on its thread, because it can be large.
-async fn respond<T: Serialize>(
+async fn own_totals(
+    state: &AdminState,
+    log: &UsageLog,
+    month: String,
+    selection: Selection,
+) -> Result<UsageTotals, Problem> {
+    let span = span_of_month(&month);
+    let subject = match selection.tenant.as_ref().and_then(|id| find_tenant(&state.shared, id)) {
+        // The totals include predecessors, whose regions are unknown.
+        Some((policy, tenant)) if tenant.life.name().is_none() => {
+            Subject::of_tenant(Figures::Usage, span, &policy, &tenant)
+        }
+        _ => Subject::of_fleet(Figures::Usage, span),
+    };
+    let disks = &state.tenants.disks;
+    let gaps = disks.gaps_of_live(subject).await?;
+    let totals = from_store(log, move |store| store.select_totals(&month, &selection)).await?;
+    Ok(UsageTotals { disk: Some(disks.own().to_string()), gaps, ..totals })
+}
+
+async fn archived_totals(
+    state: &AdminState,
+    disk: &str,
+    month: String,
+    selection: Selection,
+) -> Result<UsageTotals, Problem> {
+    let disks = &state.tenants.disks;
+    let is_of_region =
+        |disk: &DiskId| disks.list().disks.get(disk).is_some_and(|record| record.region == *disks.region());
+    let Some((disk, mirror)) = disk.parse::<DiskId>().ok().filter(is_of_region).zip(Mirror::of(disks)) else {
+        return Err(bad_query(
+            "unknown disk; expected the `disk` of a gap, at a node of its region with `[archive]`",
+        ));
+    };
+    let span = span_of_month(&month);
+    let (totals, checkpoint) = from_archive(departed::totals(&mirror, disk, month, selection)).await?;
+    let gaps = Vec::from_iter(disks.gap_of_archived(disk, checkpoint, span));
+    Ok(UsageTotals { disk: Some(disk.to_string()), gaps, ..totals })
+}
+
+/// The records of departed disks follow when all of the node's own are acknowledged, so a failing archive delays only them.
+async fn page(state: &AdminState, log: &UsageLog, after: Option<String>) -> Result<UsagePage, Problem> {
+    let disks = &state.tenants.disks;
+    let in_archive = after.as_deref().and_then(ArchiveCursor::parse);
+    let (mut page, unexported) = if in_archive.is_some() {
+        (UsagePage::default(), 0)
+    } else {
+        let after = after.map(|cursor| cursor.parse::<Cursor>()).transpose().map_err(bad_query)?;
+        from_store(log, move |store| Ok((store.page(after.as_ref())?, store.unexported()))).await?
+    };
+    let exporter = departed::exporter(disks).await;
+    match &exporter {
+        Some(mirror) if unexported == 0 => {
+            page = from_archive(departed::page(mirror, in_archive.as_ref())).await?
+        }
+        Some(_) => page.more = page.cursor.is_some(),
+        None => {}
+    }
+    if !page.more {
+        page.gaps = from_archive(departed::gaps(disks, exporter.as_ref())).await?;
+    }
+    Ok(page)
+}
+
+/// Encodes a result on another thread, because it can be large.
+async fn respond<T: Serialize + Send + 'static>(state: &AdminState, result: T) -> Result<Response, Problem> {
+    state.background.run(move || Json(result).into_response()).await.ok_or_else(panicked)
+}
+
+async fn from_archive<T>(reading: impl Future<Output = Result<T, ArchiveError>>) -> Result<T, Problem> {
+    reading.await.map_err(|error| {
+        tracing::warn!(error = %error.detail(), "cannot read the usage of departed disks");
+        let detail = format!("cannot read the usage of departed disks: {error}; see the log of the node");
+        problem(503, "usage-unavailable", "Usage is unavailable", detail)
+    })
+}
+
+async fn from_store<T: Send + 'static>(
     log: &UsageLog,
     call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError> + Send + 'static,
-) -> Result<Response, Problem> {
-    let response = log.with_store(|store| call(store).map(|result| Json(result).into_response())).await;
-    response.ok_or_else(panicked)?.map_err(|error| match error {
+) -> Result<T, Problem> {
+    log.with_store(call).await.ok_or_else(panicked)?.map_err(|error| match error {
         UsageError::UnknownCursor => problem(409, "unknown-cursor", "Unknown cursor", error.to_string()),
         _ => problem(
             503,

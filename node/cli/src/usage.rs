@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use graticule_node_api::{Usage, UsageQuery, UsageTotals, client};
+use graticule_node_api::{Gap, GapCause, Usage, UsageQuery, UsageTotals, client};
 use graticule_node_storage::usage::add_up as sum;
 use serde::Serialize;
 
@@ -93,6 +93,9 @@ async fn show(
     // Totals without one of the nodes would look complete.
     failures.pop().map_or(Ok(()), Err)?;
     let report = Report::collect(&nodes, query).await?;
+    for gap in &report.usage.gaps {
+        print_error(format_args!("warning: the totals are incomplete: {gap}"));
+    }
     if as_csv {
         // Printing adds the last line feed.
         print(report.csv(of_models)?.trim_end_matches('\n'));
@@ -117,10 +120,11 @@ impl<'a> Report<'a> {
             query.month = Some(part.month.clone());
             parts.push(part);
         }
+        let gaps = add_departed(nodes, query.clone(), &mut parts).await?;
         Ok(Self {
             nodes: nodes.keys().map(String::as_str).collect(),
             by_plan: query.by_plan,
-            usage: sum(parts),
+            usage: UsageTotals { gaps, ..sum(parts) },
         })
     }
 
@@ -176,6 +180,43 @@ impl<'a> Report<'a> {
             tables.join("\n\n")
         )
     }
+}
+
+/// Adds the totals of each departed disk once, from a node of its region. Returns the gaps that remain.
+async fn add_departed(
+    nodes: &Nodes<'_>,
+    mut query: UsageQuery,
+    parts: &mut Vec<UsageTotals>,
+) -> Result<Vec<Gap>, Failure> {
+    // A node of an earlier release names no disk, and may be as old as the fleet.
+    let has_all_disks = parts.iter().all(|part| part.disk.is_some());
+    let mut counted: BTreeSet<_> = parts.iter().filter_map(|part| part.disk.clone()).collect();
+    let mut general = BTreeSet::new();
+    let mut gaps: Vec<_> = parts.iter().flat_map(|part| part.gaps.clone()).collect();
+    gaps.retain(|gap| match &gap.disk {
+        Some(disk) => counted.insert(disk.clone()),
+        None => (has_all_disks || gap.region.is_some()) && general.insert((gap.cause, gap.region.clone())),
+    });
+    let (archived, mut gaps): (Vec<_>, Vec<_>) =
+        gaps.into_iter().partition(|gap| gap.cause == GapCause::ArchiveUnavailable && gap.disk.is_some());
+    let (false, Some(first)) = (archived.is_empty(), nodes.values().next()) else { return Ok(gaps) };
+    let mut readers = call_as(*first, &client::nodes()).await?;
+    readers.retain(|reader| nodes.contains_key(reader.name.as_str()));
+    for gap in archived {
+        query.disk.clone_from(&gap.disk);
+        let mut remaining = vec![gap.clone()];
+        while let Some(at) = readers.iter().position(|reader| Some(reader.region.to_string()) == gap.region) {
+            if let Ok(part) = call_as(nodes[readers[at].name.as_str()], &client::usage(&query)).await {
+                remaining.clone_from(&part.gaps);
+                parts.push(part);
+                break;
+            }
+            // The gap reports the failure, and the node logs its cause.
+            readers.remove(at);
+        }
+        gaps.extend(remaining);
+    }
+    Ok(gaps)
 }
 
 impl NodesOptions {

@@ -13,6 +13,7 @@ use graticule_node_api::Problem;
 use graticule_node_api::tenants::{CertificateRemoval, CertificateSpread, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_calls::fleet::FleetCalls;
+use graticule_node_control::disks::Disks;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_control::key_uses;
@@ -91,6 +92,7 @@ pub struct TenantApiState {
     pub domains: Arc<ServedDomains>,
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
+    pub disks: Arc<Disks>,
     pub calls: Arc<FleetCalls>,
     pub evidence: Arc<Evidence>,
     pub portal_secrets: Arc<PortalSecrets>,

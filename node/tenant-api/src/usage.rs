@@ -11,6 +11,7 @@ use graticule_node_api::tenants::{DailyUsage, TenantUsage};
 use graticule_node_api::{Problem, UsageTotals};
 use graticule_node_calls::fleet as calls;
 use graticule_node_calls_core::{Days, Filter};
+use graticule_node_control::disks::{Figures, Gathered, Mirror, Part, Subject};
 use graticule_node_control::peer_calls::{
     Absent, Access, Answers, Audience, CallError, CallRefusal, Deadline, Empty, LargeJson, Pace, PeerCall,
     Reply,
@@ -18,6 +19,8 @@ use graticule_node_control::peer_calls::{
 use graticule_node_control::problems::{bad_query, panicked, problem};
 use graticule_node_control::regional::permits_some_data;
 use graticule_node_control::tokens::bearer;
+use graticule_node_control::usage::departed;
+use graticule_node_data::DiskId;
 use graticule_node_editing::Target;
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::policy::{Policy, Tenant, TenantId};
@@ -29,6 +32,7 @@ use crate::call::Call;
 use crate::refusal::Refusal;
 
 /// What one node asks another for.
+#[derive(Clone)]
 pub(super) struct Inquiry {
     tenant: TenantId,
     /// The life, if the tenant's document names it.
@@ -38,10 +42,12 @@ pub(super) struct Inquiry {
     month: String,
     /// Where the usage is sent to.
     region: RegionName,
+    /// A departed disk, whose totals are wanted instead of the node's own.
+    disk: Option<DiskId>,
 }
 
 /// The totals of a node, unless it neither records usage nor may serve the tenant.
-pub(super) struct Totals(Option<LargeJson<UsageTotals>>);
+pub(super) struct Totals(Option<LargeJson<Part<UsageTotals>>>);
 
 pub(super) async fn respond(
     state: &TenantApiState,
@@ -62,21 +68,44 @@ pub(super) async fn respond(
         since_version: tenant.succession.map_or(0, |succession| succession.since_version.0),
         month: call.options.month.clone().unwrap_or_else(|| month_of(state.world.clock.wall_s())),
         region: state.peers.region.clone(),
+        disk: None,
     };
-    let ask = |node: NodeName| async move {
+    let subject = Subject::of_tenant(Figures::Usage, calls::span_of_month(&inquiry.month), &policy, tenant);
+    let (gathered, daily) = tokio::join!(
+        Box::pin(gather(state, subject, inquiry, token)),
+        Box::pin(daily(state, tenant, &inquiry.month))
+    );
+    let gathered = gathered?;
+    let month = inquiry.month.clone();
+    let adding =
+        state.background.run(move || Json(TenantUsage { daily, ..sum(month, gathered) }).into_response());
+    Ok(adding.await.ok_or_else(panicked)?)
+}
+
+async fn gather(
+    state: &TenantApiState,
+    subject: Subject,
+    inquiry: &Inquiry,
+    token: Option<&str>,
+) -> Result<Gathered<UsageTotals>, Problem> {
+    let ask = |node: NodeName, disk: Option<DiskId>| async move {
+        let inquiry = Inquiry { disk, ..inquiry.clone() };
         if node == state.peers.node {
-            Ok(here(state, inquiry).await?)
+            Ok(here(state, &inquiry).await?)
         } else {
-            state.peers.ask(&node, inquiry, token).await
+            state.peers.ask(&node, &inquiry, token).await
         }
     };
     let audience = Audience::Fleet(Absent::NameDeadAndLeft);
-    let answers = state.peers.ask_all(audience, Pace::Limited, Deadline::PerNode(ANSWER_TIME_MAX), ask);
-    let (answers, daily) = tokio::join!(answers, Box::pin(daily(state, tenant, &inquiry.month)));
-    let month = inquiry.month.clone();
-    let adding =
-        state.background.run(move || Json(TenantUsage { daily, ..sum(month, answers) }).into_response());
-    Ok(adding.await.ok_or_else(panicked)?)
+    let asking = state
+        .peers
+        .ask_all(audience, Pace::Limited, Deadline::PerNode(ANSWER_TIME_MAX), |node| ask(node, None));
+    let Answers { replies, missing } = asking.await;
+    let replies = replies.into_iter().filter_map(|(node, Totals(json))| Some((node, json?))).collect();
+    let ask_archive = |node, disk, _| async move {
+        ask(node, Some(disk)).await?.0.ok_or(CallError::Refused(CallRefusal::Status(NOTHING)))
+    };
+    state.disks.gather(subject, Answers { replies, missing }, ask_archive).await
 }
 
 /// Returns the totals of the call log, if the tenant has one that this node may read.
@@ -119,32 +148,36 @@ async fn here(state: &TenantApiState, inquiry: &Inquiry) -> Result<Totals, Probl
         has_consumers,
     };
     let month = inquiry.month.clone();
-    let reading = log.with_store(move |store| {
-        store.select_totals(&month, &selection).map(|totals| LargeJson::encode(&totals))
-    });
-    let body = reading.await.ok_or_else(panicked)?.map_err(|error| unavailable(error.to_string()))?;
-    Ok(Totals(Some(body)))
+    // The caller may have a tenant's token, so errors of the storage are only logged.
+    let failed = |error: String| {
+        tracing::warn!(%error, "cannot read usage");
+        unavailable("it cannot read its usage".to_owned())
+    };
+    let part = if let Some(disk) = inquiry.disk {
+        let mirror = Mirror::of(&state.disks).ok_or_else(|| unavailable("it has no archive".to_owned()))?;
+        let reading = Box::pin(departed::totals(&mirror, disk, month, selection));
+        let (totals, checkpoint) = reading.await.map_err(|error| failed(error.detail()))?;
+        state.disks.archived_part(totals, disk, checkpoint).await
+    } else {
+        let reading = log.with_store(move |store| store.select_totals(&month, &selection));
+        let totals = reading.await.ok_or_else(panicked)?.map_err(|error| failed(error.to_string()))?;
+        state.disks.own_part(totals).await
+    };
+    Ok(Totals(Some(state.background.run(move || LargeJson::encode(&part)).await.ok_or_else(panicked)?)))
 }
 
-fn sum(month: String, answers: Answers<Totals>) -> TenantUsage {
-    let answers = answers.and_then(|Totals(json)| match json.as_ref().map(LargeJson::parse).transpose()? {
-        Some(totals) if totals.truncated => {
-            Err(CallError::Unable("it has more totals than it can report".to_owned()))
+fn sum(month: String, Gathered { answers, gaps }: Gathered<UsageTotals>) -> TenantUsage {
+    let answers = answers.and_then(|totals| {
+        if totals.truncated {
+            return Err(CallError::Unable("it has more totals than it can report".to_owned()));
         }
-        totals => Ok(totals),
+        Ok(totals)
     });
     let missing_nodes = answers.unconfirmed();
-    let parts: Vec<_> = answers.replies.into_iter().filter_map(|(_, totals)| totals).collect();
-    let UsageTotals { totals, models, .. } = add_up(parts);
-    TenantUsage {
-        month,
-        totals,
-        models,
-        complete: missing_nodes.is_empty(),
-        missing_nodes,
-        gaps: Vec::new(),
-        daily: None,
-    }
+    let UsageTotals { totals, models, .. } =
+        add_up(answers.replies.into_iter().map(|(_, totals)| totals).collect());
+    let complete = missing_nodes.is_empty() && gaps.is_empty();
+    TenantUsage { month, totals, models, complete, missing_nodes, gaps, daily: None }
 }
 
 fn find<'p>(policy: &'p Policy, id: &TenantId) -> Option<&'p Tenant> {
@@ -178,21 +211,21 @@ impl PeerCall for Inquiry {
     }
 
     fn encode(&self) -> String {
-        let Self { tenant, life, since_version, month, region } = self;
-        format!("{tenant}/{}/{since_version}/{month}/{region}", life.as_deref().unwrap_or_default())
+        let Self { tenant, life, since_version, month, region, disk } = self;
+        let disk = disk.map(|disk| format!("/{disk}")).unwrap_or_default();
+        format!("{tenant}/{}/{since_version}/{month}/{region}{disk}", life.as_deref().unwrap_or_default())
     }
 
     fn decode(arguments: &str) -> Option<Self> {
-        let [tenant, life, since_version, month, region] = arguments.split('/').collect::<Vec<_>>()[..]
-        else {
-            return None;
-        };
+        let arguments: Vec<_> = arguments.splitn(6, '/').collect();
+        let [tenant, life, since_version, month, region, ..] = arguments[..] else { return None };
         Some(Self {
             tenant: tenant.parse().ok()?,
             life: (!life.is_empty()).then(|| life.to_owned()),
             since_version: since_version.parse().ok()?,
             month: month.to_owned(),
             region: region.parse().ok()?,
+            disk: arguments.get(5).map(|disk| disk.parse()).transpose().ok()?,
         })
     }
 

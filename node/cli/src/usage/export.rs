@@ -6,7 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use graticule_node_access::Origin;
-use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, UsageRecord, client};
+use graticule_node_api::{Gap, UsageAcknowledgeQuery, UsagePage, UsagePageQuery, UsageRecord, client};
+use graticule_node_control::usage::departed::ArchiveCursor;
 use graticule_node_runtime::world::{Disk, World};
 use graticule_node_storage::usage::UsageStore;
 use serde::Serialize;
@@ -50,6 +51,9 @@ struct Export {
     exported: usize,
     /// The number of records that an interrupted export had already appended.
     skipped: usize,
+    /// The periods of which records may have been lost with a disk.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    gaps: Vec<Gap>,
     /// The second file of an export to CSV, once there is a record of a model.
     #[serde(skip)]
     models: Option<ExportFile>,
@@ -83,6 +87,10 @@ pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
     let mut may_repeat = true;
     while !sources.is_empty() {
         let pages = export.fetch(sources).await;
+        // The archive does not know what was exported with `--data`, or just before a crash.
+        may_repeat |= pages
+            .iter()
+            .any(|fetched| fetched.page.cursor.as_deref().and_then(ArchiveCursor::parse).is_some());
         may_repeat = export.append(&mut file, &pages, may_repeat)?;
         sources = export.acknowledge(pages).await;
     }
@@ -156,6 +164,11 @@ impl Export {
     async fn acknowledge<'a>(&mut self, pages: Vec<Fetched<'a>>) -> Vec<(String, Source<'a>)> {
         let mut remaining = Vec::new();
         for Fetched { name, mut source, page } in pages {
+            for gap in page.gaps {
+                if self.gaps.iter().all(|known| known.disk != gap.disk) {
+                    self.gaps.push(gap);
+                }
+            }
             let Some(cursor) = page.cursor else { continue };
             match source.acknowledge(cursor).await {
                 Ok(removed) if removed < page.records.len() as u64 => {
@@ -189,6 +202,9 @@ impl Export {
                 "records appended to {file}: {}; already there: {}",
                 self.exported, self.skipped
             ));
+        }
+        for gap in &self.gaps {
+            print_error(format_args!("warning: unless it was exported before, {gap}"));
         }
         for failure in &self.failures {
             if let Failure::Failed(message) = failure {

@@ -2,10 +2,11 @@
 
 use std::hash::BuildHasher;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use graticule_node_calls_core::{Found, Owner, Report, ReportBuilder, Search, UsageQuery};
+use graticule_node_control::disks::Disks;
 use graticule_node_data::{self as data, DataDirectory, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_state::{CallBatch, CallBuffer, NodeState};
@@ -13,6 +14,7 @@ use rustc_hash::FxBuildHasher;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::{sleep, timeout};
 
+use crate::archive::{JOB, tenant_life};
 use crate::context::Context;
 use crate::directory::Directory;
 use crate::metrics::Counts;
@@ -20,7 +22,8 @@ use crate::store::{EXPIRY_INTERVAL, Store};
 
 #[derive(Debug)]
 pub struct CallLog {
-    shared: Arc<NodeState>,
+    pub(crate) shared: Arc<NodeState>,
+    pub(crate) disks: OnceLock<Arc<Disks>>,
     clock: Arc<dyn Clock>,
     pub(crate) files: data::Store,
     /// Only the thread of the files locks it.
@@ -52,6 +55,7 @@ impl CallLog {
         let directory = Directory::new(files.clone(), bytes_max.unwrap_or(u64::MAX));
         let log = Arc::new(Self {
             shared: Arc::clone(shared),
+            disks: OnceLock::new(),
             clock: Arc::clone(&world.clock),
             files,
             counts: Arc::clone(&directory.counts),
@@ -75,6 +79,9 @@ impl CallLog {
     /// Gives the thread its periodic work, until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         self.until_documents_are_current().await;
+        if let Some(archive) = self.shared.archive() {
+            archive.wake(JOB);
+        }
         loop {
             let policy: Weak<_> = Arc::downgrade(&self.shared.snapshot().policy);
             let is_busy = self.on_thread(|store, context| Ok(store.maintain(context))).await.unwrap_or(true);
@@ -147,17 +154,28 @@ impl CallLog {
         self.turns[FxBuildHasher.hash_one(owner.id.as_str()) as usize % TURNS].lock().await
     }
 
-    async fn on_thread<T: Send + 'static>(
+    pub(crate) fn context(&self) -> Context {
+        Context::new(&self.shared, &*self.clock)
+    }
+
+    pub(crate) async fn on_thread<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut Store, &Context) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let store = Arc::clone(&self.store);
         let shared = Arc::clone(&self.shared);
         let clock = Arc::clone(&self.clock);
+        let disks = self.disks.get().cloned();
         let running = self.files.run(move |_| {
             // After a panic, erasing and deleting matter more than exact counts.
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
-            job(&mut store, &Context::new(&shared, &*clock))
+            let result = job(&mut store, &Context::new(&shared, &*clock));
+            for (figures, cause, owner, span) in std::mem::take(&mut store.directory.losses) {
+                if let Some(disks) = &disks {
+                    disks.note_loss(figures, cause, Some(&tenant_life(&owner)), span);
+                }
+            }
+            result
         });
         running.await
     }

@@ -5,10 +5,13 @@
 use std::io;
 use std::sync::Arc;
 
-use graticule_node_calls_core::{FileName, FormatError, Ledger};
+use graticule_node_api::GapCause;
+use graticule_node_calls_core::{FileName, FormatError, Ledger, Owner, Part};
+use graticule_node_control::disks::{Figures, Span};
 use graticule_node_data::{Invalid, Loaded, Store};
 use graticule_node_runtime::world::DiskFile;
 
+use crate::archive::{Unarchived, span_of_day};
 use crate::metrics::Counts;
 
 #[derive(Debug)]
@@ -19,11 +22,22 @@ pub(crate) struct Directory {
     /// The room for all files.
     pub(crate) bytes_max: u64,
     pub(crate) counts: Arc<Counts>,
+    /// `None` without an archive.
+    pub(crate) unarchived: Option<Unarchived>,
+    /// What the current job has deleted before its time.
+    pub(crate) losses: Vec<(Figures, GapCause, Owner, Span)>,
 }
 
 impl Directory {
     pub(crate) fn new(files: Store, bytes_max: u64) -> Self {
-        Self { files, ledger: Ledger::default(), bytes_max, counts: Arc::default() }
+        Self {
+            files,
+            ledger: Ledger::default(),
+            bytes_max,
+            counts: Arc::default(),
+            unarchived: None,
+            losses: Vec::new(),
+        }
     }
 
     /// Finds the files.
@@ -55,6 +69,9 @@ impl Directory {
                 FormatError::Damaged => Invalid::Damaged,
             })
         })?;
+        if matches!(loaded, Loaded::Discarded) && !matches!(name.part, Part::Index(_)) {
+            self.note_loss(name, GapCause::LostDisk, None);
+        }
         if matches!(loaded, Loaded::Absent | Loaded::Discarded) {
             self.ledger.remove(name);
         }
@@ -94,6 +111,14 @@ impl Directory {
             self.ledger.remove(name);
         }
         Ok(())
+    }
+
+    /// Notes that a file is deleted before its time. `last_us` is the time of its last call, if that is known.
+    pub(crate) fn note_loss(&mut self, name: &FileName, cause: GapCause, last_us: Option<u64>) {
+        let figures = if name.part == Part::Totals { Figures::DailyTotals } else { Figures::Calls };
+        let day = span_of_day(name.day);
+        let span = Span { until_s: last_us.map_or(day.until_s, |last_us| last_us / 1_000_000), ..day };
+        self.losses.push((figures, cause, name.owner.clone(), span));
     }
 
     pub(crate) fn report(&self, error: &io::Error) {

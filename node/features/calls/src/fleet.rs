@@ -9,6 +9,7 @@ use graticule_node_api::tenants::{CallPage, Coverage, DailyUsage, Locations, Usa
 use graticule_node_calls_core::{
     Cursor, Days, Filter, Found, Grouping, Report, Search, UsageQuery, merge_pages,
 };
+use graticule_node_control::disks::{Disks, Span};
 use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::problems::bad_query;
 use graticule_node_policy::policy::Tenant;
@@ -16,6 +17,7 @@ use graticule_node_runtime::task::Background;
 use graticule_node_state::NodeState;
 
 use crate::CallLog;
+use crate::archive::span_of;
 
 mod answer;
 mod gather;
@@ -28,6 +30,7 @@ use gather::gather;
 pub struct FleetCalls {
     pub shared: Arc<NodeState>,
     pub peers: Peers,
+    pub disks: Arc<Disks>,
     pub background: Arc<Background>,
     /// This node's log, if it is enabled or has left files.
     pub log: Option<Arc<CallLog>>,
@@ -43,6 +46,11 @@ pub struct CallSearch {
     /// The `next` of the previous page.
     pub cursor: Option<String>,
     pub limit: usize,
+}
+
+/// Returns the seconds of a month such as `2026-12`; none if it is invalid.
+pub fn span_of_month(month: &str) -> Span {
+    Days::of_month(month).map_or(Span::since(u64::MAX), span_of)
 }
 
 /// Returns a page of calls, newest first.

@@ -2,6 +2,7 @@
 //!
 //! Workers send batches of calls to one thread, which owns all files: it writes, searches, evicts and erases.
 
+mod archive;
 mod call_log;
 mod context;
 mod directory;

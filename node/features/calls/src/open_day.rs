@@ -23,7 +23,7 @@ use crate::directory::Directory;
 
 #[derive(Debug)]
 pub(crate) struct OpenDay {
-    owner: Owner,
+    pub(crate) owner: Owner,
     pub(crate) day: Day,
     pub(crate) totals: DayTotals,
     /// Whether a later release has written the file of the totals.

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use graticule_node_api::GapCause;
 use graticule_node_calls_core::{Day, Found, Owner, ReportBuilder, Search};
 use graticule_node_policy::policy::Policy;
 use graticule_node_shared::Moment;
@@ -16,9 +17,11 @@ use crate::context::Context;
 use crate::directory::Directory;
 use crate::tenant_log::TenantLog;
 
+mod changes;
+
 #[derive(Debug)]
 pub(crate) struct Store {
-    directory: Directory,
+    pub(crate) directory: Directory,
     is_scanned: bool,
     tenants: BTreeMap<Owner, TenantLog>,
     /// The policy that `tenants` follow.
@@ -247,6 +250,8 @@ impl Store {
 
     fn evict(&mut self) {
         while let Some(victim) = self.directory.ledger.victim(self.directory.bytes_max) {
+            let last_us = self.tenants.get(&victim.owner).and_then(|log| log.last_us(&victim));
+            self.directory.note_loss(&victim, GapCause::Evicted, last_us);
             let deleted = match self.tenants.get_mut(&victim.owner) {
                 Some(log) => log.delete(&victim, &mut self.directory),
                 None => self.directory.remove(&victim),

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use graticule_node_api::GapCause;
 use graticule_node_calls_core::{
     Day, DayTotals, Days, FileName, FormatError, Found, Index, Owner, Part, ReportBuilder, Scope, Search,
     Searcher, SegmentWriter,
@@ -15,9 +16,12 @@ use graticule_node_runtime::world::DiskFile;
 use graticule_node_shared::Moment;
 use graticule_node_state::BatchedCall;
 
+use crate::archive::Backlog;
 use crate::context::{Context, Rules};
 use crate::directory::{Directory, FILE_BYTES_MAX};
 use crate::open_day::{Catalogue, Files, OpenDay, seal};
+
+mod excerpts;
 
 #[derive(Debug)]
 pub(crate) struct TenantLog {
@@ -100,6 +104,7 @@ impl TenantLog {
             let (of_day, later) =
                 calls.split_at(calls.partition_point(|batched| Day::of(time_us(batched)) <= day));
             self.with_open(directory, context, |open, files| {
+                note_change(open, files.directory);
                 for batched in of_day {
                     open.record(batched, time_us(batched), &rules, files);
                 }
@@ -121,7 +126,10 @@ impl TenantLog {
             return Ok(());
         }
         self.open_at(context.wall_us, directory, context)?;
-        self.with_open(directory, context, |open, files| open.lose(calls, files));
+        self.with_open(directory, context, |open, files| {
+            note_change(open, files.directory);
+            open.lose(calls, files);
+        });
         Ok(())
     }
 
@@ -169,6 +177,12 @@ impl TenantLog {
         self.open = None;
         self.catalogue = None;
         directory.ledger.files(&self.owner).iter().try_for_each(|name| directory.remove(name))
+    }
+
+    /// Returns the time of the last call in a segment.
+    pub(crate) fn last_us(&self, name: &FileName) -> Option<u64> {
+        let (Part::Calls(number) | Part::Index(number)) = name.part else { return None };
+        Some(*self.catalogue.as_ref()?.segments.get(&(name.day, number))?.end())
     }
 
     /// Deletes a file of totals, or a segment with its index.
@@ -268,6 +282,14 @@ impl TenantLog {
     }
 }
 
+/// Notes for the archive that a day is about to change.
+fn note_change(open: &OpenDay, directory: &mut Directory) {
+    if let Some(unarchived) = &mut directory.unarchived {
+        let backlog = Backlog { saved_us: open.totals.until_us, version: 0 };
+        unarchived.entry((open.day, open.owner.clone())).or_insert(backlog).version += 1;
+    }
+}
+
 /// Checks the files of one day, which has at least one, and returns its totals with the calls that they have lacked.
 fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Result<OpenDay> {
     let Files { directory, catalogue, context } = files;
@@ -276,6 +298,7 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
     let totals_name = owner.file(*day, Part::Totals);
     let mut open = OpenDay::read(owner, *day, directory, context.now)?;
     if !rules.permit(&open.totals.scopes) || open.is_read_only && !may_keep_unread {
+        directory.note_loss(&totals_name, GapCause::Moved, None);
         directory.remove(&totals_name)?;
         open = OpenDay::read(owner, *day, directory, context.now)?;
     }
@@ -296,7 +319,10 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
                 catalogue.scopes.insert(Scope::default());
                 continue;
             }
-            _ => {
+            loaded => {
+                if matches!(loaded, Loaded::Current(_) | Loaded::Newer) {
+                    directory.note_loss(name, GapCause::Moved, None);
+                }
                 remove_segment(owner, *day, number, directory)?;
                 continue;
             }

@@ -1,11 +1,13 @@
 //! Gives the tenant API, the features beside it and the background services their handles, and starts their tasks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_cache_purge::Purger;
 use graticule_node_calls::fleet::FleetCalls;
 use graticule_node_control::archive_keeper::ArchiveKeeper;
 use graticule_node_control::current_rules::RuleConfirmer;
+use graticule_node_control::disks::{Disks, DisksSetup, Figures};
 use graticule_node_control::key_uses::KeyUseKeeper;
 use graticule_node_control::mirror;
 use graticule_node_control::missing_endpoints::EndpointWatcher;
@@ -75,6 +77,13 @@ impl Services {
         let Resources { world, config, shared, net, data, .. } = &setup.resources;
         let mut tasks = graticule_node_tenant_api::start(&self.tenants);
         tasks.extend(self.purger.start());
+        tasks.extend(self.tenants.disks.start());
+        if let Some(usage) = &setup.usage {
+            usage.attach(&self.tenants.disks);
+        }
+        if let Some(calls) = &setup.calls {
+            calls.attach(&self.tenants.disks);
+        }
         tasks.extend(self.portal.start(net.http_client(world)));
         tasks.extend(mirror::start(&self.names, &fleet.peers));
         tasks.extend(mirror::start(&setup.resources.uploads, &fleet.peers));
@@ -126,14 +135,34 @@ impl Services {
     }
 }
 
+fn open_disks(setup: &ControlSetup, fleet: &FleetState, background: &Arc<Background>) -> Arc<Disks> {
+    let Resources { world, config, data, generations, .. } = &setup.resources;
+    let mut figures = BTreeSet::from_iter(config.usage.map(|_| Figures::Usage));
+    if config.calls.is_some() {
+        figures.extend([Figures::DailyTotals, Figures::Calls]);
+    }
+    Disks::open(DisksSetup {
+        peers: fleet.peers.clone(),
+        history: fleet.history.clone(),
+        clock: Arc::clone(&world.clock),
+        background: Arc::clone(background),
+        data,
+        generation: generations.current,
+        is_restart: generations.previous.0 > 0,
+        figures: (!figures.is_empty() || setup.evidence.is_some()).then_some(figures),
+    })
+}
+
 fn tenant_api(
     setup: &ControlSetup,
-    FleetState { peers, history, .. }: &FleetState,
+    fleet: &FleetState,
     background: &Arc<Background>,
     publisher: Option<TenantPublisher>,
 ) -> TenantApiState {
     let Resources { world, config, shared, identity, acme, uploads, name_server, threads, .. } =
         &setup.resources;
+    let FleetState { peers, history, .. } = fleet;
+    let disks = open_disks(setup, fleet, background);
     TenantApiState {
         shared: Arc::clone(shared),
         world: world.clone(),
@@ -154,7 +183,9 @@ fn tenant_api(
             name_server: Arc::clone(name_server),
         }),
         usage: setup.usage.clone(),
+        disks: Arc::clone(&disks),
         calls: Arc::new(FleetCalls {
+            disks: Arc::clone(&disks),
             shared: Arc::clone(shared),
             peers: peers.clone(),
             background: Arc::clone(background),

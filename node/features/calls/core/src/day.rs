@@ -25,7 +25,7 @@ impl Day {
         Self((time_us / (DAY_S * 1_000_000)) as u32)
     }
 
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (year, rest) = text.split_once('-')?;
         let (month, day) = rest.split_once('-')?;
         let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
@@ -34,7 +34,7 @@ impl Day {
         (day.to_string() == text).then_some(day)
     }
 
-    fn start_s(self) -> u64 {
+    pub fn start_s(self) -> u64 {
         u64::from(self.0) * DAY_S
     }
 }
@@ -62,6 +62,15 @@ impl Days {
 
     pub fn oldest(self) -> Day {
         Day(self.newest.0.saturating_sub(self.count.clamp(1, Self::COUNT_MAX) - 1))
+    }
+
+    /// Returns the first second after the last day.
+    pub fn end_s(self) -> u64 {
+        self.newest.start_s() + DAY_S
+    }
+
+    pub fn contains(self, day: Day) -> bool {
+        (self.oldest()..=self.newest).contains(&day)
     }
 
     /// Returns each day, oldest first.

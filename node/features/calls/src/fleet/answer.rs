@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_api::Problem;
+use graticule_node_archive::ArchiveError;
 use graticule_node_calls_core::{Found, Owner, Report, Search, UsageQuery};
+use graticule_node_control::disks::{Figures, Mirror, Part, Span};
 use graticule_node_control::peer_calls::{Access, CallRefusal, CallRouter, LargeJson, PeerCall};
 use graticule_node_control::problems::{bad_query, panicked, problem};
 use graticule_node_control::regional::is_permitted;
+use graticule_node_data::DiskId;
 use graticule_node_mesh::framing::ADMIN_BODY_BYTES_MAX;
 use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use serde::de::DeserializeOwned;
@@ -18,6 +21,8 @@ use tokio::time::timeout;
 
 use super::FleetCalls;
 use crate::CallLog;
+use crate::archive::departed::Departed;
+use crate::archive::span_of;
 
 /// What a node can be asked for.
 pub(super) trait Question: Serialize + DeserializeOwned + Send + 'static {
@@ -25,8 +30,17 @@ pub(super) trait Question: Serialize + DeserializeOwned + Send + 'static {
 
     /// The path between nodes, before the [`Inquiry`] in JSON.
     const PREFIX: &'static str;
+    const FIGURES: Figures;
+
+    /// Returns the period that it is about.
+    fn span(&self, tenant: &Tenant, now_s: u64) -> Span;
 
     fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Self::Answer>> + Send;
+
+    fn put_to_archive(
+        self,
+        departed: &Departed,
+    ) -> impl Future<Output = Result<Self::Answer, ArchiveError>> + Send;
 }
 
 /// A question, and for whom it is asked.
@@ -41,15 +55,29 @@ pub(super) struct Inquiry<Q> {
     /// Where the answer goes.
     region: RegionName,
     question: Q,
+    /// A departed disk, whose answer is wanted instead of the node's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk: Option<DiskId>,
 }
 
 impl Question for Search {
     type Answer = Found;
 
     const PREFIX: &'static str = "/v1/regional/*/calls/search/";
+    const FIGURES: Figures = Figures::Calls;
+
+    fn span(&self, tenant: &Tenant, now_s: u64) -> Span {
+        let retention = tenant.portal.as_ref().and_then(|portal| portal.calls);
+        let from_s = retention.map_or(u64::MAX, |retention| now_s.saturating_sub(retention.as_secs()));
+        Span { from_s, until_s: self.before_us / 1_000_000 }
+    }
 
     fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Found>> + Send {
         log.search(owner, self)
+    }
+
+    fn put_to_archive(self, departed: &Departed) -> impl Future<Output = Result<Found, ArchiveError>> + Send {
+        departed.search(self)
     }
 }
 
@@ -57,9 +85,21 @@ impl Question for UsageQuery {
     type Answer = Report;
 
     const PREFIX: &'static str = "/v1/regional/*/calls/totals/";
+    const FIGURES: Figures = Figures::DailyTotals;
+
+    fn span(&self, _: &Tenant, _: u64) -> Span {
+        span_of(self.days)
+    }
 
     fn put(self, log: &CallLog, owner: Owner) -> impl Future<Output = io::Result<Report>> + Send {
         log.report(owner, self)
+    }
+
+    fn put_to_archive(
+        self,
+        departed: &Departed,
+    ) -> impl Future<Output = Result<Report, ArchiveError>> + Send {
+        departed.report(self)
     }
 }
 
@@ -70,7 +110,7 @@ pub(super) struct InquiryCall<Q> {
 }
 
 impl<Q: Question> PeerCall for InquiryCall<Q> {
-    type Reply = LargeJson<Q::Answer>;
+    type Reply = LargeJson<Part<Q::Answer>>;
     const PREFIX: &'static str = Q::PREFIX;
 
     fn access(&self) -> Access {
@@ -99,9 +139,8 @@ pub fn add_calls(router: &mut CallRouter, fleet_calls: &Arc<FleetCalls>) {
 async fn answer_peer<Q: Question>(
     fleet_calls: &Arc<FleetCalls>,
     call: InquiryCall<Q>,
-) -> Result<LargeJson<Q::Answer>, CallRefusal> {
-    let answer = call.inquiry.answer(fleet_calls, &call.tenant).await?;
-    let json = fleet_calls.background.run(move || LargeJson::encode(&answer)).await.ok_or_else(panicked)?;
+) -> Result<LargeJson<Part<Q::Answer>>, CallRefusal> {
+    let json = call.inquiry.answer(fleet_calls, &call.tenant).await?;
     if json.as_bytes().len() > ADMIN_BODY_BYTES_MAX {
         return Err(unavailable("it has more totals than it can report; select fewer days").into());
     }
@@ -109,26 +148,55 @@ async fn answer_peer<Q: Question>(
 }
 
 impl<Q: Question> Inquiry<Q> {
-    pub(super) fn new(fleet_calls: &FleetCalls, tenant: &Tenant, question: Q) -> Self {
+    pub(super) fn new(fleet_calls: &FleetCalls, tenant: &Tenant, question: Q, disk: Option<DiskId>) -> Self {
         Self {
             life: tenant.is_life_written.then(|| tenant.life.to_string()),
             since_version: tenant.succession.map_or(0, |succession| succession.since_version.0),
             version: tenant.version.0,
             region: fleet_calls.peers.region.clone(),
             question,
+            disk,
         }
     }
 
     /// The detail of an error continues a sentence about this node.
-    pub(super) async fn answer(self, fleet_calls: &FleetCalls, id: &TenantId) -> Result<Q::Answer, Problem> {
+    pub(super) async fn answer(
+        self,
+        fleet_calls: &FleetCalls,
+        id: &TenantId,
+    ) -> Result<LargeJson<Part<Q::Answer>>, Problem> {
         let owner = self.owner(&fleet_calls.shared.snapshot().policy, id)?;
         let log = fleet_calls.log.as_ref().filter(|log| log.is_recording());
         let log =
             log.ok_or_else(|| unavailable("it does not record calls; add `[calls]` to its node.toml"))?;
-        match timeout(ANSWER_TIME_MAX, self.question.put(log, owner)).await {
-            Ok(answer) => answer.map_err(|error| unavailable(&format!("it cannot read its calls: {error}"))),
-            Err(_) => Err(unavailable("it is too busy to read its calls; try again")),
-        }
+        let reading = timeout(ANSWER_TIME_MAX, Box::pin(self.read(fleet_calls, log, owner)));
+        let part =
+            reading.await.map_err(|_| unavailable("it is too busy to read its calls; try again"))??;
+        fleet_calls.background.run(move || LargeJson::encode(&part)).await.ok_or_else(panicked)
+    }
+
+    /// Errors of the storage are only logged, because the answer reaches the tenant.
+    async fn read(
+        self,
+        fleet_calls: &FleetCalls,
+        log: &CallLog,
+        owner: Owner,
+    ) -> Result<Part<Q::Answer>, Problem> {
+        let failed = |error: String| {
+            tracing::warn!(%error, "cannot read calls");
+            unavailable("it cannot read its calls")
+        };
+        let disks = &fleet_calls.disks;
+        let Some(disk) = self.disk else {
+            let answer = self.question.put(log, owner).await.map_err(|error| failed(error.to_string()))?;
+            return Ok(disks.own_part(answer).await);
+        };
+        let departed =
+            Mirror::of(disks).and_then(|mirror| Departed::new(mirror, disk, &owner, &log.context()));
+        let departed = departed.ok_or_else(|| unavailable("it has no archive for this tenant"))?;
+        let checkpoint = departed.checkpoint().await.map_err(|error| failed(error.detail()))?;
+        let answer = self.question.put_to_archive(&departed).await.map_err(|error| failed(error.detail()))?;
+        Ok(disks.archived_part(answer, disk, checkpoint).await)
     }
 
     /// Returns the tenant as this node knows it, if that is the one that is meant, and its data may go to the region.
@@ -169,7 +237,14 @@ mod tests {
     fn inquiry(region: &str) -> Inquiry<UsageQuery> {
         let question =
             UsageQuery { filter: Filter::default(), days: Days::last(1, 0), groupings: Vec::new() };
-        Inquiry { life: None, since_version: 0, version: 1, region: region.parse().unwrap(), question }
+        Inquiry {
+            life: None,
+            since_version: 0,
+            version: 1,
+            region: region.parse().unwrap(),
+            question,
+            disk: None,
+        }
     }
 
     fn is_answered(inquiry: &Inquiry<UsageQuery>, policy: &Policy) -> bool {

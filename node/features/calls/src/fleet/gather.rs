@@ -6,19 +6,15 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::tenants::Coverage;
 use graticule_node_api::{Problem, UnconfirmedNode};
+use graticule_node_control::disks::{Gathered, Part, Subject};
 use graticule_node_control::peer_calls::{Absent, Answers, Audience, CallError, Deadline, LargeJson, Pace};
 use graticule_node_control::problems::{panicked, problem};
 use graticule_node_control::regional::is_permitted;
+use graticule_node_data::DiskId;
 use graticule_node_policy::policy::{Policy, Tenant};
 
 use super::FleetCalls;
 use super::answer::{Inquiry, InquiryCall, Question};
-
-enum Part<A> {
-    Own(A),
-    /// It is parsed on the background thread.
-    OfPeer(LargeJson<A>),
-}
 
 /// Returns what `combine` makes of the answers on the background thread. Fails unless this node may have the tenant's calls.
 pub(super) async fn gather<Q: Question, T: Send + 'static>(
@@ -30,23 +26,30 @@ pub(super) async fn gather<Q: Question, T: Send + 'static>(
     let policy = Arc::clone(&fleet_calls.shared.snapshot().policy);
     let tenant = permitted(fleet_calls, &policy, tenant)?;
     let audience = Audience::regions_of(&policy, tenant, Absent::NameDeadAndLeft);
-    let ask = |node: NodeName| {
-        let inquiry = Inquiry::new(fleet_calls, tenant, question(&node));
+    let ask = |node: NodeName, disk: Option<DiskId>, owner: NodeName| {
+        let inquiry = Inquiry::new(fleet_calls, tenant, question(&owner), disk);
         ask(fleet_calls, node, InquiryCall { tenant: tenant.id.clone(), inquiry })
     };
-    let answers = fleet_calls.peers.ask_all(audience, Pace::Limited, Deadline::Total(WAIT_MAX), ask).await;
+    let FleetCalls { peers, disks, .. } = fleet_calls;
+    let ask_live = |node: NodeName| ask(node.clone(), None, node);
+    let answers = peers.ask_all(audience, Pace::Limited, Deadline::Total(WAIT_MAX), ask_live).await;
+    let span = question(&peers.node).span(tenant, disks.now_s());
+    let subject = Subject::of_tenant(Q::FIGURES, span, &policy, tenant);
+    let gathering = disks.gather(subject, answers, |node, disk, owner| ask(node, Some(disk), owner));
+    let Gathered { answers: Answers { replies, missing }, gaps } = Box::pin(gathering).await?;
     let combining = fleet_calls.background.run(move || {
-        let Answers { replies, missing } = answers.and_then(|part| match part {
-            Part::Own(answer) => Ok(answer),
-            Part::OfPeer(json) => json.parse(),
-        });
         let missing_nodes: Vec<_> = missing
             .into_iter()
             .map(|(node, error)| UnconfirmedNode { node, error: reason(&error) })
             .collect();
         combine(
             replies,
-            Coverage { complete: missing_nodes.is_empty(), missing_nodes, gaps: Vec::new(), lost_calls: 0 },
+            Coverage {
+                complete: missing_nodes.is_empty() && gaps.is_empty(),
+                missing_nodes,
+                gaps,
+                lost_calls: 0,
+            },
         )
     });
     combining.await.ok_or_else(panicked)
@@ -86,11 +89,11 @@ async fn ask<Q: Question>(
     fleet_calls: &FleetCalls,
     node: NodeName,
     call: InquiryCall<Q>,
-) -> Result<Part<Q::Answer>, CallError> {
+) -> Result<LargeJson<Part<Q::Answer>>, CallError> {
     if node == fleet_calls.peers.node {
-        return Ok(Part::Own(call.inquiry.answer(fleet_calls, &call.tenant).await?));
+        return Ok(call.inquiry.answer(fleet_calls, &call.tenant).await?);
     }
-    fleet_calls.peers.ask(&node, &call, None).await.map(Part::OfPeer)
+    fleet_calls.peers.ask(&node, &call, None).await
 }
 
 /// Says why a node has not answered. The error itself can have addresses, which are not for a tenant's developers.

@@ -15,6 +15,8 @@ mod parts;
 mod tests;
 mod usage;
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::tenants::Coverage;
@@ -69,7 +71,6 @@ struct Layout<'a> {
 
 impl<'a> Shell<'a> {
     fn new(frame: &'a Frame, section: Option<Route>, heading: &'a str, lead: &'a str) -> Self {
-        let missing_nodes = frame.missing_nodes.clone();
         let mut shell = Self {
             frame,
             heading,
@@ -77,7 +78,7 @@ impl<'a> Shell<'a> {
             section,
             parent: None,
             notices: Vec::new(),
-            missing_nodes,
+            missing_nodes: Vec::new(),
             explorer: None,
         };
         match &frame.done {
@@ -110,9 +111,17 @@ impl<'a> Shell<'a> {
 
     fn with_coverage(mut self, coverage: &Coverage) -> Self {
         self.missing_nodes.extend(coverage.missing_nodes.iter().map(|missing| missing.node.to_string()));
+        let mut ends = BTreeMap::new();
+        for gap in &coverage.gaps {
+            let day = gap.end.split('T').next().unwrap_or_default();
+            ends.entry(gap.cause).and_modify(|last| *last = day.max(*last)).or_insert(day);
+        }
+        for (cause, day) in ends {
+            self.warn(format!("Some data up to {day} may be missing, because {cause}."));
+        }
         if coverage.lost_calls > 0 {
             self.warn(format!("{} could not be recorded.", format::counted(coverage.lost_calls, "call")));
-        } else if !coverage.complete && coverage.missing_nodes.is_empty() {
+        } else if !coverage.complete && coverage.missing_nodes.is_empty() && coverage.gaps.is_empty() {
             self.warn("This page may be incomplete. Reload it in a moment.");
         }
         self

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_api::tenants::{CallPage, DailyUsage, Locations, UsageRow};
+use graticule_node_api::tenants::{CallPage, Coverage, DailyUsage, Locations, UsageRow};
 use graticule_node_api::{Domain, QuotaUsage};
 use graticule_node_openapi::Description;
 
@@ -21,8 +21,6 @@ pub struct Frame {
     pub colour: Option<[u8; 3]>,
     pub user: Option<User>,
     pub done: Option<Done>,
-    /// Nodes whose data the page lacks. Those in a listing or a coverage are shown without being named here.
-    pub missing_nodes: Vec<String>,
     /// Seconds since 1970.
     pub now_s: u64,
 }
@@ -78,6 +76,7 @@ pub struct Callers<'a> {
     pub days: u32,
     /// By consumer and API. The page skips those of other APIs.
     pub rows: &'a [UsageRow],
+    pub coverage: &'a Coverage,
     pub names: &'a Names,
 }
 

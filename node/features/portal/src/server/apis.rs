@@ -3,7 +3,7 @@
 use graticule_node_policy::policy::ApiState;
 use graticule_node_portal_core::assets::content_security_policy;
 use graticule_node_portal_core::query;
-use graticule_node_portal_core::view::{Api, ApiPage, ApisPage, Callers, Frame};
+use graticule_node_portal_core::view::{Api, ApiPage, ApisPage, Callers};
 use http::header;
 
 use super::reply::{Failure, Reply};
@@ -34,15 +34,14 @@ pub(super) async fn page(member: &Member, name: String) -> Result<Reply, Failure
     }
     let rendering = member.render(move |member, frame| {
         let api = find(member, &name)?;
-        let missing = callers.iter().flat_map(|(rows, _)| &rows.coverage.missing_nodes);
-        let frame = Frame {
-            missing_nodes: missing.map(|missing| missing.node.to_string()).collect(),
-            ..frame.clone()
-        };
-        let callers =
-            callers.as_ref().map(|(rows, names)| Callers { days: CALLERS_DAYS, rows: &rows.rows, names });
+        let callers = callers.as_ref().map(|(rows, names)| Callers {
+            days: CALLERS_DAYS,
+            rows: &rows.rows,
+            coverage: &rows.coverage,
+            names,
+        });
         let policy = content_security_policy(api.origin.as_deref());
-        Ok(Reply::page(ApiPage { api: &api, callers }.render(&frame))
+        Ok(Reply::page(ApiPage { api: &api, callers }.render(frame))
             .with_header(header::CONTENT_SECURITY_POLICY, &policy))
     });
     rendering.await?

@@ -114,6 +114,9 @@ impl ApiPage<'_> {
                 "This API is a draft, and may change. Calls need the scope preview.",
             );
         }
+        if let Some(callers) = self.callers {
+            shell = shell.with_coverage(callers.coverage);
+        }
         let callers = self.callers.map(|callers| (callers_table(api, &callers), callers.days));
         shell.render(&ApiHtml { api, badges: badges(api), download, callers })
     }

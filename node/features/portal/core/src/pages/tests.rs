@@ -163,8 +163,11 @@ fn other_pages(text: &str, frame: &Frame) -> Vec<String> {
     };
     vec![
         ApisPage { apis, search: text }.render(frame),
-        ApiPage { api: &apis[0], callers: Some(Callers { days: 30, rows, names: &Names::new() }) }
-            .render(frame),
+        ApiPage {
+            api: &apis[0],
+            callers: Some(Callers { days: 30, rows, coverage: &Coverage::default(), names: &Names::new() }),
+        }
+        .render(frame),
         IssuedKeyPage { application: text, secret: text, apis, is_confirmed: false }.render(frame),
         DomainsPage { domains: &[domain] }.render(frame),
         SignInPage { start: Some(text), failure: Some(text), is_signed_out: false }.render(frame),
