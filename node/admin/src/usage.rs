@@ -13,7 +13,7 @@ use graticule_node_api::{
 };
 use graticule_node_archive::ArchiveError;
 use graticule_node_calls::fleet::span_of_month;
-use graticule_node_control::disks::{Figures, Mirror, Subject};
+use graticule_node_control::disks::{DiskArchive, Figures, Subject};
 use graticule_node_control::problems::{bad_query, panicked};
 use graticule_node_control::regional::find_tenant;
 use graticule_node_control::usage::UsageLog;
@@ -72,10 +72,10 @@ pub(super) async fn acknowledge(
     let acknowledged = async {
         let log = enabled(&state)?;
         let UsageAcknowledgeQuery { cursor } = parameters(query)?;
-        let removed = if let Some((cursor, mirror)) =
-            ArchiveCursor::parse(&cursor).zip(Mirror::of(&state.tenants.disks))
+        let removed = if let Some((cursor, archive)) =
+            ArchiveCursor::parse(&cursor).zip(DiskArchive::of(&state.tenants.disks))
         {
-            from_archive(departed::acknowledge(&mirror, cursor)).await?
+            from_archive(departed::acknowledge(&archive, cursor)).await?
         } else {
             let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
             let removed = from_store(log, move |store| store.acknowledge(&cursor)).await?;
@@ -116,13 +116,14 @@ async fn archived_totals(
     let disks = &state.tenants.disks;
     let is_of_region =
         |disk: &DiskId| disks.list().disks.get(disk).is_some_and(|record| record.region == *disks.region());
-    let Some((disk, mirror)) = disk.parse::<DiskId>().ok().filter(is_of_region).zip(Mirror::of(disks)) else {
+    let Some((disk, archive)) = disk.parse::<DiskId>().ok().filter(is_of_region).zip(DiskArchive::of(disks))
+    else {
         return Err(bad_query(
             "unknown disk; expected the `disk` of a gap, at a node of its region with `[archive]`",
         ));
     };
     let span = span_of_month(&month);
-    let (totals, checkpoint) = from_archive(departed::totals(&mirror, disk, month, selection)).await?;
+    let (totals, checkpoint) = from_archive(departed::totals(&archive, disk, month, selection)).await?;
     let gaps = Vec::from_iter(disks.gap_of_archived(disk, checkpoint, span));
     Ok(UsageTotals { disk: Some(disk.to_string()), gaps, ..totals })
 }
@@ -139,8 +140,8 @@ async fn page(state: &AdminState, log: &UsageLog, after: Option<String>) -> Resu
     };
     let exporter = departed::exporter(disks).await;
     match &exporter {
-        Some(mirror) if unexported == 0 => {
-            page = from_archive(departed::page(mirror, in_archive.as_ref())).await?
+        Some(archive) if unexported == 0 => {
+            page = from_archive(departed::page(archive, in_archive.as_ref())).await?
         }
         Some(_) => page.more = page.cursor.is_some(),
         None => {}

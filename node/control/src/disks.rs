@@ -20,19 +20,19 @@ use graticule_node_runtime::world::Clock;
 use crate::history::HistoryHandle;
 use crate::peer_calls::Peers;
 
+mod archive;
 mod exchange;
 mod gather;
 mod list;
-mod mirror;
 mod moves;
 mod table;
 
+pub use archive::{Checkpoint, DiskArchive, Folder, Object};
 pub use exchange::add_calls;
 pub use gather::{Gathered, Part, Subject};
 pub(crate) use list::fingerprint;
 pub use list::{ArchiveUse, DiskList, DiskRecord, Figures, Span};
 use list::{Event, Loss};
-pub use mirror::{Checkpoint, Folder, Mirror, Object};
 pub use table::{Rows, Table};
 
 pub struct DisksSetup<'s> {

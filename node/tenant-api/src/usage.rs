@@ -11,7 +11,7 @@ use graticule_node_api::tenants::{DailyUsage, TenantUsage};
 use graticule_node_api::{Problem, UsageTotals};
 use graticule_node_calls::fleet as calls;
 use graticule_node_calls_core::{Days, Filter};
-use graticule_node_control::disks::{Figures, Gathered, Mirror, Part, Subject};
+use graticule_node_control::disks::{DiskArchive, Figures, Gathered, Part, Subject};
 use graticule_node_control::peer_calls::{
     Absent, Access, Answers, Audience, CallError, CallRefusal, Deadline, Empty, LargeJson, Pace, PeerCall,
     Reply,
@@ -154,8 +154,9 @@ async fn here(state: &TenantApiState, inquiry: &Inquiry) -> Result<Totals, Probl
         unavailable("it cannot read its usage".to_owned())
     };
     let part = if let Some(disk) = inquiry.disk {
-        let mirror = Mirror::of(&state.disks).ok_or_else(|| unavailable("it has no archive".to_owned()))?;
-        let reading = Box::pin(departed::totals(&mirror, disk, month, selection));
+        let archive =
+            DiskArchive::of(&state.disks).ok_or_else(|| unavailable("it has no archive".to_owned()))?;
+        let reading = Box::pin(departed::totals(&archive, disk, month, selection));
         let (totals, checkpoint) = reading.await.map_err(|error| failed(error.detail()))?;
         state.disks.archived_part(totals, disk, checkpoint).await
     } else {

@@ -11,12 +11,14 @@ use graticule_node_telemetry::usage::month_of;
 
 use super::departed::{read_exported, read_unexported, record};
 use super::{UsageLog, Writer};
-use crate::disks::{Checkpoint, DiskList, Disks, Figures, Folder, Mirror, Object, Span, Table, fingerprint};
+use crate::disks::{
+    Checkpoint, DiskArchive, DiskList, Disks, Figures, Folder, Object, Span, Table, fingerprint,
+};
 
 /// Any step may be cancelled, so a field changes only when the archive has what it stands for.
 struct Archiver {
     log: UsageLog,
-    mirror: Mirror,
+    archive: DiskArchive,
     /// The first complete record that is not saved.
     next_sequence: u64,
     /// The archive has no complete record before this one.
@@ -50,10 +52,10 @@ impl UsageLog {
     /// Has losses noted in the list of disks, and the usage saved if there is an archive.
     pub fn attach(&self, disks: &Arc<Disks>) {
         self.disks.get_or_init(|| Arc::clone(disks));
-        let Some(mirror) = Mirror::of(disks) else { return };
+        let Some(archive) = DiskArchive::of(disks) else { return };
         let mut archiver = Archiver {
             log: self.clone(),
-            mirror: mirror.clone(),
+            archive: archive.clone(),
             next_sequence: 1,
             first_sequence: 0,
             next_total: None,
@@ -62,7 +64,7 @@ impl UsageLog {
             checkpoint_s: 0,
             reviewed_s: 0,
         };
-        mirror.archive().keep_saved(JOB, async move |_: &Archive, reason| {
+        archive.inner().keep_saved(JOB, async move |_: &Archive, reason| {
             let is_stopping = reason == SaveReason::Stop;
             let saved = Box::pin(archiver.save(is_stopping)).await;
             if is_stopping {
@@ -82,15 +84,15 @@ impl UsageLog {
 
 impl Archiver {
     async fn save(&mut self, is_stopping: bool) -> Result<(), ArchiveError> {
-        let began_s = self.mirror.disks.now_s();
+        let began_s = self.archive.disks.now_s();
         self.resume().await?;
-        let is_review_due = !is_stopping && began_s.abs_diff(self.reviewed_s) >= Mirror::IDLE_INTERVAL_S;
+        let is_review_due = !is_stopping && began_s.abs_diff(self.reviewed_s) >= DiskArchive::IDLE_INTERVAL_S;
         let mut exported = Vec::new();
         if is_review_due {
-            exported = self.mirror.list(EXPORTED, &self.mirror.disks.own.to_string()).await?;
+            exported = self.archive.list(EXPORTED, &self.archive.disks.own.to_string()).await?;
         }
         if !exported.is_empty() {
-            let known = read_exported(&self.mirror, &exported).await?;
+            let known = read_exported(&self.archive, &exported).await?;
             let is_exported = move |value: &[u8]| known.contains(&fingerprint(value));
             self.on_thread(|writer| writer.with_store(|store| store.remove_exported(is_exported))).await?;
             self.has_stale_open = true;
@@ -98,14 +100,14 @@ impl Archiver {
         self.save_changes().await?;
         // Otherwise, there is usage in memory that the store lacks.
         if self.log.queue.is_writable()
-            && (is_stopping || began_s.abs_diff(self.checkpoint_s) >= Mirror::IDLE_INTERVAL_S)
+            && (is_stopping || began_s.abs_diff(self.checkpoint_s) >= DiskArchive::IDLE_INTERVAL_S)
         {
-            self.mirror.save_checkpoint(TOTALS, began_s, is_stopping, self.next_sequence - 1).await?;
+            self.archive.save_checkpoint(TOTALS, began_s, is_stopping, self.next_sequence - 1).await?;
             self.checkpoint_s = began_s;
         }
         if is_review_due {
-            self.mirror.delete(&exported).await?;
-            if began_s / DAY_S != self.reviewed_s / DAY_S && self.mirror.disks.is_steward(Figures::Usage) {
+            self.archive.delete(&exported).await?;
+            if began_s / DAY_S != self.reviewed_s / DAY_S && self.archive.disks.is_steward(Figures::Usage) {
                 self.expire().await?;
             }
             self.reviewed_s = began_s;
@@ -119,12 +121,12 @@ impl Archiver {
         if self.has_resumed {
             return Ok(());
         }
-        let mut checkpoint = self.mirror.checkpoint(TOTALS, self.mirror.disks.own).await?;
+        let mut checkpoint = self.archive.checkpoint(TOTALS, self.archive.disks.own).await?;
         let archived_by = self.on_thread(|writer| writer.with_store(|store| store.archived_by())).await?;
         if let Some(checkpoint) = checkpoint.take_if(|checkpoint| checkpoint.start > archived_by) {
             self.recover(checkpoint).await?;
         }
-        let start = self.mirror.disks.start;
+        let start = self.archive.disks.start;
         let tracking = self.on_thread(move |writer| {
             writer.with_store(|store| store.set_archived_by(start))?;
             writer.unarchived = Some(Unarchived::default());
@@ -142,15 +144,15 @@ impl Archiver {
     /// Takes back what the archive has, if the file was damaged, deleted, or replaced by an older copy.
     async fn recover(&self, checkpoint: Checkpoint) -> Result<(), ArchiveError> {
         tracing::warn!("the archive has more usage than this node's file; taking it back");
-        self.mirror.disks.note_loss(
+        self.archive.disks.note_loss(
             Figures::Usage,
             GapCause::LostDisk,
             None,
             Span::since(checkpoint.saved_s),
         );
-        let own = self.mirror.disks.own.to_string();
-        for objects in self.mirror.list(RECORDS, &own).await?.chunk_by(Object::is_beside) {
-            let reading = read_unexported(&self.mirror, objects, |table| {
+        let own = self.archive.disks.own.to_string();
+        for objects in self.archive.list(RECORDS, &own).await?.chunk_by(Object::is_beside) {
+            let reading = read_unexported(&self.archive, objects, |table| {
                 let rows = table.common.iter();
                 rows.map(|(key, value)| Ok((value.clone(), record(&table, key, value)?.usage.consumer)))
                     .collect()
@@ -161,9 +163,9 @@ impl Archiver {
             })
             .await?;
         }
-        for objects in self.mirror.list(TOTALS, &own).await?.chunk_by(Object::is_beside) {
+        for objects in self.archive.list(TOTALS, &own).await?.chunk_by(Object::is_beside) {
             let totals: Vec<_> = self
-                .mirror
+                .archive
                 .read(objects, |table| Ok(table.tenants.into_values().flatten().collect()))
                 .await?;
             self.on_thread(move |writer| writer.with_store(|store| store.recover_totals(&totals))).await?;
@@ -182,9 +184,9 @@ impl Archiver {
         self.has_stale_open = true;
         self.save_complete(&sequences).await?;
         if has_all_open {
-            self.mirror.replace(RECORDS, &self.within(OPEN), open).await?;
+            self.archive.replace(RECORDS, &self.within(OPEN), open).await?;
         } else {
-            self.mirror.append(RECORDS, &self.within(OPEN), open, 0).await?;
+            self.archive.append(RECORDS, &self.within(OPEN), open, 0).await?;
         }
         self.has_stale_open = false;
         self.delete_acknowledged(*sequences.start()).await?;
@@ -221,7 +223,7 @@ impl Archiver {
                 Ok(table)
             });
             let table = reading.await?;
-            self.mirror.append(RECORDS, &self.within(&partition(first)), table, first).await?;
+            self.archive.append(RECORDS, &self.within(&partition(first)), table, first).await?;
             self.next_sequence = last + 1;
         }
         Ok(())
@@ -231,12 +233,12 @@ impl Archiver {
         if first == self.first_sequence {
             return Ok(());
         }
-        for object in self.mirror.list(RECORDS, &self.mirror.disks.own.to_string()).await? {
+        for object in self.archive.list(RECORDS, &self.archive.disks.own.to_string()).await? {
             if object.partition < partition(first) {
-                self.mirror.delete(&[object]).await?;
+                self.archive.delete(&[object]).await?;
             } else if object.partition != OPEN && object.oldest < first {
                 let first = format!("{first:016}");
-                self.mirror.retain(RECORDS, &object, move |_, key, _| key >= first.as_str()).await?;
+                self.archive.retain(RECORDS, &object, move |_, key, _| key >= first.as_str()).await?;
             }
         }
         self.first_sequence = first;
@@ -245,26 +247,26 @@ impl Archiver {
 
     async fn save_totals(&self, totals: BTreeMap<String, Table>) -> Result<(), ArchiveError> {
         for (month, table) in totals {
-            self.mirror.append(TOTALS, &self.within(&month), table, 0).await?;
+            self.archive.append(TOTALS, &self.within(&month), table, 0).await?;
         }
         Ok(())
     }
 
     /// Deletes the old totals of all disks. Records stay until their export.
     async fn expire(&self) -> Result<(), ArchiveError> {
-        let passed_s = self.mirror.disks.peers.shared.time.passed_s();
+        let passed_s = self.archive.disks.peers.shared.time.passed_s();
         let oldest = month_of(passed_s.saturating_sub(TOTALS_RETENTION_S));
-        let mut totals = self.mirror.list(TOTALS, "").await?;
+        let mut totals = self.archive.list(TOTALS, "").await?;
         totals.retain(|object| object.partition < oldest);
-        self.mirror.delete(&totals).await?;
-        let mut exported = self.mirror.list(EXPORTED, "").await?;
+        self.archive.delete(&totals).await?;
+        let mut exported = self.archive.list(EXPORTED, "").await?;
         exported.retain(|object| object.modified_s + DiskList::RETENTION_S < passed_s);
-        self.mirror.delete(&exported).await?;
-        self.mirror.expire_checkpoints(passed_s).await
+        self.archive.delete(&exported).await?;
+        self.archive.expire_checkpoints(passed_s).await
     }
 
     fn within(&self, partition: &str) -> String {
-        format!("{}/{partition}", self.mirror.disks.own)
+        format!("{}/{partition}", self.archive.disks.own)
     }
 
     async fn on_thread<T: Send + 'static>(

@@ -10,7 +10,7 @@ use graticule_node_data::DiskId;
 use graticule_node_storage::usage::{Selection, UsageRow, select_archived};
 
 use super::archiver::{EXPORTED, RECORDS, TOTALS, tenant_of};
-use crate::disks::{ArchiveUse, Checkpoint, Disks, Figures, Mirror, Object, Span, Table, fingerprint};
+use crate::disks::{ArchiveUse, Checkpoint, DiskArchive, Disks, Figures, Object, Span, Table, fingerprint};
 
 /// The position of a record in the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,27 +22,27 @@ pub struct ArchiveCursor {
 
 /// Returns the totals of a disk, and how far they reach.
 pub async fn totals(
-    mirror: &Mirror,
+    archive: &DiskArchive,
     disk: DiskId,
     month: String,
     selection: Selection,
 ) -> Result<(UsageTotals, Option<Checkpoint>), ArchiveError> {
-    let checkpoint = mirror.checkpoint(TOTALS, disk).await?;
-    let objects = mirror.list(TOTALS, &format!("{disk}/{month}")).await?;
+    let checkpoint = archive.checkpoint(TOTALS, disk).await?;
+    let objects = archive.list(TOTALS, &format!("{disk}/{month}")).await?;
     let tenant = selection.tenant.clone().zip(selection.life.clone());
     let select = move |rows| select_archived(&rows, &month, &selection).map_err(io::Error::other);
     let totals = if let Some((id, life)) = tenant {
-        let rows = mirror.rows(TOTALS, &objects, &TenantLife { id, life }).await?;
-        mirror.compute_briefly(move || select(rows)).await?
+        let rows = archive.rows(TOTALS, &objects, &TenantLife { id, life }).await?;
+        archive.compute_briefly(move || select(rows)).await?
     } else {
-        mirror.read(&objects, move |table| select(table.tenants.into_values().flatten().collect())).await?
+        archive.read(&objects, move |table| select(table.tenants.into_values().flatten().collect())).await?
     };
     Ok((totals, checkpoint))
 }
 
 /// Returns the archive if this node exports for its region, and a disk may have left records there.
-pub async fn exporter(disks: &Arc<Disks>) -> Option<Mirror> {
-    let mirror = Mirror::of(disks)?;
+pub async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
+    let archive = DiskArchive::of(disks)?;
     disks.refresh().await;
     let may_have_records = disks.list().disks.iter().any(|(disk, record)| {
         if *disk == disks.own {
@@ -53,15 +53,15 @@ pub async fn exporter(disks: &Arc<Disks>) -> Option<Mirror> {
                 && record.archive != ArchiveUse::None
         }
     });
-    (may_have_records && disks.is_steward(Figures::Usage)).then_some(mirror)
+    (may_have_records && disks.is_steward(Figures::Usage)).then_some(archive)
 }
 
 /// Returns records of the first partition that has any. The next one follows when these are acknowledged.
-pub async fn page(mirror: &Mirror, after: Option<&ArchiveCursor>) -> Result<UsagePage, ArchiveError> {
-    for objects in partitions(mirror).await? {
+pub async fn page(archive: &DiskArchive, after: Option<&ArchiveCursor>) -> Result<UsagePage, ArchiveError> {
+    for objects in partitions(archive).await? {
         let bundles = identify(&objects);
         let after = after.filter(|after| after.bundles == bundles).map(|after| after.key.clone());
-        let reading = read_unexported(mirror, &objects, move |table| {
+        let reading = read_unexported(archive, &objects, move |table| {
             if table.common.is_empty() {
                 return Ok(None);
             }
@@ -76,30 +76,30 @@ pub async fn page(mirror: &Mirror, after: Option<&ArchiveCursor>) -> Result<Usag
         });
         match reading.await? {
             Some(page) => return Ok(page),
-            None => mirror.delete(&objects).await?,
+            None => archive.delete(&objects).await?,
         }
     }
     Ok(UsagePage::default())
 }
 
 /// Marks the records of a partition up to a cursor as exported. Returns their number.
-pub async fn acknowledge(mirror: &Mirror, cursor: ArchiveCursor) -> Result<u64, ArchiveError> {
-    let partitions = partitions(mirror).await?;
+pub async fn acknowledge(archive: &DiskArchive, cursor: ArchiveCursor) -> Result<u64, ArchiveError> {
+    let partitions = partitions(archive).await?;
     let Some(objects) = partitions.iter().find(|objects| identify(objects) == cursor.bundles) else {
         return Ok(0);
     };
-    let reading = read_unexported(mirror, objects, move |table| {
+    let reading = read_unexported(archive, objects, move |table| {
         let rows = table.common.range(..=cursor.key);
         Ok(rows.map(|(_, value)| (fingerprint(value).to_string(), vec![1])).collect())
     });
     let table = Table { common: reading.await?, ..Table::default() };
     let count = table.common.len() as u64;
-    mirror.append(EXPORTED, &within(objects), table, 0).await?;
+    archive.append(EXPORTED, &within(objects), table, 0).await?;
     Ok(count)
 }
 
 /// Returns the recent periods of which this region's departed disks may have taken records with them.
-pub async fn gaps(disks: &Disks, exporter: Option<&Mirror>) -> Result<Vec<Gap>, ArchiveError> {
+pub async fn gaps(disks: &Disks, exporter: Option<&DiskArchive>) -> Result<Vec<Gap>, ArchiveError> {
     let span = Span::since(disks.now_s().saturating_sub(RECENT_S));
     let mut gaps = Vec::new();
     for (disk, record) in &disks.list().disks {
@@ -109,7 +109,7 @@ pub async fn gaps(disks: &Disks, exporter: Option<&Mirror>) -> Result<Vec<Gap>, 
         {
             let checkpoint = match (record.archive, exporter) {
                 (ArchiveUse::None, _) => None,
-                (_, Some(mirror)) => mirror.checkpoint(TOTALS, *disk).await?,
+                (_, Some(archive)) => archive.checkpoint(TOTALS, *disk).await?,
                 (_, None) => continue,
             };
             gaps.extend(disks.gap_of_archived(*disk, checkpoint, span));
@@ -119,13 +119,13 @@ pub async fn gaps(disks: &Disks, exporter: Option<&Mirror>) -> Result<Vec<Gap>, 
 }
 
 /// Returns the bundles of each partition of the disks whose service has ended.
-async fn partitions(mirror: &Mirror) -> Result<Vec<Vec<Object>>, ArchiveError> {
-    let objects = mirror.list(RECORDS, "").await?;
-    let list = mirror.disks.list();
-    if list.disks.get(&mirror.disks.own).is_some_and(|own| own.archive == ArchiveUse::Unread) {
+async fn partitions(archive: &DiskArchive) -> Result<Vec<Vec<Object>>, ArchiveError> {
+    let objects = archive.list(RECORDS, "").await?;
+    let list = archive.disks.list();
+    if list.disks.get(&archive.disks.own).is_some_and(|own| own.archive == ArchiveUse::Unread) {
         return Err(ArchiveError::local("the node has not read the list of disks yet; try again"));
     }
-    let passed_s = mirror.disks.peers.shared.time.passed_s();
+    let passed_s = archive.disks.peers.shared.time.passed_s();
     let mut partitions = Vec::new();
     let all: Vec<_> = objects.chunk_by(Object::is_beside).collect();
     for objects in all {
@@ -134,7 +134,7 @@ async fn partitions(mirror: &Mirror) -> Result<Vec<Vec<Object>>, ArchiveError> {
             list.disks.get(&disk).map_or(Some(passed_s.saturating_sub(RECENT_S)), |record| record.until_s);
         let Some(until_s) = until_s else { continue };
         // A node that still saves is only cut off, and its open records still grow.
-        let checkpoint = mirror.checkpoint(TOTALS, disk).await?;
+        let checkpoint = archive.checkpoint(TOTALS, disk).await?;
         let has_ended = match checkpoint {
             Some(checkpoint) => checkpoint.is_final || checkpoint.saved_s <= until_s,
             None => objects[0].modified_s <= until_s,
@@ -155,12 +155,12 @@ pub(super) fn record(table: &Table, key: &str, value: &[u8]) -> io::Result<Usage
 }
 
 pub(super) async fn read_unexported<T: Send + 'static>(
-    mirror: &Mirror,
+    archive: &DiskArchive,
     objects: &[Object],
     read: impl FnOnce(Table) -> io::Result<T> + Send + 'static,
 ) -> Result<T, ArchiveError> {
-    let exported = read_exported(mirror, &mirror.list(EXPORTED, &within(objects)).await?).await?;
-    let reading = mirror.read(objects, move |mut table| {
+    let exported = read_exported(archive, &archive.list(EXPORTED, &within(objects)).await?).await?;
+    let reading = archive.read(objects, move |mut table| {
         table.common.retain(|_, value| !exported.contains(&fingerprint(value)));
         read(table)
     });
@@ -169,10 +169,10 @@ pub(super) async fn read_unexported<T: Send + 'static>(
 
 /// A fingerprint covers the amounts, so a record that has grown after its export is offered again.
 pub(super) async fn read_exported(
-    mirror: &Mirror,
+    archive: &DiskArchive,
     objects: &[Object],
 ) -> Result<BTreeSet<u64>, ArchiveError> {
-    mirror
+    archive
         .read(objects, |table| {
             table.common.keys().map(|key| key.parse::<u64>().map_err(io::Error::other)).collect()
         })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use graticule_node_api::GapCause;
 use graticule_node_archive::{Archive, ArchiveError, DataClass, SaveReason, TenantLife};
 use graticule_node_calls_core::{Day, Days, Owner};
-use graticule_node_control::disks::{Disks, Figures, Folder, Mirror, Span, Table};
+use graticule_node_control::disks::{DiskArchive, Disks, Figures, Folder, Span, Table};
 
 use crate::CallLog;
 
@@ -41,7 +41,7 @@ pub(crate) struct Changes {
 
 struct Archiver {
     log: Arc<CallLog>,
-    mirror: Mirror,
+    archive: DiskArchive,
     has_resumed: bool,
     checkpoint_s: u64,
 }
@@ -50,16 +50,16 @@ impl CallLog {
     /// Has losses noted in the list of disks, and the log saved if there is an archive.
     pub fn attach(self: &Arc<Self>, disks: &Arc<Disks>) {
         self.disks.get_or_init(|| Arc::clone(disks));
-        let Some(mirror) = Mirror::of(disks) else { return };
-        sweep::start(self, &mirror);
+        let Some(archive) = DiskArchive::of(disks) else { return };
+        sweep::start(self, &archive);
         if self.is_recording() {
             let mut archiver = Archiver {
                 log: Arc::clone(self),
-                mirror: mirror.clone(),
+                archive: archive.clone(),
                 has_resumed: false,
                 checkpoint_s: 0,
             };
-            mirror.archive().keep_saved(JOB, async move |_: &Archive, reason| {
+            archive.inner().keep_saved(JOB, async move |_: &Archive, reason| {
                 Box::pin(archiver.save(reason == SaveReason::Stop)).await
             });
         }
@@ -72,12 +72,12 @@ impl Archiver {
         if *self.log.shared.readiness.outdated.borrow() {
             return Ok(());
         }
-        let began_s = self.mirror.disks.now_s();
+        let began_s = self.archive.disks.now_s();
         if !self.has_resumed {
-            let checkpoint = self.mirror.checkpoint(CALLS, self.mirror.disks.own()).await?;
-            if let Some(span) = checkpoint.and_then(|checkpoint| self.mirror.rolled_back(checkpoint)) {
+            let checkpoint = self.archive.checkpoint(CALLS, self.archive.disks.own()).await?;
+            if let Some(span) = checkpoint.and_then(|checkpoint| self.archive.rolled_back(checkpoint)) {
                 for figures in [Figures::DailyTotals, Figures::Calls] {
-                    self.mirror.disks.note_loss(figures, GapCause::LostDisk, None, span);
+                    self.archive.disks.note_loss(figures, GapCause::LostDisk, None, span);
                 }
             }
             let saved_s = checkpoint.map_or(0, |checkpoint| checkpoint.saved_s.saturating_sub(OVERLAP_S));
@@ -100,8 +100,8 @@ impl Archiver {
                 self.write(changes).await?;
             }
         }
-        if is_stopping || began_s.abs_diff(self.checkpoint_s) >= Mirror::IDLE_INTERVAL_S {
-            self.mirror.save_checkpoint(CALLS, began_s, is_stopping, 0).await?;
+        if is_stopping || began_s.abs_diff(self.checkpoint_s) >= DiskArchive::IDLE_INTERVAL_S {
+            self.archive.save_checkpoint(CALLS, began_s, is_stopping, 0).await?;
             self.checkpoint_s = began_s;
         }
         Ok(())
@@ -109,12 +109,12 @@ impl Archiver {
 
     async fn write(&self, changes: Changes) -> Result<(), ArchiveError> {
         let Changes { day, totals, calls, oldest_us, receipts, .. } = changes;
-        let within = format!("{}/{day}", self.mirror.disks.own());
+        let within = format!("{}/{day}", self.archive.disks.own());
         for (folder, figures, table) in
             [(TOTALS, Figures::DailyTotals, totals), (CALLS, Figures::Calls, calls)]
         {
-            for refused in self.mirror.append(folder, &within, table, oldest_us.unwrap_or(0)).await? {
-                self.mirror.disks.note_loss(figures, GapCause::Moved, Some(&refused), span_of_day(day));
+            for refused in self.archive.append(folder, &within, table, oldest_us.unwrap_or(0)).await? {
+                self.archive.disks.note_loss(figures, GapCause::Moved, Some(&refused), span_of_day(day));
             }
         }
         let confirming = self.log.on_thread(move |store, _| {

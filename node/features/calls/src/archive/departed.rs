@@ -10,7 +10,7 @@ use graticule_node_archive::{ArchiveError, TenantLife};
 use graticule_node_calls_core::{
     Day, DayTotals, Found, Owner, Report, ReportBuilder, Search, Searcher, SegmentWriter, UsageQuery,
 };
-use graticule_node_control::disks::{Checkpoint, Figures, Mirror, Object, Rows};
+use graticule_node_control::disks::{Checkpoint, DiskArchive, Figures, Object, Rows};
 use graticule_node_data::DiskId;
 
 use super::{CALLS, TOTALS, span_of_day, tenant_life};
@@ -19,7 +19,7 @@ use crate::context::{Context, Rules};
 /// What the archive has of one tenant and disk.
 #[derive(Debug, Clone)]
 pub(crate) struct Departed {
-    mirror: Mirror,
+    archive: DiskArchive,
     disk: DiskId,
     tenant: TenantLife,
     rules: Rules,
@@ -29,10 +29,10 @@ pub(crate) struct Departed {
 
 impl Departed {
     /// Returns `None` if the tenant or its portal is gone.
-    pub(crate) fn new(mirror: Mirror, disk: DiskId, owner: &Owner, context: &Context) -> Option<Self> {
+    pub(crate) fn new(archive: DiskArchive, disk: DiskId, owner: &Owner, context: &Context) -> Option<Self> {
         let rules = context.rules(owner)?;
         Some(Self {
-            mirror,
+            archive,
             disk,
             tenant: tenant_life(owner),
             expiry_us: context.expiry_us(rules.retention()),
@@ -41,15 +41,15 @@ impl Departed {
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<Option<Checkpoint>, ArchiveError> {
-        self.mirror.checkpoint(CALLS, self.disk).await
+        self.archive.checkpoint(CALLS, self.disk).await
     }
 
     pub(crate) async fn report(&self, query: UsageQuery) -> Result<Report, ArchiveError> {
-        let objects = self.mirror.list(TOTALS, &self.disk.to_string()).await?;
+        let objects = self.archive.list(TOTALS, &self.disk.to_string()).await?;
         let mut readings = Vec::new();
         for objects in objects.chunk_by(Object::is_beside) {
             if let Some(day) = Day::parse(&objects[0].partition).filter(|day| query.days.contains(*day)) {
-                readings.push(async move { (day, self.mirror.rows(TOTALS, objects, &self.tenant).await) });
+                readings.push(async move { (day, self.archive.rows(TOTALS, objects, &self.tenant).await) });
             }
         }
         let mut readings = stream::iter(readings).buffered(CONCURRENT_READS_MAX);
@@ -57,7 +57,7 @@ impl Departed {
         while let Some((day, rows)) = readings.next().await {
             let Some((_, file)) = rows?.pop_first() else { continue };
             let this = self.clone();
-            let adding = self.mirror.compute_briefly(move || {
+            let adding = self.archive.compute_briefly(move || {
                 let totals = DayTotals::decode(&file).map_err(io::Error::other)?;
                 if this.rules.permit(&totals.scopes) {
                     builder.add(day, &totals);
@@ -68,18 +68,18 @@ impl Departed {
             });
             builder = adding.await?;
         }
-        self.mirror.compute_briefly(move || Ok(builder.finish())).await
+        self.archive.compute_briefly(move || Ok(builder.finish())).await
     }
 
     /// Reads the newest bundles first, until the page is full or the search has cost enough.
     pub(crate) async fn search(&self, search: Search) -> Result<Found, ArchiveError> {
-        let mut objects = self.mirror.list(CALLS, &self.disk.to_string()).await?;
+        let mut objects = self.archive.list(CALLS, &self.disk.to_string()).await?;
         objects.retain(|object| {
             object.oldest < search.before_us && Day::parse(&object.partition) >= Some(Day::of(self.expiry_us))
         });
         let mut readings = Vec::new();
         for object in objects.chunks(1).rev() {
-            readings.push(self.mirror.rows(CALLS, object, &self.tenant));
+            readings.push(self.archive.rows(CALLS, object, &self.tenant));
         }
         let mut readings = stream::iter(readings).buffered(CONCURRENT_SEARCHES_MAX);
         let mut found = Found::default();
@@ -92,7 +92,7 @@ impl Departed {
             let is_last = bytes >= SEARCH_BYTES_MAX;
             let this = self.clone();
             let search = search.clone();
-            found = self.mirror.compute_briefly(move || this.scan(&rows, &search, found, is_last)).await?;
+            found = self.archive.compute_briefly(move || this.scan(&rows, &search, found, is_last)).await?;
         }
         Ok(found)
     }
@@ -129,7 +129,7 @@ impl Departed {
     }
 
     fn note_forbidden(&self, figures: Figures, day: Day) {
-        self.mirror.disks.note_loss(figures, GapCause::Moved, Some(&self.tenant), span_of_day(day));
+        self.archive.disks.note_loss(figures, GapCause::Moved, Some(&self.tenant), span_of_day(day));
     }
 }
 

@@ -8,7 +8,7 @@ use graticule_gossip_core::RegionName;
 use graticule_node_api::GapCause;
 use graticule_node_archive::{Archive, ArchiveError, SaveReason, TenantLife};
 use graticule_node_calls_core::{Day, DayTotals, Days, Owner, SegmentWriter};
-use graticule_node_control::disks::{Disks, Figures, Mirror, Span};
+use graticule_node_control::disks::{DiskArchive, Disks, Figures, Span};
 use graticule_node_policy::policy::Portal;
 
 use super::{CALLS, TOTALS, span_of_day};
@@ -24,11 +24,11 @@ struct Filter {
     day: Day,
 }
 
-pub(super) fn start(log: &Arc<CallLog>, mirror: &Mirror) {
+pub(super) fn start(log: &Arc<CallLog>, archive: &DiskArchive) {
     let log = Arc::clone(log);
-    let own = mirror.clone();
+    let own = archive.clone();
     let mut swept_s = 0;
-    mirror.archive().keep_saved("expiry of calls", async move |_: &Archive, reason| {
+    archive.inner().keep_saved("expiry of calls", async move |_: &Archive, reason| {
         let is_current = !*log.shared.readiness.joining.borrow();
         if reason == SaveReason::Routine && is_current && own.disks.is_steward(Figures::Calls) {
             swept_s = Box::pin(sweep_if_due(&log, &own, swept_s)).await?;
@@ -38,18 +38,18 @@ pub(super) fn start(log: &Arc<CallLog>, mirror: &Mirror) {
 }
 
 /// Returns when the last sweep has begun.
-async fn sweep_if_due(log: &CallLog, mirror: &Mirror, swept_s: u64) -> Result<u64, ArchiveError> {
-    let now_s = mirror.disks.now_s();
-    let region = mirror.disks.region();
+async fn sweep_if_due(log: &CallLog, archive: &DiskArchive, swept_s: u64) -> Result<u64, ArchiveError> {
+    let now_s = archive.disks.now_s();
+    let region = archive.disks.region();
     // A merge that has begun under the old rules can write forbidden rows once more.
-    let settled_s = mirror.disks.list().narrowed_s(region).saturating_add(SETTLING_S);
+    let settled_s = archive.disks.list().narrowed_s(region).saturating_add(SETTLING_S);
     let is_due = |swept_s: u64| swept_s < settled_s || now_s.abs_diff(swept_s) >= INTERVAL_S;
     let passed_s = log.shared.time.passed_s().min(now_s);
     // A fleet that is being restored has no tenants yet.
     if !is_due(swept_s) || log.shared.snapshot().policy.tenants.is_empty() {
         return Ok(swept_s);
     }
-    let stored = mirror.archive().get(LAST_SWEEP).await?;
+    let stored = archive.inner().get(LAST_SWEEP).await?;
     let swept_s = stored.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or(0);
     if !is_due(swept_s) {
         return Ok(swept_s);
@@ -60,20 +60,20 @@ async fn sweep_if_due(log: &CallLog, mirror: &Mirror, swept_s: u64) -> Result<u6
     for (folder, figures, oldest) in
         [(CALLS, Figures::Calls, oldest_calls), (TOTALS, Figures::DailyTotals, oldest_totals)]
     {
-        for object in mirror.list(folder, "").await? {
+        for object in archive.list(folder, "").await? {
             let Some(day) = Day::parse(&object.partition) else { continue };
             if day < oldest {
-                mirror.delete(&[object]).await?;
+                archive.delete(&[object]).await?;
             } else if figures == Figures::Calls || swept_s < settled_s {
                 let context = Context { wall_us: passed_s * 1_000_000, ..log.context() };
                 let filter = Filter {
-                    disks: Arc::clone(&mirror.disks),
+                    disks: Arc::clone(&archive.disks),
                     context,
                     region: region.clone(),
                     figures,
                     day,
                 };
-                let retaining = mirror.retain(folder, &object, move |tenant, _, file| {
+                let retaining = archive.retain(folder, &object, move |tenant, _, file| {
                     tenant.is_none_or(|tenant| filter.keeps(tenant, file))
                 });
                 match retaining.await {
@@ -85,8 +85,8 @@ async fn sweep_if_due(log: &CallLog, mirror: &Mirror, swept_s: u64) -> Result<u6
             }
         }
     }
-    mirror.expire_checkpoints(passed_s).await?;
-    mirror.archive().put(LAST_SWEEP, now_s.to_string().into_bytes()).await?;
+    archive.expire_checkpoints(passed_s).await?;
+    archive.inner().put(LAST_SWEEP, now_s.to_string().into_bytes()).await?;
     result.map(|()| now_s)
 }
 

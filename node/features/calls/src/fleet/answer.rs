@@ -8,7 +8,7 @@ use graticule_gossip_core::RegionName;
 use graticule_node_api::Problem;
 use graticule_node_archive::ArchiveError;
 use graticule_node_calls_core::{Found, Owner, Report, Search, UsageQuery};
-use graticule_node_control::disks::{Figures, Mirror, Part, Span};
+use graticule_node_control::disks::{DiskArchive, Figures, Part, Span};
 use graticule_node_control::peer_calls::{Access, CallRefusal, CallRouter, LargeJson, PeerCall};
 use graticule_node_control::problems::{bad_query, panicked, problem};
 use graticule_node_control::regional::is_permitted;
@@ -192,7 +192,7 @@ impl<Q: Question> Inquiry<Q> {
             return Ok(disks.own_part(answer).await);
         };
         let departed =
-            Mirror::of(disks).and_then(|mirror| Departed::new(mirror, disk, &owner, &log.context()));
+            DiskArchive::of(disks).and_then(|archive| Departed::new(archive, disk, &owner, &log.context()));
         let departed = departed.ok_or_else(|| unavailable("it has no archive for this tenant"))?;
         let checkpoint = departed.checkpoint().await.map_err(|error| failed(error.detail()))?;
         let answer = self.question.put_to_archive(&departed).await.map_err(|error| failed(error.detail()))?;

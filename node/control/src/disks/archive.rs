@@ -16,7 +16,7 @@ use super::{DiskList, Disks, Rows, Span, Table};
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Mirror {
+pub struct DiskArchive {
     pub disks: Arc<Disks>,
     archive: Archive,
 }
@@ -56,7 +56,7 @@ pub struct Checkpoint {
     pub sequence: u64,
 }
 
-impl Mirror {
+impl DiskArchive {
     /// How often a node without news writes a checkpoint, which limits the gap after a crash.
     pub const IDLE_INTERVAL_S: u64 = 600;
 
@@ -65,7 +65,7 @@ impl Mirror {
         Some(Self { archive: disks.peers.shared.archive()?.clone(), disks: Arc::clone(disks) })
     }
 
-    pub fn archive(&self) -> &Archive {
+    pub fn inner(&self) -> &Archive {
         &self.archive
     }
 
