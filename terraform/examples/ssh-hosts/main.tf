@@ -22,6 +22,13 @@ locals {
   admin_tokens  = concat([local.rollout_token], var.admin_tokens)
 }
 
+module "archives" {
+  source = "../../modules/archives"
+
+  archives = var.archives
+  regions  = keys(local.regions)
+}
+
 module "config" {
   source   = "../../modules/node-config"
   for_each = local.hosts
@@ -40,6 +47,7 @@ module "config" {
   acme               = var.acme
   tcp_ports          = var.tcp_ports
   dns                = var.name_servers == null ? null : local.node_dns[each.key]
+  archive            = lookup(module.archives.settings, each.value.region, null)
   admin_tokens       = local.admin_tokens
   metrics_listen     = var.metrics_listen
   access_log         = var.access_log
@@ -72,6 +80,7 @@ module "sample_config" {
   acme           = var.acme
   tcp_ports      = var.tcp_ports
   dns            = var.name_servers == null ? null : { public = ["127.0.0.1"], listen = ["127.0.0.1"] }
+  archive        = try(values(module.archives.settings)[0], null)
   admin_tokens   = local.admin_tokens
   metrics_listen = var.metrics_listen
   access_log     = var.access_log
@@ -88,8 +97,8 @@ module "rollout" {
   fleet_settings        = var.fleet_settings
   dns                   = local.zone
   signing               = { key_file = local.signing.key_file, root_keys = local.root_keys }
-  files                 = var.files
-  file_regions          = var.file_regions
+  files                 = merge(var.files, module.archives.files)
+  file_regions          = merge(var.file_regions, module.archives.file_regions)
   admin_token_file      = var.admin_token_file
   ssh_keys              = var.ssh_keys
   ssh_arguments         = var.ssh_arguments

@@ -306,3 +306,13 @@ variable "unreachable_nodes" {
   type        = set(string)
   default     = null
 }
+
+variable "archives" {
+  description = <<-TEXT
+    The archive of each region, with the keys of [archive] in node.toml. `secret_file`, `credentials_file` and `ca_file` are
+    paths on this machine, and go only to that region.
+  TEXT
+  type        = any
+  default     = {}
+  nullable    = false
+}

@@ -32,14 +32,14 @@ resource "aws_eip_association" "node" {
 
 resource "aws_instance" "node" {
   #checkov:skip=CKV_AWS_126:Nodes export their own metrics.
-  #checkov:skip=CKV2_AWS_41:Nodes call no AWS API, so they get credentials only on request.
+  #checkov:skip=CKV2_AWS_41:Without an archive, nodes call no AWS API, so they get credentials only on request.
   for_each = var.nodes
 
   region               = var.location
   ami                  = data.aws_ami.debian.id
   instance_type        = var.size
   ebs_optimized        = true
-  iam_instance_profile = var.instance_profile
+  iam_instance_profile = var.archive == null ? var.instance_profile : aws_iam_instance_profile.node[0].name
   user_data            = each.value.cloud_init
   tags                 = merge(var.tags, { Name = "${var.name}-${each.value.number}" })
 

@@ -38,3 +38,8 @@ output "network" {
     route_table_id         = one(aws_vpc.this[*].main_route_table_id)
   }
 }
+
+output "archive" {
+  description = "The name and ARN of the archive's bucket and the name of the machines' role, or null."
+  value       = one([for bucket in aws_s3_bucket.archive : { bucket = bucket.bucket, arn = bucket.arn, role = aws_iam_role.node[0].name }])
+}

@@ -204,3 +204,19 @@ variable "metrics" {
     error_message = "Name IPv4 networks, such as 192.0.2.7/32, and not the whole internet: metrics need no token, and name tenants."
   }
 }
+
+variable "archive" {
+  description = "The name of a bucket to create for the region's archive. The machines get a role that may use only this bucket."
+  type        = object({ bucket = string })
+  default     = null
+
+  validation {
+    condition     = alltrue([for archive in var.archive[*] : can(regex("^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$", archive.bucket))])
+    error_message = "The name of the bucket has 3 to 63 of a-z, 0-9 and -, and begins and ends with a letter or digit."
+  }
+
+  validation {
+    condition     = var.archive == null || var.instance_profile == null
+    error_message = "A machine has one role, and each new bucket comes with its own. Remove instance_profile and attach its policies to that role, or create the bucket yourself."
+  }
+}

@@ -30,6 +30,7 @@ module "aws" {
   ssh_networks  = var.ssh_networks
 
   vpc                 = each.value.vpc
+  archive             = lookup(module.archives.buckets, each.key, null)
   instance_profile    = var.instance_profile
   https_health_checks = var.https_health_checks
   metrics             = local.metrics

@@ -37,6 +37,14 @@ locals {
   }
 }
 
+module "archives" {
+  source = "../archives"
+
+  archives      = var.archives
+  regions       = keys(local.regions)
+  aws_locations = { for name, region in local.regions : name => region.location if region.cloud == "aws" }
+}
+
 # Apart from `config`, which needs addresses from the regions that need this user data.
 module "user_data" {
   source   = "../node-config"
@@ -70,6 +78,7 @@ module "config" {
   acme         = var.acme
   tcp_ports    = var.tcp_ports
   dns          = var.name_servers == null ? null : local.node_dns[each.key]
+  archive      = lookup(module.archives.settings, each.value.region, null)
 
   access_log     = var.access_log
   waf            = var.waf
@@ -99,6 +108,7 @@ module "sample_config" {
   acme           = var.acme
   tcp_ports      = var.tcp_ports
   dns            = var.name_servers == null ? null : { public = ["127.0.0.1"], listen = ["127.0.0.1"] }
+  archive        = try(values(module.archives.settings)[0], null)
   access_log     = var.access_log
   waf            = var.waf
   admin_tokens   = var.admin_tokens
@@ -131,8 +141,8 @@ module "rollout" {
   ssh_arguments         = var.ssh_arguments
   ssh_keys              = var.ssh_keys
   admin_token_file      = var.admin_token_file
-  files                 = var.files
-  file_regions          = var.file_regions
+  files                 = merge(var.files, module.archives.files)
+  file_regions          = merge(var.file_regions, module.archives.file_regions)
   allow_empty_documents = var.allow_empty_documents
   usage                 = var.usage
   drained_regions       = var.drained_regions

@@ -60,3 +60,8 @@ output "fleet_document" {
   description = "The text of fleet.toml."
   value       = module.rollout.fleet_document
 }
+
+output "archives" {
+  description = "For each region whose bucket Terraform has created: the `bucket`, its `arn`, and the name of the nodes' `role`."
+  value       = { for name in keys(module.archives.buckets) : name => local.infrastructure[name].archive }
+}

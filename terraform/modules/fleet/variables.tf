@@ -366,3 +366,13 @@ variable "unreachable_nodes" {
   default     = []
   nullable    = false
 }
+
+variable "archives" {
+  description = <<-TEXT
+    The archive of each region, with the keys of [archive] in node.toml. `secret_file`, `credentials_file` and `ca_file` are
+    paths on this machine, and go only to that region. On AWS, `create = true` creates the bucket and a role for the nodes.
+  TEXT
+  type        = any
+  default     = {}
+  nullable    = false
+}

@@ -1,10 +1,17 @@
 # The files of one node, and the user data of its machine. The module creates no resources.
 
 locals {
-  # The unit of the package, with enough time for this node's drain.
+  # After its drain, a node saves to the archive for up to 10 s.
+  has_archive  = var.archive != null || can(local.settings_object.archive) || can(regex("(?m)^[ \\t]*\\[[ \\t]*archive[ \\t]*\\]", local.settings_text))
+  stop_seconds = local.deadline_seconds + (local.has_archive ? 25 : 10)
+
+  # With the dash, the node also starts while the directory is missing.
+  writable_paths = try("ReadWritePaths=-${regex("^/.*", try(var.archive.url, local.settings_object.archive.url))}\n", "")
+
+  # The unit of the package, adapted to this node's drain and archive.
   unit = replace(
-    file("${path.module}/../../../node/packaging/systemd/graticule.service"),
-    "/TimeoutStopSec=.*/", "TimeoutStopSec=${local.deadline_seconds + 10}s",
+    replace(file("${path.module}/../../../node/packaging/systemd/graticule.service"), "[Service]\n", "[Service]\n${local.writable_paths}"),
+    "/TimeoutStopSec=.*/", "TimeoutStopSec=${local.stop_seconds}s",
   )
 
   # An empty file disables renewal.

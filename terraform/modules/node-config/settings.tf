@@ -66,6 +66,7 @@ locals {
     metrics    = var.metrics_listen == null || local.text_has_metrics ? null : { listen = var.metrics_listen }
     access_log = var.access_log ? { path = "/var/log/graticule/access.log" } : null
     waf        = var.waf ? { engines = ["127.0.0.1:8480"] } : null
+    archive    = var.archive
     acme = var.acme == null ? null : {
       email       = var.acme.email
       authorities = length(local.acme_authorities) == 0 ? null : local.acme_authorities

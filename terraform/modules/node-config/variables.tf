@@ -391,3 +391,19 @@ variable "cloud_init" {
   default     = {}
   nullable    = false
 }
+
+variable "archive" {
+  description = "The keys of [archive], from the module archives. Files are paths on the node, such as \"files/NAME\"."
+  type        = map(string)
+  default     = null
+
+  validation {
+    condition     = var.archive == null || can(regex("^(s3://[^/\\s]\\S*|(/[\\w.@+-]+)+/?)$", var.archive.url))
+    error_message = "The url of an archive is s3://BUCKET, s3://BUCKET/PREFIX or the absolute path of a directory, without spaces."
+  }
+
+  validation {
+    condition     = var.archive == null || (try(var.settings.archive, null) == null && !can(regex("(?m)^[ \\t]*\\[[ \\t]*archive[ \\t]*\\]", var.settings)))
+    error_message = "Each region has its own archive. Move the keys of [archive] from the settings to archives."
+  }
+}

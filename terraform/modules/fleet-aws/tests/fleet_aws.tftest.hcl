@@ -119,3 +119,24 @@ run "name_servers_behind_nat" {
 
   expect_failures = [check.authority_key_in_state]
 }
+
+run "each_region_has_its_archive" {
+  variables {
+    archives = {
+      eu = { url = "s3://example-eu", secret_file = "eu.secret", create = true }
+      us = { url = "s3://example-us", secret_file = "us.secret", credentials_file = "us.credentials" }
+    }
+  }
+
+  assert {
+    condition     = keys(output.archives) == ["eu"] && output.archives.eu.bucket == "example-eu"
+    error_message = "Only the requested bucket may be created."
+  }
+
+  assert {
+    condition     = strcontains(module.config["us-2"].files["/etc/graticule/node.toml"], "region = \"us-east-2\"\nsecret_file = \"files/archives/us/secret\"\nurl = \"s3://example-us\"")
+    error_message = "A node must use the archive of its own region."
+  }
+
+  expect_failures = [check.authority_key_in_state]
+}
