@@ -21,11 +21,15 @@ locals {
   ])
   settings = { for name, node in var.nodes : name => lookup(node.files, "/etc/graticule/node.toml", "") }
 
-  # A node reads its signing key only at its start. With the digest among its files, another key restarts it.
+  # A node reads its signing key, and the secret and CA of its archive, only at its start. With their digests among its
+  # files, a change restarts it.
   node_files = {
     for name, node in var.nodes : name => merge(node.files, {
       for found in regexall("(?m)^signing_key = \"(?:/etc/graticule/)?files/(.*)\"", local.settings[name]) :
       "/etc/graticule/signing-key.sha256" => try(coalesce(local.shipped[found[0]].sha256), "")
+      }, {
+      for found in regexall("(?m)^(secret|ca)_file = \"files/(archives/.*)\"", local.settings[name]) :
+      "/etc/graticule/archive-${found[0]}.sha256" => try(coalesce(local.shipped[found[1]].sha256), "")
     })
   }
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
+import archive
 import arrival
 import health
 import history
@@ -35,6 +38,7 @@ class Fleet:
         self.shipment = shipment.Shipment(inventory)
         self.package = read_planned(inventory["package"], inventory["package_sha256"])
         self.desired = {node: Revision(inventory["package_sha256"], inventory["files"][node.name]) for node in nodes}
+        self.archived = {node.region for node in nodes if archive.location(self.desired[node].node_toml())}
         # Nodes that the inputs take out of the rollout, and out of service.
         self.left_out = [node for node in nodes if node.name in inventory["unreachable_nodes"]]
         self.parked = [node for node in nodes if node.region in inventory["drained_regions"] and node not in self.left_out]
@@ -85,18 +89,22 @@ class Fleet:
                 with self.postponing_errors():
                     ssh_keys.update(node, self.inventory["ssh_keys"])
         if members:
+            if os.environ.get(history.RESTORE):
+                print(f"warning: {history.RESTORE} has no effect, because {members[0].name} still belongs to the fleet")
             self.update_members(members)
             joining = newcomers
         else:
-            founder = self.select_founder(newcomers)
-            self.found(founder)
-            joining = [node for node in newcomers if node is not founder]
+            founders = self.select_founders(newcomers)
+            self.found(founders)
+            joining = [node for node in newcomers if node not in founders]
         serving = self.in_service(members) + newcomers
         # Peers refuse a node until its region is in the fleet document.
         self.publish(next(node for node in serving if node not in joining), members + newcomers)
         self.join(joining, serving)
         history.update_voters(serving, absent=self.unreachable + self.drained)
         self.verify(serving)
+        if self.archived:
+            retry(partial(archive.check_working, serving[0]), self.health["timeout_seconds"])
 
     def find_drained(self, members: list[Node], reachable: list[Node]) -> None:
         """Finds the nodes that an operator has drained. New nodes of a region that is drained wait with it."""
@@ -126,6 +134,8 @@ class Fleet:
             time.sleep(RELOAD_SECONDS)
         if [node for node in members if self.certificates.update(node, may_rotate)]:
             time.sleep(RELOAD_SECONDS)
+        for node in members:
+            archive.check_secret(node, self.desired[node].node_toml(), self.shipment.files_for(node))
         # `graticule` on this machine has checked the documents, but the package can be of another release.
         unchecked = self.documents.files
         for node in members + newcomers:
@@ -252,17 +262,30 @@ class Fleet:
         # An interrupted rollout may have founded the history on a node that is no longer the first.
         return next((node for node in nodes if node.is_unconfirmed()), nodes[0])
 
-    def found(self, node: Node) -> None:
-        history.bootstrap(node, self.documents)
-        self.provision(node)
-        try:
-            index = retry(lambda: node.get("/v1/history"), self.health["timeout_seconds"])["index"]
-        except RolloutError as error:
-            raise RolloutError(f"{error}\nlog of {node.name}:\n{node.host.log()}") from error
-        if index == 0:
-            history.found(node, self.documents, self.inventory["signing_key"])
-        node.host.remove(history.BOOTSTRAP)
-        node.confirm(self.desired[node])
+    def select_founders(self, nodes: list[Node]) -> list[Node]:
+        """Returns the nodes that start without a history. Any archive may have the newest one, and only its region reads it."""
+        first = self.select_founder(nodes)
+        if (unread := self.archived - {node.region for node in nodes}) and not os.environ.get(history.RESTORE):
+            raise RolloutError(f"nobody reads the archive of {', '.join(sorted(unread))} while it is drained. {history.RESTORE_ADVICE}")
+        readers = [self.select_founder([node for node in nodes if node.region == region]) for region in sorted(self.archived - unread)]
+        return readers if first in readers else [*readers, first]
+
+    def found(self, nodes: list[Node]) -> None:
+        for node in nodes:
+            history.bootstrap(node, self.documents)
+            self.provision(node)
+        self.wait_for_regions(nodes)
+        if not any(node.get("/v1/history")["index"] for node in nodes):
+            if regions := self.archived & {node.region for node in nodes}:
+                retry(partial(archive.check_readable, nodes[0], regions), self.health["timeout_seconds"])
+            history.begin(nodes, self.documents, self.inventory["signing_key"])
+        for node in nodes:
+            retry(partial(history.check_copied, node), self.health["timeout_seconds"])
+            node.host.remove(history.BOOTSTRAP)
+        # After an interruption, the next rollout would take an unconfirmed voter for lost.
+        voters = history.voters(nodes[0])
+        for node in sorted(nodes, key=lambda founder: founder.name not in voters):
+            node.confirm(self.desired[node])
 
     def publish(self, contact: Node, machines: list[Node]) -> None:
         absent = {node.name for node in self.unreachable + self.left_out + self.drained + self.parked}
@@ -284,10 +307,13 @@ class Fleet:
     def join(self, nodes: list[Node], serving: list[Node]) -> None:
         for node in nodes:
             self.provision(node)
-        for node in serving:
-            Health(node, self.health, {f"region {peer.region}" for peer in serving if peer.region != node.region}).wait()
+        self.wait_for_regions(serving)
         for node in nodes:
             node.confirm(self.desired[node])
+
+    def wait_for_regions(self, nodes: list[Node]) -> None:
+        for node in nodes:
+            Health(node, self.health, {f"region {peer.region}" for peer in nodes if peer.region != node.region}).wait()
 
     def provision(self, node: Node) -> None:
         print(f"{node.name}: installing")

@@ -1,11 +1,12 @@
-"""Founds the document history, and maintains the voters."""
+"""Founds or restores the document history, and maintains the voters."""
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from collections.abc import Collection
 
-from commands import RolloutError, retry
+from commands import RolloutError, retry, run
 from documents import FLEET, Documents
 from node import Node
 
@@ -16,8 +17,24 @@ def bootstrap(node: Node, documents: Documents) -> None:
     node.host.write(f"{BOOTSTRAP}/tenants/.keep", b"")
 
 
-def found(node: Node, documents: Documents, key_file: str) -> None:
-    print(f"{node.name}: {node.command('history', 'found', documents.directory, '--key', key_file).strip()}")
+def begin(nodes: list[Node], documents: Documents, key_file: str) -> None:
+    """Gives a history to nodes that have none. `history found` refuses if the archive of one has snapshots."""
+    source = os.environ.get(RESTORE)
+    if source and source != "none":
+        file = [] if source == "archive" else [os.path.abspath(source)]
+        addresses = ",".join(node.host.admin_address() for node in nodes)
+        print(run("graticule", "snapshot", "restore", *file, "--key", key_file, "--admin", addresses).strip())
+        return
+    options = ["--ignore-snapshots"] if source else []
+    try:
+        print(f"{nodes[0].name}: {nodes[0].command('history', 'found', documents.directory, '--key', key_file, *options).strip()}")
+    except RolloutError as error:
+        raise RolloutError(f"{error}\n{RESTORE_ADVICE}") from error
+
+
+def check_copied(node: Node) -> None:
+    if not node.get("/v1/history")["leader"]:
+        raise RolloutError(f"{node.name} does not follow the history yet; see graticule status")
 
 
 def wait_until_idle(node: Node) -> None:
@@ -42,17 +59,27 @@ def select_voters(regions: dict[str, str], current: Collection[str]) -> set[str]
 
 def update_voters(nodes: list[Node], absent: Collection[Node] = ()) -> None:
     """Selects the voters among `nodes`. Those that are `absent` for a while can keep a vote, but get none."""
-    contact = nodes[0]
-    current = voters(contact)
+    # The leader replaces voters too, so each step starts from those that there are now.
+    for _ in range(VOTER_STEPS_MAX):
+        step = next_voter_step(voters(nodes[0]), nodes, absent)
+        if step is None:
+            return
+        set_voter(nodes[0], *step)
+    raise RolloutError("the voters keep changing; look for failing nodes with graticule status, and apply again")
+
+
+def next_voter_step(current: set[str], nodes: list[Node], absent: Collection[Node]) -> tuple[str, str] | None:
+    """Returns "add" or "remove" with the name of a node, or None if the `current` voters are as good as any."""
     present = {node.name: node.region for node in nodes}
     selected = select_voters({**present, **{node.name: node.region for node in absent if node.name in current}}, current)
     if 2 * len(selected & present.keys()) <= len(selected):
         selected = select_voters(present, current)
-    for name in sorted(selected - current):
-        set_voter(contact, "add", name)
-    # The voters that remain after each step must have a majority that responds.
-    for name in sorted(current - selected, key=lambda voter: (voter in present, voter)):
-        set_voter(contact, "remove", name)
+    if selected - current:
+        return "add", min(selected - current)
+    if current - selected:
+        # The voters that remain must have a majority that responds.
+        return "remove", min(current - selected, key=lambda voter: (voter in present, voter))
+    return None
 
 
 def remove_lost_voters(contact: Node, nodes: list[Node]) -> None:
@@ -90,4 +117,7 @@ def set_voter(contact: Node, action: str, name: str) -> None:
 
 BOOTSTRAP = "/etc/graticule/documents"
 CHANGE_SECONDS_MAX = 120
+RESTORE = "GRATICULE_RESTORE"
+RESTORE_ADVICE = f"If an archive has an earlier fleet, apply with {RESTORE}=archive to restore it, or with {RESTORE}=none to give it up."
 VOTER_SECONDS_MAX = 30
+VOTER_STEPS_MAX = 32

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 
+import archive
 import certificates
 import history
 import tokens
@@ -47,7 +48,7 @@ class Usage:
                 "Correct this and try again. To give the records up, set usage.accept_loss = true, or run Terraform with "
                 f"{ACCEPT_LOSS}={node.name}, which also works for terraform destroy."
             ) from error
-        print(f"warning: the usage records of {node.name} that were not exported are lost: {error}")
+        print(f"warning: the usage records of {node.name} that were not exported are lost, unless an archive has them: {error}")
 
 
 def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> None:
@@ -79,6 +80,7 @@ def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> N
         node.stop()
     else:
         node.host.stop()
+    require_archived(node, usage, was_serving)
     try:
         for store in stores:
             export(node, store, usage.file, scratch)
@@ -93,7 +95,8 @@ def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> N
             print(f"{node.name}: there are no usage records in {data}")
         # A later node on this machine would offer the records again.
         node.host.shell("xargs -0 rm -f --", "\0".join(stores).encode())
-    state = " ".join(f"{quote(data)}/{name}" for name in ("history.redb*", "buckets", "cordons", "dials", "members", "owner"))
+    # With `disk`, a later node would overwrite what this one has archived.
+    state = " ".join(f"{quote(data)}/{name}" for name in ("history.redb*", "buckets", "cordons", "dials", "disk", "members", "owner"))
     # No erasure of a tenant reaches this machine any more, and a later node cannot continue this one's evidence.
     aside = "*.damaged", "damaged-*", "other-node-*/calls", f"other-node-*/{EVIDENCE}"
     directories = " ".join(f"{quote(data)}/{name}" for name in ("acme", "calls", "portal-names", EVIDENCE, *aside))
@@ -102,6 +105,20 @@ def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> N
     # An interrupted write can have left a copy of the key.
     node.host.shell(f"rm -f {node.host.path(certificates.DIRECTORY)}/node.*")
     node.host.erase([*shipped, STATE])
+
+
+def require_archived(node: Node, usage: Usage, was_serving: bool) -> None:
+    """Returns a stopped node to service and fails if its archive lacks something, unless that loss is accepted."""
+    try:
+        archive.check_complete(node.host)
+    except RolloutError as error:
+        message = f"the archive lacks records of {node.name}: {error}"
+        if not usage.accept_loss:
+            if was_serving:
+                with suppress(RolloutError):
+                    node.start()
+            raise RolloutError(f"{message}\nTo remove it anyway, run Terraform with {ACCEPT_LOSS}={node.name}.") from error
+        print(f"warning: {message}")
 
 
 def select_token(node: Node, files: list[str]) -> None:
@@ -128,19 +145,19 @@ def export(node: Node, store: str, file: Path, scratch: Path) -> None:
         print(f"{node.name}: usage {run('graticule', 'usage', 'export', file, '--data', copy).strip()}")
 
 
-def save_evidence(host: Host, data: str, archive: Path) -> None:
+def save_evidence(host: Host, data: str, target: Path) -> None:
     """Copies the evidence of a stopped node, without which every month that it has run in is incomplete."""
     if not host.test(f"ls -d {quote(data)}/{EVIDENCE} {quote(data)}/*-*/{EVIDENCE} 2>/dev/null | grep -q ."):
         return
     # The node may have put earlier chains aside.
     chains = f"$(ls -d {EVIDENCE} damaged-*/{EVIDENCE} other-node-*/{EVIDENCE} 2>/dev/null)"
     contents = host.shell_binary(f"cd {quote(data)} && tar -cf - {chains}")
-    archive.parent.mkdir(parents=True, exist_ok=True)
-    with os.fdopen(os.open(archive, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with os.fdopen(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         file.write(contents)
         file.flush()
         os.fsync(file.fileno())
-    print(f"evidence saved to {archive}")
+    print(f"evidence saved to {target}")
 
 
 ACCEPT_LOSS = "GRATICULE_ACCEPT_USAGE_LOSS"

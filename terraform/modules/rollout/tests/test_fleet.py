@@ -28,6 +28,15 @@ class Recovery(unittest.TestCase):
         with self.assertRaisesRegex(RolloutError, "conflict with that of us-1"):
             Fleet.select_founder(mock_fleet(unreachable=[node(region="us")]), [node()])
 
+    @patch.dict("os.environ", GRATICULE_RESTORE="")
+    def test_every_archive_is_read_before_a_history_is_founded(self):
+        nodes = [node(), node(), node(region="ap"), node(region="us"), node(region="us", is_unconfirmed=True)]
+        fleet = mock_fleet(archived={"eu", "us"})
+        fleet.select_founder = lambda candidates: Fleet.select_founder(fleet, candidates)
+        self.assertEqual(Fleet.select_founders(fleet, nodes), [nodes[0], nodes[4]])
+        with self.assertRaisesRegex(RolloutError, "nobody reads the archive of us"):
+            Fleet.select_founders(fleet, nodes[:3])
+
     @patch("fleet.history")
     def test_stopped_node_starts_before_an_unconfirmed_one_restarts(self, _history):
         unconfirmed = node(is_unconfirmed=True)

@@ -24,11 +24,17 @@ class VoterSelection(unittest.TestCase):
         self.assertEqual(select("a1 a2 b1 c1", current="a1 a2 b1"), "a1 b1 c1")
 
 
-def changes(current, present, absent=""):
+def changes(current, present, absent="", swapped=""):
+    """The leader moves a vote between the `swapped` nodes during the first change."""
+
     def nodes(names):
         return [SimpleNamespace(name=name, region=name[0]) for name in names.split()]
 
-    with patch("history.voters", return_value=set(current.split())), patch("history.set_voter") as set_voter:
+    def change(_contact, _action, name):
+        voters.symmetric_difference_update([name, *(swapped.split() if set_voter.call_count == 1 else [])])
+
+    voters = set(current.split())
+    with patch("history.voters", return_value=voters), patch("history.set_voter", side_effect=change) as set_voter:
         update_voters(nodes(present), nodes(absent))
     return ", ".join(" ".join(call.args[1:]) for call in set_voter.call_args_list)
 
@@ -45,3 +51,14 @@ class AbsentVoters(unittest.TestCase):
 
     def test_voters_that_may_not_respond_are_removed_first(self):
         self.assertEqual(changes("a1 b1 c1", present="a1 b1"), "remove c1, remove b1")
+
+
+class AutomaticReplacement(unittest.TestCase):
+    def test_choice_of_the_leader_stays(self):
+        self.assertEqual(changes("a2 b1 c1", present="a1 a2 b1 c1"), "")
+
+    def test_voter_that_the_leader_adds_meanwhile_counts(self):
+        self.assertEqual(changes("a1", present="a1 b1 c1 c2", swapped="c2"), "add b1")
+
+    def test_vote_that_moves_meanwhile_leaves_no_even_number(self):
+        self.assertEqual(changes("a1 a2 b1", present="a1 a2 a3 b1 c1", swapped="a2 a3"), "add c1, remove a3")

@@ -50,6 +50,7 @@ class Scenario(unittest.TestCase):
         self.ports = {name: first + 10 * index for index, name in enumerate(names)}
         self.nodes: dict[str, dict[str, Any]] = {name: {} for name in names}
         self.has_https = https
+        self.archives: dict[str, dict[str, Any]] = {}
         self.command("graticule", "ca", "init", "authority", "--mesh", "example")
         keys = [self.command("graticule", "signer", "new", "root.key").strip()]
         self.config: dict[str, Any] = {"root_keys": keys, "seeds": [f"127.0.0.1:{port + 2}" for port in self.ports.values()]}
@@ -143,6 +144,11 @@ class Scenario(unittest.TestCase):
             outputs = {output: f"${{module.{name}.{output}}}" for output in ("admin", "files")}
             nodes[name] = {"region": name[:2], "machine": name, "root": str(self.file(name)), **outputs, **overrides}
         modules["rollout"] = {"source": self.source("rollout"), "nodes": nodes, **self.rollout}
+        if self.archives:
+            modules["archives"] = {"source": self.source("archives"), "archives": self.archives, "regions": list(self.rollout["regions"])}
+            modules["rollout"].update(files="${module.archives.files}", file_regions="${module.archives.file_regions}")
+            for name in self.nodes:
+                modules[name]["archive"] = f"${{module.archives.settings.{name[:2]}}}"
         (self.work / "main.tf.json").write_text(json.dumps({"module": modules}))
 
     def source(self, module: str) -> str:

@@ -1,0 +1,62 @@
+"""Checks that nodes can read the archives of their regions, and have saved everything there."""
+
+from __future__ import annotations
+
+import re
+
+import settings
+from commands import RolloutError
+from hosts import Host, Service
+from node import Node
+
+
+def location(node_toml: str) -> tuple[str, str | None] | None:
+    """Returns the URL and the endpoint of the archive, if there is one."""
+    url = settings.value(node_toml, "archive", "url")
+    return (url, settings.value(node_toml, "archive", "endpoint")) if url else None
+
+
+def check_readable(contact: Node, regions: set[str]) -> None:
+    """Fails unless a node of each region can list its archive. `contact` must have an archive itself."""
+    errors = {archive["region"]: archive["error"] for archive in contact.get("/v1/history/snapshots") if archive["node"]}
+    for region in sorted(regions):
+        if error := errors.get(region, "no node of that region responds"):
+            raise RolloutError(f"cannot read the archive of {region}: {error}")
+
+
+def check_working(contact: Node) -> None:
+    for problem in contact.get("/v1/problems"):
+        if problem["kind"] == "archive-failing":
+            raise RolloutError(f"{problem['summary']}: {problem['cause']}")
+
+
+def check_complete(host: Host) -> None:
+    """Fails if a stopped node has an archive, and has not saved everything there."""
+    if not location(host.read(settings.NODE_TOML)):
+        return
+    if host.service() is not Service.STOPPED:
+        raise RolloutError("it has not stopped in order; start it once")
+    # The exit status cannot tell, because systemd would restart a drained node that fails.
+    if re.findall(rf"(?m){INCOMPLETE}|{COMPLETE}|^Started ", host.log())[-1:] == [INCOMPLETE]:
+        raise RolloutError("its last save has failed; repair the archive, and let the node run")
+
+
+def check_secret(node: Node, node_toml: str, files: dict[str, bytes]) -> None:
+    """Fails if `files` would overwrite the secret of the archive. The machines may have its last copies."""
+    new = files.get(settings.value(node_toml, "archive", "secret_file"))
+    if new is None:
+        return
+    installed = node.host.read(settings.NODE_TOML)
+    if location(installed) != location(node_toml):
+        return
+    path = f"{settings.CONFIGURATION}/{settings.value(installed, 'archive', 'secret_file')}"
+    if node.host.read(path).strip() not in ("", new.decode(errors="replace").strip()):
+        raise RolloutError(
+            f"the archive of {node.region} cannot be read with another secret; copy {path} from {node.name} to its secret_file, "
+            "or give the archive a new url. If the machines have the wrong secret, delete that file on each."
+        )
+
+
+# What a node logs last. The scenario test_archive.py fails if these change.
+COMPLETE = "everything is archived"
+INCOMPLETE = "stopping before everything is archived"
