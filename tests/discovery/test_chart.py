@@ -149,6 +149,7 @@ class Chart(Guided):
             {"hostNetwork": True, "discovery": {"allNamespaces": True}, "settings": settings, "nodeSelector": {"edge": "true"}},
             {"ipv6": True, "discovery": {"namespaces": ["shop", "default"]}, "settings": {"acme": {"email": "a@shop.example"}}},
             {"documents": {"configMap": ""}, "discovery": {"kubernetes": False}, "settings": {"history": {"root": [root]}}},
+            {"archive": {"url": "s3://example/b", "region": "eu", "endpoint": "https://s3.example", "credentials": True}, "settings": {}},
             {"service": {"type": "ClusterIP"}, "workers": 64, "podLabels": {"team": "edge"}, "settings": {}},
         ):
             with self.subTest(values):
@@ -177,6 +178,10 @@ class Chart(Guided):
             ({"settings": {"ingress": {"tcp": ["0.0.0.0:80"]}}}, "would share the port"),
             ({"extraEnv": [{"name": "GRATICULE_INGRESS__HTTP", "value": "0.0.0.0:81"}]}, "below `settings`"),
             ({"podLabels": {"app.kubernetes.io/name": "a"}}, "selects the pods"),
+            ({"archive": {"url": "example"}}, "/archive/url"),
+            ({"archive": {"credentials": True}}, "needs archive.url"),
+            ({"archive": {"url": "s3://example"}, "settings": {"archive": {"url": "/mnt"}}}, "exclude each other"),
+            ({"controller": {"awaitRestore": True}}, "only the first cluster"),
             ({"http3": {"enabled": True}}, "needs HTTPS"),
             ({"http3": {"separateService": True}}, "needs http3.enabled"),
             ({"http3": {"serviceAnnotations": {"a": "b"}}}, "need http3.separateService"),
@@ -219,6 +224,16 @@ class Chart(Guided):
         self.assertEqual(pod["terminationGracePeriodSeconds"], 125)
         self.assertEqual(container["resources"]["requests"]["memory"], f"{256 + 128}Mi")
         self.assertTrue(created["Service", "other-eu-west-admin"]["publishNotReadyAddresses"])
+
+    def test_pod_gets_the_secret_of_the_archive_and_time_to_save(self) -> None:
+        values = {"archive": {"url": "s3://example", "secret": "own"}, "serviceAccount": {"annotations": {"a.example/role": "eu"}}}
+        pod = self.accepted(values)["StatefulSet", "other-eu-west"]["template"]["spec"]
+        (volume,) = [volume["name"] for volume in pod["volumes"] if volume.get("secret", {}).get("secretName") == "own"]
+        (path,) = [mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"] if mount["name"] == volume]
+        self.assertIn(f'archive = {{ "secret_file" = "{path}/secret", "url" = "s3://example" }}', render(values))
+        self.assertIn("a.example/role: eu", render(values))
+        self.assertEqual(pod["terminationGracePeriodSeconds"], 65)
+        self.assertNotRegex(render({"controller": {"enabled": True}}), "archive|awaitRestore", "release 0.4.0 rejects the keys")
 
     def test_http3_has_the_ports_of_https_in_one_service_or_its_own(self) -> None:
         def ports(values: dict[str, object], name: str) -> list[tuple[int, str, int | None]]:

@@ -55,6 +55,9 @@ async fn attempt(settings: &Settings, store: &Store) -> anyhow::Result<()> {
         invitation::accept(settings, store, secret).await?;
         keys::create_own(settings, store, &program).await?;
     } else {
+        if settings.await_restore {
+            keys::require_former(settings, store).await?;
+        }
         let mesh = documents::create_first(settings, store).await?;
         certificates::issue_own(settings, store, &program, &mesh).await?;
         keys::create_shared(settings, store, &program).await?;

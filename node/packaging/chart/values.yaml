@@ -59,6 +59,8 @@ controller:
   invite: {}
   # In another cluster: the Secret with its `invitation`. It also needs mesh.seeds.
   invitation: ""
+  # After the loss of all volumes: the Job begins no history, and waits for `graticule snapshot restore`.
+  awaitRestore: false
 
   # These apply to the Job too.
   resources:
@@ -198,6 +200,23 @@ persistence:
   size: 1Gi
   # By default, the cluster's default class.
   storageClass: ""
+
+# The region's archive in object storage; see docs/guides/archive.md. Its other keys go into settings.archive.
+archive:
+  # s3://BUCKET/PREFIX, or a directory of extraVolumeMounts that all pods share.
+  url: ""
+  # The bucket's region, and the URL of a service other than AWS.
+  region: ""
+  endpoint: ""
+  # The Secret whose key `secret` encrypts the archive. The chart never creates it, because you must keep a copy elsewhere.
+  secret: graticule-archive
+  # Whether that Secret also has the key `credentials`. Otherwise, nodes use the role of the pod or the machine.
+  credentials: false
+
+# The account of the nodes.
+serviceAccount:
+  # Such as eks.amazonaws.com/role-arn.
+  annotations: {}
 
 podDisruptionBudget:
   maxUnavailable: 1

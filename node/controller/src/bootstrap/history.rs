@@ -25,17 +25,24 @@ pub(super) async fn reconcile(settings: &Settings, store: &Store, program: &Prog
     program.write(ADMIN_CERTIFICATE, tls.required(ADMIN_CERTIFICATE)?)?;
     let tokens = store.secret(&settings.tokens_secret()).await?;
     let fleet = Fleet { settings, store, program, token: tokens.required(OPERATOR)?.trim() };
-    let (pod, voters) = if let Some(found) = fleet.find_history(&pods).await? {
+    let (pod, mut voters) = if let Some(found) = fleet.find_history(&pods).await? {
         found
+    } else if settings.await_restore {
+        bail!("waiting for `graticule snapshot restore`, as controller.awaitRestore says");
     } else {
+        // `history init` refuses while an archive has snapshots, so the Job then waits for a restore too.
         fleet.begin(first).await?;
         (first.as_str(), vec![first.clone()])
     };
     // Voters in other clusters are the operator's choice.
     if pods.len() >= VOTERS && voters.iter().all(|voter| pods.contains(voter)) {
-        for new in pods.iter().filter(|new| !voters.contains(new)).take(VOTERS.saturating_sub(voters.len())) {
-            fleet.call(pod, &["voter", "add", new]).await?;
-            tracing::info!(node = new, "added a voter");
+        for new in &pods {
+            if voters.len() < VOTERS && !voters.contains(new) {
+                fleet.call(pod, &["voter", "add", new]).await?;
+                tracing::info!(node = new, "added a voter");
+                // After a restore, the leader adds voters too.
+                voters = fleet.voters(pod).await?;
+            }
         }
     }
     fleet.update(pod).await
@@ -46,18 +53,18 @@ impl Fleet<'_> {
     async fn find_history<'p>(&self, pods: &'p [String]) -> anyhow::Result<Option<(&'p str, Vec<String>)>> {
         let mut without_history = Ok(None);
         for pod in pods {
-            match self.call(pod, &["voter", "list", "--json"]).await {
-                Ok(listed) => {
-                    let voters: Vec<String> =
-                        serde_json::from_str(&listed).context("unexpected list of voters")?;
-                    if !voters.is_empty() {
-                        return Ok(Some((pod, voters)));
-                    }
-                }
+            match self.voters(pod).await {
+                Ok(voters) if voters.is_empty() => {}
+                Ok(voters) => return Ok(Some((pod, voters))),
                 Err(error) => without_history = Err(error.context(format!("waiting for {pod}"))),
             }
         }
         without_history
+    }
+
+    async fn voters(&self, pod: &str) -> anyhow::Result<Vec<String>> {
+        let listed = self.call(pod, &["voter", "list", "--json"]).await?;
+        serde_json::from_str(&listed).context("unexpected list of voters")
     }
 
     /// Begins the history with the documents that the nodes use, which may be those of an installation without the

@@ -1,6 +1,6 @@
 //! Creates the keys that sign documents, the tokens of the admin API, and its certificate.
 
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::rand;
 use graticule_node_base::text::Hex;
@@ -8,6 +8,17 @@ use graticule_node_base::text::Hex;
 use super::program::Program;
 use super::settings::Settings;
 use super::store::{Store, files};
+
+/// Fails unless the keys of the lost fleet are back. With new ones, nodes would not trust the restored documents.
+pub(super) async fn require_former(settings: &Settings, store: &Store) -> anyhow::Result<()> {
+    let keys = store.secret(&settings.keys_secret()).await?;
+    ensure!(
+        keys.has(ROOT) && keys.has(SIGNING_KEY),
+        "controller.awaitRestore needs the former Secret {}; create it and the other Secrets from your backup",
+        keys.name()
+    );
+    Ok(())
+}
 
 /// Creates what all clusters of a fleet share: the root key and the operator's token.
 pub(super) async fn create_shared(

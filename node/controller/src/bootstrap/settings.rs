@@ -26,6 +26,9 @@ pub(super) struct Settings {
     /// The Secret with the invitation of this cluster, unless it is the first.
     pub(super) invitation: Option<String>,
     pub(super) invited: Vec<Cluster>,
+    /// Whether the operator is going to restore a snapshot, so that the Job must not begin a history.
+    #[serde(default)]
+    pub(super) await_restore: bool,
 }
 
 /// One release of the chart.

@@ -19,6 +19,7 @@
 {{- end -}}
 {{- range $pair, $hasBoth := dict
   "mesh.seeds and settings.mesh.seeds" (and .Values.mesh.seeds (hasKey ($own.mesh | default dict) "seeds"))
+  "archive.url and settings.archive.url" (and (.Values.archive).url ($own.archive).url)
   "admin.tokens and settings.admin.tokens" (and .Values.admin.tokens (hasKey ($own.admin | default dict) "tokens"))
   "tlsSecrets and settings.ingress.certificates" (and .Values.tlsSecrets (ne (toString $config.ingress.certificates) "/etc/graticule/tls"))
   "discovery.namespaces and a watch of all namespaces, which the controller needs," (and .Values.discovery.namespaces $hasController)
@@ -42,8 +43,14 @@
 {{- if and (.Values.http3).serviceAnnotations (not .Values.http3.separateService) -}}
   {{- fail "http3.serviceAnnotations need http3.separateService" -}}
 {{- end -}}
+{{- range $key := list "region" "endpoint" "credentials" -}}
+  {{- if and (get ($.Values.archive | default dict) $key) (not $.Values.archive.url) }}{{ fail (printf "archive.%s needs archive.url" $key) }}{{ end -}}
+{{- end -}}
+{{- if and (.Values.controller).awaitRestore (or (not $hasController) .Values.controller.invitation) -}}
+  {{- fail "only the first cluster with controller.enabled begins a history; leave controller.awaitRestore out here" -}}
+{{- end -}}
 {{- range .Values.extraEnv -}}
-  {{- if regexMatch "^GRATICULE_(NAME|DATA|WORKERS|INGRESS__(HTTPS?|HTTP3|TCP|DNS|READY_PATH)|MESH__(LISTEN|ADVERTISE|CERTIFICATE|KEY)|(ADMIN|METRICS)__LISTEN|DRAIN__DEADLINE)$" .name -}}
+  {{- if regexMatch "^GRATICULE_(NAME|DATA|WORKERS|INGRESS__(HTTPS?|HTTP3|TCP|DNS|READY_PATH)|MESH__(LISTEN|ADVERTISE|CERTIFICATE|KEY)|(ADMIN|METRICS)__LISTEN|DRAIN__DEADLINE|ARCHIVE__URL)$" .name -}}
     {{- fail (printf "extraEnv: the pod must agree with %s; set it below `settings`" .name) -}}
   {{- end -}}
 {{- end -}}

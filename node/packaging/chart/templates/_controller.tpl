@@ -81,7 +81,7 @@ subjects:
 {{- $plans := dict -}}
 {{- range $name, $plan := $controller.plans }}{{ if $plan }}{{ $_ := set $plans $name $plan }}{{ end }}{{ end -}}
 {{- $claims := concat $controller.mayClaim (ternary (list "any-host") list $controller.allowAnyHost) | uniq | default list -}}
-{{- dict
+{{- $settings := dict
   "namespace" .Release.Namespace
   "cluster" (dict "name" (include "graticule.name" .) "region" .Values.region "replicas" $replicas "location" (include "graticule.location" $controller.location | fromJson))
   "mesh" $controller.mesh
@@ -94,5 +94,8 @@ subjects:
   "fleet" $controller.fleet
   "invitation" (ternary nil $controller.invitation (empty $controller.invitation))
   "invited" $invited
-  | toJson -}}
+-}}
+{{- /* The image of an earlier release rejects the key. */ -}}
+{{- if $controller.awaitRestore }}{{ $_ := set $settings "awaitRestore" true }}{{ end -}}
+{{- toJson $settings -}}
 {{- end -}}

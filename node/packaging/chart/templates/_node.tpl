@@ -73,6 +73,18 @@ metrics:
 drain:
   delay: {{ .Values.drain.delaySeconds }}s
   deadline: {{ .Values.drain.deadlineSeconds }}s
+{{- if (.Values.archive).url }}
+archive:
+  secret_file: /etc/graticule/archive/secret
+  {{- if .Values.archive.credentials }}
+  credentials_file: /etc/graticule/archive/credentials
+  {{- end }}
+  {{- range $key, $value := pick .Values.archive "url" "region" "endpoint" }}
+  {{- if $value }}
+  {{ $key }}: {{ quote $value }}
+  {{- end }}
+  {{- end }}
+{{- end }}
 {{- if .Values.waf.enabled }}
 waf:
   engines: ["127.0.0.1:{{ .Values.waf.port }}"]

@@ -4,6 +4,9 @@ metadata:
   name: {{ include "graticule.name" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "graticule.labels" . | nindent 4 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 {{- if .Values.discovery.kubernetes }}
 {{- $everywhere := (include "graticule.config" . | fromJson).discovery.kubernetes.all_namespaces }}

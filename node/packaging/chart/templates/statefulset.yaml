@@ -26,7 +26,8 @@ spec:
       serviceAccountName: {{ include "graticule.name" . }}
       automountServiceAccountToken: {{ .Values.discovery.kubernetes }}
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ add (include "graticule.seconds" $config.drain.deadline) 5 }}
+      {{- /* After its drain, a node saves to the archive for up to 10 s. */}}
+      terminationGracePeriodSeconds: {{ add (include "graticule.seconds" $config.drain.deadline) (ternary 5 25 (empty $config.archive)) }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- if .Values.hostNetwork }}
       hostNetwork: true
@@ -115,6 +116,9 @@ spec:
             - { name: data, mountPath: {{ quote $config.data }} }
             - { name: config, mountPath: /etc/graticule/config, readOnly: true }
             - { name: mesh, mountPath: /etc/graticule/mesh, readOnly: true }
+            {{- if (.Values.archive).url }}
+            - { name: archive-secret, mountPath: /etc/graticule/archive, readOnly: true }
+            {{- end }}
             {{- if $hasController }}
             - { name: keys, mountPath: /etc/graticule/keys, readOnly: true }
             - { name: admin-tls, mountPath: /etc/graticule/admin-tls, readOnly: true }
@@ -133,6 +137,9 @@ spec:
       volumes:
         - { name: config, configMap: { name: {{ include "graticule.name" . }} } }
         - { name: mesh, secret: { secretName: {{ quote .Values.mesh.secret }}, defaultMode: 0440 } }
+        {{- if (.Values.archive).url }}
+        - { name: archive-secret, secret: { secretName: {{ .Values.archive.secret | default "graticule-archive" | quote }}, defaultMode: 0440 } }
+        {{- end }}
         {{- if $hasController }}
         - { name: keys, secret: { secretName: {{ include "graticule.name" . }}-keys, defaultMode: 0440 } }
         - { name: admin-tls, secret: { secretName: {{ include "graticule.name" . }}-admin-tls, defaultMode: 0440 } }
