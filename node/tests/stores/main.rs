@@ -463,3 +463,12 @@ async fn holds_soon(mut condition: impl AsyncFnMut() -> bool) -> bool {
 }
 
 const WAIT_MAX: Duration = Duration::from_secs(30);
+
+#[test]
+fn manual_says_what_the_loss_of_each_store_costs() {
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/stores.md"));
+    let page = page.unwrap().replace("/`", "`");
+    for kind in StoreKind::ALL {
+        assert!(page.contains(&format!("`{}`", kind.path())), "stores.md lacks {}", kind.path());
+    }
+}
