@@ -130,16 +130,13 @@ async fn partitions(archive: &DiskArchive) -> Result<Vec<Vec<Object>>, ArchiveEr
     let all: Vec<_> = objects.chunk_by(Object::is_beside).collect();
     for objects in all {
         let disk = objects[0].disk;
-        let until_s =
-            list.disks.get(&disk).map_or(Some(passed_s.saturating_sub(RECENT_S)), |record| record.until_s);
-        let Some(until_s) = until_s else { continue };
+        // The list has dropped its oldest disks.
+        let Some(until_s) = list.disks.get(&disk).map_or(Some(0), |record| record.until_s) else { continue };
         // A node that still saves is only cut off, and its open records still grow.
         let checkpoint = archive.checkpoint(TOTALS, disk).await?;
-        let has_ended = match checkpoint {
-            Some(checkpoint) => checkpoint.is_final || checkpoint.saved_s <= until_s,
-            None => objects[0].modified_s <= until_s,
-        };
-        if has_ended {
+        let saved_s = checkpoint.map_or(objects[0].modified_s, |checkpoint| checkpoint.saved_s);
+        let is_silent = saved_s <= until_s.max(passed_s.saturating_sub(3 * DiskArchive::IDLE_INTERVAL_S));
+        if is_silent || checkpoint.is_some_and(|checkpoint| checkpoint.is_final) {
             partitions.push(objects.to_vec());
         }
     }
