@@ -84,6 +84,11 @@ class Calls(PortalCase):
     def total(self, tenant: str) -> int:
         return self.ask(f"{tenant}/usage")["total"]["requests"]
 
+    def gaps(self, path: str) -> list[tuple[str, str]]:
+        answer = self.ask(path)
+        self.assertEqual(answer["complete"], "gaps" not in answer)
+        return [(gap["cause"], gap["region"]) for gap in answer.get("gaps", [])]
+
     def until_deleted(self, node: Node, tenant: str) -> None:
         eventually(f"{node.name} has no file of {tenant}", lambda: not files(node, tenant))
 
@@ -231,6 +236,8 @@ class Calls(PortalCase):
         self.until_deleted(self.american, missed)
         for tenant in (running, missed):
             self.assertEqual(([call["request_id"] for call in self.logged(tenant, 1)], self.total(tenant)), (["irish"], 1))
+            for path in ("calls", "usage"):
+                self.assertEqual(self.gaps(f"{tenant}/{path}"), [("moved", "us-east")])
 
     def test_successor_inherits_nothing_and_erasure_deletes_all(self) -> None:
         tenant = self.sign_up(plan="open")
@@ -266,6 +273,9 @@ class Calls(PortalCase):
         eventually("all calls are counted", lambda: self.total(flooding) == count + 1)
         eventually("the first call is evicted", lambda: not self.logged(flooding, 0, request_id="first"))
         self.assertEqual([call["request_id"] for call in self.logged(quiet, 1)], ["quiet"])
+        self.assertEqual(self.gaps(f"{flooding}/calls"), [("evicted", "us-east")])
+        self.assertEqual(self.gaps(f"{flooding}/usage") + self.gaps(f"{quiet}/calls"), [])
+        self.assertIn("a size limit was reached", self.sign_in(flooding, "admin").get("/calls").text)
         eventually("files are evicted", lambda: self.american.metric("graticule_call_log_evicted_files_total"))
         eventually("the files fit", lambda: sum(file.stat().st_size for file in files(self.american, "*")) <= ROOM)
         self.assertEqual(self.american.metric("graticule_call_log_lost_total"), 0)

@@ -1,0 +1,199 @@
+"""Usage, daily totals and calls outlast their disk in the archive, count once, and say what they lack."""
+
+import json
+import shutil
+import time
+from collections import Counter
+from typing import Any
+
+from cloud import Cloud
+from harness import Case, Node, backend, eventually
+from harness.s3 import S3
+from traffic import send
+
+EU, US = "eu-central", "us-east"
+
+
+class QuickCloud(Cloud):
+    def add_archive(self, node: Node) -> None:
+        with (node.home / "node.toml").open("a") as config:
+            config.write(self.s3.toml(node.region, save_interval="500ms"))
+
+
+class Figures(Case):
+    def begin(self, name: str, region: str, has_archive: bool = True, period: str = "24h") -> Node:
+        """Starts the only voter in the EU, and returns a second node."""
+        directory = self.directory / name
+        directory.mkdir()
+        self.enterContext(backend())
+        self.s3 = self.enterContext(S3(directory))
+        self.cloud = self.enterContext(QuickCloud(directory, self.s3, sorted({EU, region})))
+        self.cloud.settings = self.cloud.settings.replace('usage.period = "5s"', f'usage.period = "{period}"')
+        for place in EU, region:
+            self.cloud.new_machine(place, has_documents=True, has_archive=has_archive)
+        self.cloud.start_history(all_vote=False)
+        self.first, second = self.cloud
+        self.keys = {"acme": self.cloud.sign_up("acme")}
+        return second
+
+    def use(self, node: Node, count: int, tenant: str = "acme") -> None:
+        for _ in range(count):
+            self.assertEqual(send(node, tenant, self.keys[tenant])[0], 200)
+
+    def expect(self, count: int, *causes: str, tenant: str = "acme") -> None:
+        """Waits until the monthly totals, the daily totals and the calls have this count, and gaps with these causes."""
+
+        def attempt() -> bool:
+            usage, calls = (self.cloud.api("GET", f"{tenant}/{path}") for path in ("usage", "calls"))
+            self.assertEqual([requests(usage["totals"]), usage["daily"]["total"]["requests"], len(calls["calls"])], [count] * 3)
+            for answer in usage, usage["daily"], calls:
+                self.assertEqual((answer["complete"], causes_of(answer)), (not causes, set(causes)), answer)
+            return True
+
+        eventually(f"{tenant} has {count} requests and the gaps {causes}", attempt)
+
+    def export(self) -> list[Any]:
+        """Uses a new file, so that no duplicate is hidden."""
+        file = self.cloud.directory / "usage.jsonl"
+        file.unlink(missing_ok=True)
+        running = [node.admin_address for node in self.cloud.nodes[1:] if node.child.poll() is None]
+        self.first.admin("usage", "export", file, *(f"--admin={address}" for address in running))
+        return [json.loads(line) for line in file.read_text().splitlines()]
+
+    def until_saved(self, node: Node) -> None:
+        """Waits until the node has not written for several intervals."""
+
+        def is_idle() -> bool:
+            before = node.metric("graticule_archive_put_bytes_total")
+            time.sleep(3)
+            return node.metric("graticule_archive_put_bytes_total") == before
+
+        eventually("everything is saved", is_idle)
+
+    def restart(self, node: Node) -> None:
+        node.start()
+        node.until_ready()
+        self.cloud.until_connected()
+
+    def test_lost_disk_is_a_gap_for_the_tenants_and_months_that_it_may_have_served(self) -> None:
+        node = self.begin("lost", US, has_archive=False)
+        germany = {"allow": ["country:DE"]}
+        self.cloud.sign_up("german", residency=germany)
+        self.cloud.sign_up("mover")
+        self.use(node, 3)
+        self.use(self.first, 2)
+        self.expect(5)
+        self.cloud.api("PATCH", "mover?wait", {"residency": germany})
+        node.kill()
+        shutil.rmtree(node.home / "data")
+        self.restart(node)
+        self.expect(2, "lost-disk")
+        self.expect(0, tenant="german")
+        moved = self.cloud.api("GET", "mover/usage")
+        self.assertEqual((causes_of(moved), causes_of(moved["daily"])), ({"lost-disk"}, {"moved"}))
+        self.assertTrue(self.cloud.api("GET", "acme/usage?month=2020-01")["complete"])
+        self.assertEqual([gap["node"] for gap in json.loads(self.cloud.command("usage", "--json"))["gaps"]], [node.name])
+        # Periods are in whole seconds.
+        time.sleep(1)
+        self.cloud.sign_up("later")
+        self.expect(0, tenant="later")
+
+        snapshot = self.cloud.directory / "snapshot"
+        self.first.admin("snapshot", "save", snapshot)
+        for old in list(self.cloud):
+            self.cloud.discard(old)
+        for region in EU, US:
+            self.cloud.new_machine(region, has_documents=True, has_archive=False)
+        self.cloud.launch()
+        self.cloud.command("snapshot", "restore", snapshot, "--key", self.cloud.root_key)
+        self.expect(0, "lost-disk", tenant="german")
+
+    def test_disk_counts_once_when_it_leaves_returns_and_is_cloned(self) -> None:
+        node = self.begin("returns", EU)
+        self.use(node, 7)
+        node.stop()
+        self.expect(7)
+        self.assertEqual(requests(json.loads(self.first.admin("usage", "--json"))["totals"]), 7)
+        self.assertEqual((requests(self.export()), self.export()), (7, []))
+
+        clone = self.cloud.new_machine(EU)
+        shutil.copytree(node.home / "data", clone.home / "data")
+        clone.start()
+        self.restart(node)
+        self.use(node, 4)
+        self.expect(11)
+        self.assertEqual(self.export(), [])
+        node.stop()
+        self.cloud.discard(node)
+        self.expect(11)
+        self.assertEqual((requests(self.export()), self.export()), (4, []))
+        page = self.cloud.api("GET", "acme/calls?limit=6")
+        rest = self.cloud.api("GET", f"acme/calls?cursor={page['next']}")
+        self.assertEqual(page["calls"] + rest["calls"], self.cloud.api("GET", "acme/calls")["calls"])
+
+        self.s3.pause()
+        self.expect(0, "archive-unavailable")
+        self.s3.resume()
+        self.expect(11)
+
+    def test_crash_leaves_unexported_records_and_erasure_removes_their_consumers(self) -> None:
+        node = self.begin("crash", EU, period="1s")
+        self.keys["gone"] = self.cloud.sign_up("gone")
+        self.use(node, 5)
+        self.until_saved(node)
+        self.assertEqual(requests(self.export()), 5)
+        self.use(node, 3)
+        self.use(node, 2, "gone")
+        self.until_saved(node)
+        self.cloud.discard(node)
+        eventually("the node is dead", lambda: sum(member["alive"] for member in self.first.get_json("/v1/nodes")) == 1)
+        self.assertEqual(self.export(), [])
+        self.first.admin("forget", node.name)
+        self.expect(8, "lost-disk")
+        self.cloud.api("DELETE", "gone?wait")
+        self.cloud.api("DELETE", "gone/texts")
+        eventually("the tenant is erased", lambda: self.cloud.api("GET", "gone/erasure")["complete"])
+        billed: Counter[tuple[str, str | None]] = Counter()
+        for record in self.export():
+            billed[record["tenant"], record.get("consumer")] += record["requests"]
+        self.assertEqual(billed, {("acme", "app"): 3, ("gone", None): 2})
+        self.assertEqual([key for key in self.s3.keys(EU) if "records/" in key and "evidence" not in key], [])
+
+    def test_damaged_file_gets_its_usage_back(self) -> None:
+        node = self.begin("damaged", EU)
+        self.use(node, 6)
+        node.stop()
+        (node.home / "data/usage.redb").write_bytes(bytes(8192))
+        self.restart(node)
+        eventually("the totals are back", lambda: requests(node.get_json("/v1/usage")["totals"]) == 6)
+        self.assertEqual([(record["consumer"], record["requests"]) for record in self.export()], [("app", 6)])
+        node.stop()
+        eventually("the node has left", lambda: not self.cloud.api("GET", "acme/usage")["missing_nodes"])
+        self.assertEqual(self.export(), [])
+
+    def test_stricter_route_deletes_the_calls_of_a_departed_disk(self) -> None:
+        node = self.begin("stricter", US)
+        self.use(node, 3)
+        node.stop()
+        self.cloud.discard(node)
+        self.restart(self.cloud.new_machine(US))
+        self.expect(3)
+
+        def bundles() -> list[str]:
+            return [key for key in self.s3.keys(US) if {"calls", "totals"} & set(key.split("/")[:-1])]
+
+        self.assertEqual(len(bundles()), 2)
+        plan = self.cloud.documents / "plans/pro.toml"
+        plan.write_text(plan.read_text().replace("route = [", 'route = [{ path_prefix = "/de", residency.allow = ["country:DE"] }, '))
+        self.first.admin("apply", self.cloud.documents, "--key", self.cloud.root_key)
+        eventually("the bundles are deleted", lambda: not bundles())
+        eventually("the log has a gap", lambda: causes_of(self.cloud.api("GET", "acme/calls")) == {"moved"})
+        self.assertEqual(requests(self.cloud.api("GET", "acme/usage")["totals"]), 3)
+
+
+def requests(rows: list[Any]) -> int:
+    return sum(row["requests"] for row in rows)
+
+
+def causes_of(answer: dict[str, Any]) -> set[str]:
+    return {gap["cause"] for gap in answer.get("gaps", [])}
