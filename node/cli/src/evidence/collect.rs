@@ -1,12 +1,15 @@
 //! `graticule evidence checkpoint` and `report`: gets evidence from a fleet, or from the disks of stopped nodes.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use graticule_node_api::{EvidenceQuery, client};
 use graticule_node_data::DataDirectory;
 use graticule_node_evidence::part_of_stopped_node;
-use graticule_node_evidence_core::{Checkpoint, InputError, Missing, Period, Report, Subject};
+use graticule_node_evidence_core::{
+    Checkpoint, Ending, InputError, Missing, Part, Period, Record, Report, Subject,
+};
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
@@ -55,8 +58,22 @@ pub(super) fn report(options: &ReportOptions) -> Result<(), Failure> {
     if !options.data.is_empty() {
         // A stopped node can have earlier records than all others.
         report.period.from = Period::month_of(report.period.from).from;
+        // Only a running node has records up to the present. Other parts may come from an archive.
+        let is_running = |last: &&Record| {
+            options.month.is_none() && last.ending == Ending::Continued && last.end >= report.period.to
+        };
+        let mut chains: BTreeSet<_> =
+            report.parts.iter().filter_map(Part::last).filter(is_running).map(Record::chain_id).collect();
         for data in &options.data {
-            add_stopped_node(&mut report, &world, data)?;
+            let part = read_stopped_node(&report, &world, data)?;
+            if part.last().is_some_and(|last| !chains.insert(last.chain_id())) {
+                let what = format!("the records in {} are in the report already", display_path(data));
+                return Err(Failure::with_cause(
+                    what,
+                    "name each directory once, and only those of stopped nodes",
+                ));
+            }
+            add_part(&mut report, part);
         }
         if options.month.is_none() {
             report.trim();
@@ -98,24 +115,27 @@ impl ReportOptions {
     }
 }
 
-fn add_stopped_node(report: &mut Report, world: &World, data: &Path) -> Result<(), Failure> {
+fn read_stopped_node(report: &Report, world: &World, data: &Path) -> Result<Part, Failure> {
     let name = display_path(data);
-    let part =
-        part_of_stopped_node(&DataDirectory::new(world, data, Threads::This), &report.tenant, report.period)
-            .map_err(|error| Failure::with_cause(format!("cannot read the evidence in {name}"), error))?
-            .ok_or_else(|| {
-                Failure::with_cause(
-                    format!("{name} has no evidence"),
-                    "name the `data` of a node with `[evidence]`",
-                )
-            })?;
-    if report.parts.iter().any(|other| other.is_same_chain(&part)) {
-        let what = format!("the records in {name} are in the report already");
-        return Err(Failure::with_cause(what, "name each directory once, and only those of stopped nodes"));
+    part_of_stopped_node(&DataDirectory::new(world, data, Threads::This), &report.tenant, report.period)
+        .map_err(|error| Failure::with_cause(format!("cannot read the evidence in {name}"), error))?
+        .ok_or_else(|| {
+            Failure::with_cause(
+                format!("{name} has no evidence"),
+                "name the `data` of a node with `[evidence]`",
+            )
+        })
+}
+
+/// Adds the part of a directory, unless an archive has given later records of its chain.
+fn add_part(report: &mut Report, part: Part) {
+    let sequence = |part: &Part| part.last().map(|last| last.sequence);
+    if report.parts.iter().any(|other| other.is_same_chain(&part) && sequence(other) > sequence(&part)) {
+        return;
     }
+    report.parts.retain(|other| !other.is_same_chain(&part));
     report.missing.retain(|missing| Some(missing.node.as_str()) != part.node());
     report.parts.push(part);
-    Ok(())
 }
 
 fn unusable(error: &InputError) -> Failure {

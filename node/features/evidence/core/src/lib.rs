@@ -36,7 +36,7 @@ pub use event::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
 pub use input_error::InputError;
 pub use part::{Part, PartBuilder};
 pub use period::{MonthError, Period};
-pub use record::{Ending, Head, Record, Sighting, Subject};
+pub use record::{ChainId, Ending, Head, Record, Sighting, Subject};
 pub use report::{Checkpoint, Missing, Report};
 pub use rules::Rules;
 pub use stored::StoredError;

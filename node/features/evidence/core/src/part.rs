@@ -76,7 +76,7 @@ impl Part {
         self.records.first().map(|signed| &signed.record)
     }
 
-    pub(crate) fn last(&self) -> Option<&Record> {
+    pub fn last(&self) -> Option<&Record> {
         self.records.last().map(|signed| &signed.record)
     }
 }

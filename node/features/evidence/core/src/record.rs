@@ -3,6 +3,7 @@
 use std::fmt;
 
 use graticule_node_policy::policy::{Life, TenantId};
+use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
 use crate::bytes::{Blob, Bytes, Digest, canonical, sha256};
@@ -31,9 +32,14 @@ pub struct Record {
     pub sequence: u64,
     pub(crate) signed: u64,
     /// The start of the chain's first record.
-    pub(crate) since: u64,
+    pub since: u64,
     pub start: u64,
 }
+
+/// The public key of a chain. It is written as 64 hexadecimal digits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ChainId(Bytes<32>);
 
 /// Why a record ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +83,10 @@ pub struct Subject {
 pub(crate) type Position = Bytes<16>;
 
 impl Record {
+    pub fn chain_id(&self) -> ChainId {
+        ChainId(self.chain)
+    }
+
     pub(crate) fn signed_bytes(&self) -> Vec<u8> {
         [RECORD_PREFIX, &canonical(self)].concat()
     }
@@ -92,6 +102,18 @@ impl Record {
 
     pub(crate) fn day(&self) -> u64 {
         self.start / DAY_S
+    }
+}
+
+impl ChainId {
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::deserialize(StrDeserializer::<Error>::new(text)).ok()
+    }
+}
+
+impl fmt::Display for ChainId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
