@@ -141,13 +141,19 @@ fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Backgroun
         usage: None,
         disks: Arc::clone(&disks),
         calls: Arc::new(FleetCalls {
-            disks,
+            disks: Arc::clone(&disks),
             shared: Arc::clone(shared),
             peers: peers.clone(),
             background: Arc::clone(background),
             log: None,
         }),
-        evidence: Arc::new(Evidence::new(Arc::clone(shared), Arc::clone(&world.clock), peers.clone(), None)),
+        evidence: Arc::new(Evidence::new(
+            Arc::clone(shared),
+            Arc::clone(&world.clock),
+            peers.clone(),
+            disks,
+            None,
+        )),
         portal_secrets: Arc::new(PortalSecrets::new(
             None,
             Arc::clone(&world.disk),

@@ -3,13 +3,14 @@
 //! ```text
 //! workers --every second--> open period --every hour--> record --> part of a report
 //!                               |                          |
-//!                            journal           records/ and tenants/
+//!                            journal           records/ and tenants/ --> the archive
 //! ```
 //!
 //! The formats and their verification are in `graticule-node-evidence-core`.
 
 mod activity;
 mod allowance;
+mod archive;
 mod erasure;
 mod error;
 mod files;

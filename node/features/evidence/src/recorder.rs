@@ -18,6 +18,7 @@ use tokio::sync::{OnceCell, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::allowance::{Allowance, Asker};
+use crate::archive::SaveTrigger;
 use crate::files::Directory;
 use crate::period::{Heading, OpenPeriod};
 use crate::steady_time::SteadyTime;
@@ -53,6 +54,8 @@ pub struct Recorder {
     writing: Background,
     /// Builds reports, which must not delay the saving.
     reading: Background,
+    /// `None` without an archive.
+    save_trigger: Option<SaveTrigger>,
     /// Steps take turns, so that each has the tallies of one round.
     turn: tokio::sync::Mutex<()>,
     view: OnceLock<watch::Receiver<Arc<View>>>,
@@ -111,6 +114,7 @@ impl Recorder {
             writer: Arc::new(Mutex::new(writer)),
             writing: Background::start_urgent("evidence", threads)?,
             reading: Background::start("reports", threads)?,
+            save_trigger: SaveTrigger::start(shared, setup.data, retention_s)?,
             turn: tokio::sync::Mutex::default(),
             view: OnceLock::new(),
             time: Mutex::default(),
@@ -275,6 +279,7 @@ impl Recorder {
     ) -> Result<T, StoreError> {
         let writer = Arc::clone(&self.writer);
         let signed_s = Arc::clone(&self.signed_s);
+        let save_trigger = self.save_trigger.clone();
         let running = self.writing.run(move || {
             let mut guard = writer.lock().unwrap_or_else(|poisoned| {
                 // The job that has panicked may have dropped counts.
@@ -283,7 +288,13 @@ impl Recorder {
                 guard
             });
             writer.clear_poison();
+            let sequence = guard.ledger.sequence();
             let result = job(&mut guard);
+            if let Some(save_trigger) = save_trigger
+                && guard.ledger.sequence() != sequence
+            {
+                save_trigger.record_written();
+            }
             signed_s.fetch_max(guard.ledger.end_s().unwrap_or(0), Ordering::Relaxed);
             result
         });

@@ -1,14 +1,16 @@
 //! Assembles checkpoints and reports of evidence from the records of all nodes.
 //!
-//! Records have no data of clients, so any node may collect them. A node that does not contribute is named, and is a gap.
+//! Records have no data of clients, so any node may collect them. A node that does not contribute is named, and is a gap,
+//! unless an archive has its records or it did not exist in the period.
 
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use graticule_node_api::{EvidenceQuery, Problem};
-use graticule_node_control::peer_calls::Peers;
+use graticule_node_control::disks::Disks;
+use graticule_node_control::peer_calls::{Answers, Peers};
 use graticule_node_control::problems::{bad_query, problem};
-use graticule_node_evidence_core::{Checkpoint, Period, Report, Subject};
+use graticule_node_evidence_core::{Checkpoint, Head, Period, Report, Subject};
 use graticule_node_policy::policy::{Life, Tenant, TenantId};
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::NodeState;
@@ -18,12 +20,13 @@ use crate::{Asker, Recorder, StoreError};
 mod answers;
 mod collection;
 mod inquiry;
+mod parts;
 mod turns;
 
 use answers::Transfers;
 pub use answers::add_calls;
-use collection::collect;
-use inquiry::Inquiry;
+use collection::{Collection, gap};
+use inquiry::{Inquiry, Topic};
 use turns::ReportTurns;
 
 /// The evidence of this node, and the reports in progress.
@@ -32,6 +35,7 @@ pub struct Evidence {
     shared: Arc<NodeState>,
     clock: Arc<dyn Clock>,
     peers: Peers,
+    disks: Arc<Disks>,
     /// `None` unless this node records evidence.
     recorder: Option<Arc<Recorder>>,
     transfers: Arc<Transfers>,
@@ -54,9 +58,18 @@ impl Evidence {
         shared: Arc<NodeState>,
         clock: Arc<dyn Clock>,
         peers: Peers,
+        disks: Arc<Disks>,
         recorder: Option<Arc<Recorder>>,
     ) -> Self {
-        Self { shared, clock, peers, recorder, transfers: Arc::default(), turns: ReportTurns::default() }
+        Self {
+            shared,
+            clock,
+            peers,
+            disks,
+            recorder,
+            transfers: Arc::default(),
+            turns: ReportTurns::default(),
+        }
     }
 
     /// Fails unless this node records evidence.
@@ -78,10 +91,13 @@ pub fn checkpoint<'a>(
 ) -> BoxFuture<'a, Result<Vec<u8>, Problem>> {
     Box::pin(async move {
         let recorder = evidence.recorder()?;
-        let inquiry = Inquiry::Head { to_s: recorder.horizon_s(Asker::Operator) };
-        let collected = collect(evidence, &inquiry, token).await;
+        let to_s = recorder.horizon_s(Asker::Operator);
+        let collection = &Collection::begin(evidence, token);
+        let ask = |node| async move { collection.ask::<Head>(&node, Inquiry::Head { to_s }).await };
+        let Answers { replies, missing } = collection.ask_fleet(ask).await;
         let encoding = recorder.in_background(move || {
-            let (heads, missing) = collected.parse();
+            let heads = replies.into_iter().filter_map(|(_, head)| head).collect();
+            let missing = missing.iter().map(|(node, error)| gap(node.to_string(), error)).collect();
             Checkpoint::new(heads, missing).to_json()
         });
         encoding.await.map_err(|error| unavailable(&error))
@@ -154,13 +170,11 @@ async fn assemble(evidence: &Evidence, wanted: Wanted<'_>) -> Result<Vec<u8>, Pr
     let _turn = evidence.turns.take(asker, tenant).await?;
     let period = whole.until(recorder.horizon_s(asker));
     let period = period.ok_or_else(|| bad_query("this month has no records yet; ask for an earlier one"))?;
-    let inquiry =
-        Inquiry::Part { tenant: tenant.clone(), life: life.clone(), from_s: period.from, to_s: period.to };
-    let collected = collect(evidence, &inquiry, token).await;
+    let topic = Topic { tenant: tenant.clone(), life: life.clone(), from_s: period.from, to_s: period.to };
+    let (parts, missing) = parts::gather(&Collection::begin(evidence, token), &topic).await;
     let subject = Subject::new(tenant, life);
     let is_trimmed = month.is_none();
     let encoding = recorder.in_background(move || {
-        let (parts, missing) = collected.parse();
         let mut report = Report::new(subject, period, parts, missing);
         if is_trimmed {
             report.trim();

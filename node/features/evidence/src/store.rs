@@ -20,8 +20,8 @@ use crate::frames::{Reader, put_field, put_frame};
 mod records;
 mod tenants;
 
-pub(crate) use records::Records;
-pub(crate) use tenants::TenantFiles;
+pub(crate) use records::{RecordFile, Records};
+pub(crate) use tenants::{TenantFiles, shard_of};
 
 /// Returns what the records in the data directory of a node say about a tenant; `None` if it has none for the period.
 /// Nothing is written, so the counts that the node has not signed before a crash remain a gap.
@@ -45,7 +45,7 @@ impl Directory {
     /// Returns the key of the chain of `node`, which is created with the first record.
     pub(crate) fn open_chain(&self, node: &str, random: &dyn Chance) -> Result<ChainKey, StoreError> {
         match self.read_chain()? {
-            Some((owner, key)) if owner == node => Ok(key),
+            Some((owner, secret)) if owner == node => Ok(ChainKey::new(secret)),
             Some((owner, _)) => Err(StoreError::Foreign(owner)),
             None if !self.records().list()?.is_empty() => Err(StoreError::Damaged(self.0.path(CHAIN_FILE))),
             None => {
@@ -63,12 +63,12 @@ impl Directory {
 
     /// Returns what the records say about a tenant; `None` if there are none for the period.
     pub(crate) fn part(&self, tenant: &Subject, period: Period) -> Result<Option<Part>, StoreError> {
-        let (_, key) = self.read_chain()?.ok_or_else(|| StoreError::Absent(self.0.path("")))?;
+        let key = ChainKey::new(self.chain_secret()?);
         let records = self.records();
         // In this order, because the file of a tenant is saved before the records that need it.
         let listed = records.list()?;
         let mut builder = PartBuilder::new(key, tenant.clone(), self.tenants().find(tenant)?, period);
-        let first = listed.iter().rposition(|file| file.start_s < period.from).unwrap_or(0);
+        let first = RecordFile::first_for(&listed, period);
         let has_stopped = self.0.exists(STOPPED_FILE).map_err(self.error_at(STOPPED_FILE))?;
         for (at, file) in listed.iter().enumerate().skip(first) {
             // A process that could not sign has run since, so this record must not vouch for the time after it.
@@ -91,12 +91,17 @@ impl Directory {
         Ok(builder.finish())
     }
 
-    fn read_chain(&self) -> Result<Option<(String, ChainKey)>, StoreError> {
+    pub(crate) fn chain_secret(&self) -> Result<[u8; 32], StoreError> {
+        let (_, secret) = self.read_chain()?.ok_or_else(|| StoreError::Absent(self.0.path("")))?;
+        Ok(secret)
+    }
+
+    fn read_chain(&self) -> Result<Option<(String, [u8; 32])>, StoreError> {
         let Some(contents) = self.read(CHAIN_FILE)? else { return Ok(None) };
         let read = || {
             let mut frame = Reader(contents.strip_prefix(CHAIN_FORMAT)?).frame()?;
             let owner = str::from_utf8(frame.field()?).ok()?.to_owned();
-            Some((owner, ChainKey::new(frame.field()?.try_into().ok()?)))
+            Some((owner, frame.field()?.try_into().ok()?))
         };
         read().map(Some).ok_or_else(|| StoreError::Damaged(self.0.path(CHAIN_FILE)))
     }

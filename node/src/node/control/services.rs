@@ -195,6 +195,7 @@ fn tenant_api(
             Arc::clone(shared),
             Arc::clone(&world.clock),
             peers.clone(),
+            disks,
             setup.evidence.clone(),
         )),
         portal_secrets: Arc::new(PortalSecrets::new(

@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_api::Problem;
+use graticule_node_archive::TenantLife;
 use graticule_node_control::peer_calls::{ANSWER_DELAY_MAX, CallRefusal, CallRouter};
-use graticule_node_evidence_core::{Period, Subject};
+use graticule_node_evidence_core::Subject;
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_runtime::task;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::inquiry::{Inquiry, Page, PageCall};
+use super::inquiry::{Inquiry, Page, PageCall, Question, Topic};
 use super::{Evidence, busy, not_provided, refuse_erased, unavailable};
+use crate::archive::{ReadError, chains_in, read_part};
+use crate::{Recorder, StoreError};
 
 /// The answers that other nodes have not fetched completely.
 #[derive(Debug, Default)]
@@ -29,23 +32,47 @@ pub fn add_calls(router: &mut CallRouter, evidence: &Arc<Evidence>) {
     router.add(evidence, page);
 }
 
-/// Returns this node's answer in JSON. It is empty if the node has begun to record only after the period.
+/// Returns this node's answer in JSON. It is empty if the node has begun to record only after the period, or is asked about
+/// an archive and has none.
 pub(super) async fn here(evidence: &Evidence, inquiry: &Inquiry) -> Result<Bytes, Problem> {
     let recorder = evidence.recorder()?;
-    let (Inquiry::Head { to_s } | Inquiry::Part { to_s, .. }) = *inquiry;
-    if let Inquiry::Part { tenant, life, .. } = inquiry {
-        refuse_erased(evidence, tenant, life)?;
-        refuse_other_name(evidence, tenant, life)?;
-    }
-    // After a failure, which is logged, the earlier records still count. The rest is a gap.
-    drop(recorder.sign_until(to_s).await);
-    let encoded = match inquiry {
-        Inquiry::Head { .. } => recorder.head().await.map(encode),
-        Inquiry::Part { tenant, life, from_s, .. } => {
-            recorder.read_part(Subject::new(tenant, life), Period { from: *from_s, to: to_s }, encode).await
+    let (topic, question) = match inquiry {
+        Inquiry::Head { to_s } => {
+            return read_own(recorder, *to_s, async { recorder.head().await.map(encode) }).await;
+        }
+        Inquiry::Report(topic, question) => (topic, *question),
+    };
+    let Topic { tenant, life, to_s, .. } = topic;
+    let period = topic.period();
+    refuse_erased(evidence, tenant, life)?;
+    refuse_other_name(evidence, tenant, life)?;
+    let encoded = match (question, evidence.shared.archive()) {
+        (Question::OwnPart, _) => {
+            let reading = recorder.read_part(Subject::new(tenant, life), period, encode);
+            return read_own(recorder, *to_s, reading).await;
+        }
+        (_, None) => None,
+        (Question::ArchiveRegion, Some(_)) => encode(Some(&evidence.peers.region)),
+        (Question::ArchivedChains, Some(archive)) => encode(Some(chains_in(archive, period).await?)),
+        (Question::ArchivedPart(chain), Some(archive)) => {
+            let tenant = TenantLife { id: tenant.clone(), life: life.clone() };
+            let policy = Arc::clone(&evidence.shared.snapshot().policy);
+            let part = Box::pin(read_part(archive, recorder, &policy, chain, &tenant, period)).await?;
+            recorder.in_background(move || encode(Some(part))).await.map_err(|error| unavailable(&error))?
         }
     };
-    match encoded.map_err(|error| unavailable(&error))? {
+    Ok(encoded.unwrap_or_default())
+}
+
+/// Extends this node's chain to `to_s`, and then reads from it.
+async fn read_own(
+    recorder: &Recorder,
+    to_s: u64,
+    reading: impl Future<Output = Result<Option<Bytes>, StoreError>>,
+) -> Result<Bytes, Problem> {
+    // After a failure, which is logged, the earlier records still count. The rest is a gap.
+    drop(recorder.sign_until(to_s).await);
+    match reading.await.map_err(|error| unavailable(&error))? {
         Some(bytes) => Ok(bytes),
         None if recorder.started_s() >= to_s => Ok(Bytes::new()),
         None => Err(not_provided("it has no signed record; see its log")),
@@ -90,6 +117,15 @@ fn refuse_other_name(evidence: &Evidence, id: &TenantId, life: &Life) -> Result<
 
 fn encode(value: Option<impl Serialize>) -> Option<Bytes> {
     Some(serde_json::to_vec(&value?).ok()?.into())
+}
+
+impl From<ReadError> for Problem {
+    fn from(error: ReadError) -> Self {
+        if let ReadError::Archive(cause) = &error {
+            tracing::warn!(error = cause.detail(), "cannot read evidence from the archive");
+        }
+        not_provided(&error.to_string())
+    }
 }
 
 impl Transfers {

@@ -1,4 +1,4 @@
-//! Asks all nodes for their answers to one inquiry.
+//! Fetches the answers of nodes, within the time and size of one report or checkpoint.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -10,41 +10,77 @@ use graticule_node_control::peer_calls::{
 };
 use graticule_node_evidence_core::{Missing, Part, Report};
 use serde::de::DeserializeOwned;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::Evidence;
 use super::answers::{TRANSFER_TIME_MAX, here};
 use super::inquiry::{Inquiry, Page, PageCall};
+use super::{Evidence, unavailable};
 
-/// For each known node, the pages of its answer, or why there is none.
-pub(super) struct Collected(Answers<Vec<Bytes>>);
-
-struct Collection<'a> {
-    evidence: &'a Evidence,
-    inquiry: &'a Inquiry,
+pub(super) struct Collection<'a> {
+    pub(super) evidence: &'a Evidence,
     token: Option<&'a str>,
     transfer: u64,
+    deadline: Instant,
     /// The bytes of all answers so far.
     bytes: AtomicUsize,
 }
 
-pub(super) async fn collect(evidence: &Evidence, inquiry: &Inquiry, token: Option<&str>) -> Collected {
-    let transfer = evidence.clock.now().as_micros();
-    let collection = &Collection { evidence, inquiry, token, transfer, bytes: AtomicUsize::new(0) };
-    let audience = Audience::Fleet(Absent::NameDeadAndLeft);
-    let ask = |node: NodeName| async move { collection.ask(&node).await };
-    Collected(evidence.peers.ask_all(audience, Pace::Limited, Deadline::Total(TRANSFER_TIME_MAX), ask).await)
-}
+impl<'a> Collection<'a> {
+    pub(super) fn begin(evidence: &'a Evidence, token: Option<&'a str>) -> Self {
+        let transfer = evidence.clock.now().as_micros();
+        Self {
+            evidence,
+            token,
+            transfer,
+            deadline: Instant::now() + TRANSFER_TIME_MAX,
+            bytes: AtomicUsize::new(0),
+        }
+    }
 
-impl Collection<'_> {
-    async fn ask(&self, node: &NodeName) -> Result<Vec<Bytes>, CallError> {
+    /// Runs `ask` for each live node, and names the other known nodes as missing.
+    pub(super) async fn ask_fleet<T, F>(&self, ask: impl Fn(NodeName) -> F) -> Answers<T>
+    where
+        F: Future<Output = Result<T, CallError>>,
+    {
+        let audience = Audience::Fleet(Absent::NameDeadAndLeft);
+        self.evidence.peers.ask_all(audience, Pace::Limited, Deadline::PerCall, ask).await
+    }
+
+    /// Returns the answer of a node, which may be this one; `None` if it is empty.
+    pub(super) async fn ask<T: DeserializeOwned + Send + 'static>(
+        &self,
+        node: &NodeName,
+        inquiry: Inquiry,
+    ) -> Result<Option<T>, CallError> {
+        let fetching = timeout_at(self.deadline, Box::pin(self.fetch(node, inquiry)));
+        let pages = fetching.await.map_err(|_| CallError::Late(TRANSFER_TIME_MAX))??;
+        if pages.iter().all(Bytes::is_empty) {
+            return Ok(None);
+        }
+        let parsing = self
+            .evidence
+            .recorder()?
+            .in_background(move || LargeJson::<T>::from_encoded(pages.concat()).parse());
+        parsing.await.map_err(|error| unavailable(&error))?.map(Some)
+    }
+
+    /// Like [`ask`](Self::ask), for an answer that must not be empty.
+    pub(super) async fn require<T: DeserializeOwned + Send + 'static>(
+        &self,
+        node: &NodeName,
+        inquiry: Inquiry,
+    ) -> Result<T, CallError> {
+        self.ask(node, inquiry).await?.ok_or_else(|| CallError::malformed("it is empty"))
+    }
+
+    async fn fetch(&self, node: &NodeName, inquiry: Inquiry) -> Result<Vec<Bytes>, CallError> {
         if *node == self.evidence.peers.node {
-            let answer = here(self.evidence, self.inquiry).await?;
+            let answer = here(self.evidence, &inquiry).await?;
             self.count(0, &answer)?;
             return Ok(vec![answer]);
         }
         let mut pages = Vec::new();
-        let mut call = PageCall { transfer: self.transfer, offset: 0, inquiry: self.inquiry.clone() };
+        let mut call = PageCall { transfer: self.transfer, offset: 0, inquiry };
         loop {
             let (is_last, body) = match self.evidence.peers.ask(node, &call, self.token).await {
                 Ok(Page::More(body)) => (body.is_empty(), body),
@@ -75,17 +111,9 @@ impl Collection<'_> {
     }
 }
 
-impl Collected {
-    /// Returns the answers, and the nodes without one. This takes a while.
-    pub(super) fn parse<T: DeserializeOwned>(self) -> (Vec<T>, Vec<Missing>) {
-        let Answers { replies, missing } = self.0.and_then(|pages| {
-            let json = pages.concat();
-            (!json.is_empty()).then(|| LargeJson::<T>::from_encoded(json).parse()).transpose()
-        });
-        let missing =
-            missing.iter().map(|(node, error)| Missing { node: node.to_string(), reason: reason(error) });
-        (replies.into_iter().filter_map(|(_, reply)| reply).collect(), missing.collect())
-    }
+/// Describes why a node or an archive has not contributed.
+pub(super) fn gap(node: String, error: &CallError) -> Missing {
+    Missing { node, reason: reason(error) }
 }
 
 fn reason(error: &CallError) -> String {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallError, CallRefusal, PeerCall, Reply, body_of};
 use graticule_node_control::problems::bad_query;
+use graticule_node_evidence_core::{ChainId, Period};
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::policy::{Life, TenantId};
 
@@ -11,9 +12,32 @@ use graticule_node_policy::policy::{Life, TenantId};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Inquiry {
     /// The newest record.
-    Head { to_s: u64 },
-    /// The records of a period, with what they say about a tenant.
-    Part { tenant: TenantId, life: Life, from_s: u64, to_s: u64 },
+    Head {
+        to_s: u64,
+    },
+    Report(Topic, Question),
+}
+
+/// What a report is about.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Topic {
+    pub(super) tenant: TenantId,
+    pub(super) life: Life,
+    pub(super) from_s: u64,
+    pub(super) to_s: u64,
+}
+
+/// Nodes of 0.4.0 know only the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Question {
+    /// The node's records of the period, with what they say about the tenant.
+    OwnPart,
+    /// The node's region, or nothing if it has no archive.
+    ArchiveRegion,
+    /// The chains of the period in its archive.
+    ArchivedChains,
+    /// The records of one of those chains.
+    ArchivedPart(ChainId),
 }
 
 /// A call for the next bytes of an answer.
@@ -31,6 +55,12 @@ pub(super) enum Page {
     Last(Bytes),
 }
 
+impl Topic {
+    pub(super) fn period(&self) -> Period {
+        Period { from: self.from_s, to: self.to_s }
+    }
+}
+
 impl PeerCall for PageCall {
     type Reply = Page;
     const PREFIX: &'static str = "/v1/node-evidence/";
@@ -39,7 +69,9 @@ impl PeerCall for PageCall {
     fn access(&self) -> Access {
         match &self.inquiry {
             Inquiry::Head { .. } => Access::Role(AdminRole::Viewer),
-            Inquiry::Part { tenant, life, .. } => Access::ReaderOrPortal(tenant.clone(), life.clone()),
+            Inquiry::Report(Topic { tenant, life, .. }, _) => {
+                Access::ReaderOrPortal(tenant.clone(), life.clone())
+            }
         }
     }
 
@@ -47,8 +79,14 @@ impl PeerCall for PageCall {
         let Self { transfer, offset, inquiry } = self;
         match inquiry {
             Inquiry::Head { to_s } => format!("{transfer}/{offset}/{to_s}"),
-            Inquiry::Part { tenant, life, from_s, to_s } => {
-                format!("{transfer}/{offset}/{to_s}/{from_s}/{tenant}/{life}")
+            Inquiry::Report(Topic { tenant, life, from_s, to_s }, question) => {
+                let suffix = match question {
+                    Question::OwnPart => "",
+                    Question::ArchiveRegion => "/archive",
+                    Question::ArchivedChains => "/chains",
+                    Question::ArchivedPart(chain) => &format!("/{chain}"),
+                };
+                format!("{transfer}/{offset}/{to_s}/{from_s}/{tenant}/{life}{suffix}")
             }
         }
     }
@@ -59,10 +97,17 @@ impl PeerCall for PageCall {
         let to_s = to_s.parse().ok()?;
         let inquiry = match rest {
             [] => Inquiry::Head { to_s },
-            [from_s, tenant, life] => {
+            [from_s, tenant, life, suffix @ ..] => {
+                let question = match suffix.first().copied() {
+                    None => Question::OwnPart,
+                    Some("archive") => Question::ArchiveRegion,
+                    Some("chains") => Question::ArchivedChains,
+                    Some(chain) => Question::ArchivedPart(ChainId::parse(chain)?),
+                };
                 let from_s =
                     from_s.parse().ok().filter(|from_s| *from_s < to_s && to_s - from_s <= PERIOD_S_MAX)?;
-                Inquiry::Part { tenant: tenant.parse().ok()?, life: life.parse().ok()?, from_s, to_s }
+                let topic = Topic { tenant: tenant.parse().ok()?, life: life.parse().ok()?, from_s, to_s };
+                Inquiry::Report(topic, question)
             }
             _ => return None,
         };
@@ -104,8 +149,16 @@ mod tests {
 
     #[test]
     fn calls_are_read_as_they_are_written() {
-        let part = |life| Inquiry::Part { tenant: "acme".parse().unwrap(), life, from_s: 5, to_s: 9 };
-        for inquiry in [Inquiry::Head { to_s: 9 }, part(Life::UNNAMED), part("second".parse().unwrap())] {
+        let topic = |life| Topic { tenant: "acme".parse().unwrap(), life, from_s: 5, to_s: 9 };
+        let chain = ChainId::parse(&"0f".repeat(32)).unwrap();
+        for inquiry in [
+            Inquiry::Head { to_s: 9 },
+            Inquiry::Report(topic(Life::UNNAMED), Question::OwnPart),
+            Inquiry::Report(topic("second".parse().unwrap()), Question::OwnPart),
+            Inquiry::Report(topic(Life::UNNAMED), Question::ArchiveRegion),
+            Inquiry::Report(topic(Life::UNNAMED), Question::ArchivedChains),
+            Inquiry::Report(topic(Life::UNNAMED), Question::ArchivedPart(chain)),
+        ] {
             let call = PageCall { transfer: u64::MAX, offset: 7, inquiry };
             assert_eq!(PageCall::decode(&call.encode()), Some(call));
         }

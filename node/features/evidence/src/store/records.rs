@@ -1,6 +1,6 @@
 //! The files of the signed records.
 
-use graticule_node_evidence_core::{Entry, StoredError};
+use graticule_node_evidence_core::{Entry, Period, StoredError};
 
 use super::Directory;
 use crate::StoreError;
@@ -10,22 +10,37 @@ pub(crate) struct Records<'d> {
 }
 
 /// A record, as far as the name of its file describes it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RecordFile {
-    name: String,
-    pub(super) start_s: u64,
+    pub(crate) name: String,
+    pub(crate) start_s: u64,
+}
+
+impl RecordFile {
+    /// Reads a name without its folder.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let (sequence, start_s) = name.split_once('-')?;
+        sequence.parse::<u64>().ok()?;
+        Some(Self { name: format!("{FOLDER}/{name}"), start_s: start_s.parse().ok()? })
+    }
+
+    /// Returns the index of the first file that a report of the period needs.
+    pub(crate) fn first_for(files: &[Self], period: Period) -> usize {
+        files.iter().rposition(|file| file.start_s < period.from).unwrap_or(0)
+    }
+
+    /// Returns the oldest of the files whose records have ended before `before_s`.
+    pub(crate) fn expired(files: &[Self], before_s: u64, count_max: usize) -> &[Self] {
+        // A record has ended when the next one begins, so the last one always stays.
+        &files[..files.iter().skip(1).take(count_max).take_while(|next| next.start_s < before_s).count()]
+    }
 }
 
 impl Records<'_> {
     /// Returns the files in the order of the chain.
     pub(crate) fn list(&self) -> Result<Vec<RecordFile>, StoreError> {
-        let describe = |name: &String| {
-            let (sequence, start_s) = name.split_once('-')?;
-            sequence.parse::<u64>().ok()?;
-            let start_s = start_s.parse().ok()?;
-            Some(RecordFile { name: format!("{FOLDER}/{name}"), start_s })
-        };
         let names = self.directory.0.list(FOLDER).map_err(self.directory.error_at(FOLDER))?;
-        Ok(names.iter().filter_map(describe).collect())
+        Ok(names.iter().filter_map(|name| RecordFile::parse(name)).collect())
     }
 
     pub(crate) fn read(&self, file: &RecordFile) -> Result<Entry, StoreError> {
@@ -45,13 +60,11 @@ impl Records<'_> {
     /// Removes some of the records that have ended before `before_s`, and returns the start of the oldest that is left.
     pub(crate) fn expire(&self, before_s: u64) -> Result<u64, StoreError> {
         let files = self.list()?;
-        // A record has ended when the next one begins, so the last one always stays.
-        let expired =
-            files.iter().skip(1).take(EXPIRED_MAX).take_while(|next| next.start_s < before_s).count();
-        for file in &files[..expired] {
+        let expired = RecordFile::expired(&files, before_s, EXPIRED_MAX);
+        for file in expired {
             self.directory.remove(&file.name)?;
         }
-        Ok(files.get(expired).map_or(0, |file| file.start_s))
+        Ok(files.get(expired.len()).map_or(0, |file| file.start_s))
     }
 }
 

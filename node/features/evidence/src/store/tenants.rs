@@ -31,6 +31,11 @@ impl TenantFiles<'_> {
         Ok(self.read(shard_of(&tenant.id))?.get(&TenantLife { id, life }))
     }
 
+    /// Returns the tenants of one file, each with its encoded [`TenantFile`].
+    pub(crate) fn encoded(&self, number: u8) -> Result<BTreeMap<TenantLife, Vec<u8>>, StoreError> {
+        Ok(self.read(number)?.tenants)
+    }
+
     /// Adds the leaves of tenants to a record, and saves what is needed to read them. Those of erased tenants get a secret
     /// that is not kept.
     pub(crate) fn add_leaves(
@@ -141,7 +146,7 @@ impl Shard {
     }
 }
 
-fn shard_of(id: &str) -> u8 {
+pub(crate) fn shard_of(id: &str) -> u8 {
     sha256(id.as_bytes())[0]
 }
 

@@ -79,6 +79,11 @@ impl Ledger {
         self.tip.as_ref()?.chain.end_s()
     }
 
+    /// Returns the sequence number of the last record on disk.
+    pub(crate) fn sequence(&self) -> Option<u64> {
+        self.tip.as_ref()?.sequence()
+    }
+
     pub(super) fn head(&self) -> Option<Head> {
         Some(self.tip.as_ref()?.last.as_ref()?.head.clone())
     }

@@ -1,0 +1,159 @@
+//! Gathers the parts of a report: from the nodes that run, and then all other chains from the archives.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_control::peer_calls::{Answers, CallError};
+use graticule_node_evidence_core::{ChainId, Missing, Part, Period, Record};
+
+use super::collection::{Collection, gap};
+use super::inquiry::{Inquiry, Question, Topic};
+use crate::archive::ArchivedChain;
+
+struct Gathering<'a> {
+    collection: &'a Collection<'a>,
+    topic: &'a Topic,
+}
+
+/// What is not read from the archives.
+struct Answered {
+    chains: BTreeSet<ChainId>,
+    /// The nodes that run, but have refused or failed. An archive does not overrule them.
+    failed: BTreeSet<String>,
+}
+
+pub(super) async fn gather(collection: &Collection<'_>, topic: &Topic) -> (Vec<Part>, Vec<Missing>) {
+    let gathering = &Gathering { collection, topic };
+    let Answers { replies, mut missing } = collection.ask_fleet(|node| gathering.ask_node(node)).await;
+    let mut parts = Vec::new();
+    let mut readers = BTreeMap::<RegionName, Vec<NodeName>>::new();
+    for (node, (part, region)) in replies {
+        parts.extend(part);
+        if let Some(region) = region {
+            readers.entry(region).or_default().push(node);
+        }
+    }
+    let answered = Answered {
+        chains: parts.iter().filter_map(Part::last).map(Record::chain_id).collect(),
+        failed: missing
+            .iter()
+            .filter(|(_, error)| !is_absence(error))
+            .map(|(node, _)| node.to_string())
+            .collect(),
+    };
+    let reads: Vec<_> =
+        readers.iter().map(|(region, nodes)| gathering.ask_archive(region, nodes, &answered)).collect();
+    let mut gaps = Vec::new();
+    for result in join_all(reads).await.into_iter().flatten() {
+        match result {
+            Ok(part) => parts.push(part),
+            Err(gap) => gaps.push(gap),
+        }
+    }
+    // A node that has moved to another region has left a shorter copy of its chain in the archive of the first.
+    parts.sort_by_key(|part| part.last().map(|last| (last.chain_id(), Reverse(last.sequence))));
+    parts.dedup_by(|shorter, longer| shorter.is_same_chain(longer));
+    let excused = gathering.excused_nodes(&parts);
+    missing.retain(|(node, error)| !(is_absence(error) && excused.contains(node)));
+    gaps.extend(missing.iter().map(|(node, error)| gap(node.to_string(), error)));
+    (parts, gaps)
+}
+
+impl Gathering<'_> {
+    /// Returns a node's own part, and its region if it has an archive.
+    async fn ask_node(&self, node: NodeName) -> Result<(Option<Part>, Option<RegionName>), CallError> {
+        // At the same time, because parsing one answer can wait long for the thread for reports.
+        let (part, region) = tokio::join!(
+            self.collection.ask(&node, self.inquiry(Question::OwnPart)),
+            self.collection.ask(&node, self.inquiry(Question::ArchiveRegion)),
+        );
+        match region {
+            Err(error) if error.is_unsupported() => Ok((part?, None)),
+            region => Ok((part?, region?)),
+        }
+    }
+
+    /// Reads a region's archive through one of `readers`. If that fails, nobody knows which chains the report lacks.
+    async fn ask_archive(
+        &self,
+        region: &RegionName,
+        readers: &[NodeName],
+        answered: &Answered,
+    ) -> Vec<Result<Part, Missing>> {
+        let mut failure = None;
+        for reader in readers.iter().take(READERS_MAX) {
+            match self.list_chains(reader, answered).await {
+                Ok(chains) => {
+                    let reads: Vec<_> =
+                        chains.into_iter().map(|chain| self.ask_chain(reader, chain)).collect();
+                    return stream::iter(reads).buffered(CONCURRENT_CHAINS_MAX).collect().await;
+                }
+                Err(error) => failure = Some(gap(format!("archive of {region}"), &error)),
+            }
+        }
+        failure.into_iter().map(Err).collect()
+    }
+
+    async fn list_chains(
+        &self,
+        reader: &NodeName,
+        answered: &Answered,
+    ) -> Result<Vec<ArchivedChain>, CallError> {
+        let mut chains: Vec<ArchivedChain> =
+            self.collection.require(reader, self.inquiry(Question::ArchivedChains)).await?;
+        chains.retain(|one| !answered.chains.contains(&one.chain) && !answered.failed.contains(&one.node));
+        if chains.len() > CHAINS_MAX {
+            return Err(CallError::Unable(format!("it has more than {CHAINS_MAX} chains of this period")));
+        }
+        Ok(chains)
+    }
+
+    async fn ask_chain(&self, reader: &NodeName, archived: ArchivedChain) -> Result<Part, Missing> {
+        let asking = self.collection.require(reader, self.inquiry(Question::ArchivedPart(archived.chain)));
+        asking.await.map_err(|error| gap(archived.node, &error))
+    }
+
+    /// Returns the absent nodes that have nothing to add: they did not exist in the period, or their records are in `parts`.
+    fn excused_nodes(&self, parts: &[Part]) -> BTreeSet<NodeName> {
+        let evidence = self.collection.evidence;
+        let Period { from, to } = self.topic.period();
+        let dead = evidence.peers.dead_members().into_iter().map(|member| member.announcement);
+        let left = evidence.peers.departed();
+        let left_names: BTreeSet<_> = left.iter().map(|left| &left.node).collect();
+        let disks = evidence.disks.list();
+        let mut existed = BTreeMap::<&NodeName, bool>::new();
+        for disk in disks.disks.values() {
+            // A dead node may only be cut off, whatever a peer has concluded about its disk.
+            let has_ended = left_names.contains(&disk.node) && disk.span().until_s < from;
+            *existed.entry(&disk.node).or_default() |= disk.since_s < to && !has_ended;
+        }
+        // Records that reach the end of the period make later runs irrelevant.
+        let mut covered_runs = BTreeMap::<&str, u64>::new();
+        for last in parts.iter().filter_map(Part::last) {
+            let run = covered_runs.entry(&last.node).or_default();
+            *run = if last.end >= to { u64::MAX } else { last.run.max(*run) };
+        }
+        let excused = dead.chain(left).filter(|absent| {
+            existed.get(&absent.node) == Some(&false)
+                || covered_runs.get(absent.node.as_str()).is_some_and(|run| *run >= absent.generation.0)
+        });
+        excused.map(|absent| absent.node).collect()
+    }
+
+    fn inquiry(&self, question: Question) -> Inquiry {
+        Inquiry::Report(self.topic.clone(), question)
+    }
+}
+
+fn is_absence(error: &CallError) -> bool {
+    matches!(error, CallError::Dead | CallError::Left)
+}
+
+/// An archive that hangs takes 15 s to fail at each node that is tried.
+const READERS_MAX: usize = 2;
+const CONCURRENT_CHAINS_MAX: usize = 4;
+/// The most chains that a report takes from one archive.
+const CHAINS_MAX: usize = 2_000;
