@@ -166,7 +166,7 @@ class Machines(Case):
                 if tenant != "gone":
                     self.assertEqual(self.requests_of(tenant, month), count, (tenant, month))
             calls = self.cloud.api("GET", "shop/calls?limit=200")["calls"]
-            self.assertEqual(sum("/v1/orders" in json.dumps(call) for call in calls), 3)
+            self.assertEqual(sum(call.get("operation") == "listOrders" for call in calls), 3)
             self.assertIn(APPLICATION, opened(self.sign_in(), "/applications").text)
             self.assertEqual(self.audit(), self.counts_of_evidence)
             for node in self.cloud:
