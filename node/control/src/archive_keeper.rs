@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use graticule_node_archive::{Archive, ArchiveError, DataClass, Permission, SaveReason, Scope, TenantLife};
+use graticule_node_archive::{
+    Archive, ArchiveError, DataClass, Outdated, Permission, SaveReason, Scope, TenantLife,
+};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_state::NodeState;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::current_rules::refused_tenants;
 use crate::history::HistoryHandle;
 use crate::history_position::Position;
 use crate::peer_calls::Peers;
@@ -110,7 +113,7 @@ impl ArchiveKeeper {
     }
 
     /// Succeeds once the node uses every change that the leader has now. Without a history, all live nodes must agree.
-    async fn confirm_rules(&self) -> Result<(), ArchiveError> {
+    async fn confirm_rules(&self) -> Result<Outdated, ArchiveError> {
         let shared = &self.peers.shared;
         let unconfirmed = |cause: &str| ArchiveError::Unconfirmed(cause.into());
         let Some(history) = &self.history else {
@@ -118,6 +121,7 @@ impl ArchiveKeeper {
                 while !self.has_documents_of_peers() {
                     sleep(COMPARISON_PAUSE).await;
                 }
+                shared.reloads.kept_tenants(0).map_or(Outdated::All, Outdated::Tenants)
             };
             return timeout(CONFIRMATION_TIME_MAX, agreeing)
                 .await
@@ -128,7 +132,8 @@ impl ArchiveKeeper {
         let position = Position::of(&known.catalogue);
         drop(known);
         let activating = timeout(CONFIRMATION_TIME_MAX, position.until_in_use(shared, history));
-        activating.await.map_err(|_| unconfirmed("it does not use the last change"))
+        activating.await.map_err(|_| unconfirmed("it does not use the last change"))?;
+        Ok(refused_tenants(shared, history).map_or(Outdated::All, Outdated::Tenants))
     }
 
     fn has_documents_of_peers(&self) -> bool {

@@ -167,7 +167,7 @@ async fn follow_peer(
 /// Records that `position` was current `at` that time, once the node uses it.
 async fn record(confirmer: &RuleConfirmer, history: &HistoryHandle, at: Moment, position: &Position) {
     if timeout(ACTIVATION_WAIT_MAX, position.until_in_use(&confirmer.shared, history)).await.is_ok()
-        && let Some(refused) = refused_tenants(confirmer, history)
+        && let Some(refused) = refused_tenants(&confirmer.shared, history)
     {
         let confirmations = &confirmer.shared.confirmations;
         confirmations.replace(confirmations.current().unwrap_or_default().confirmed(at, refused));
@@ -175,8 +175,8 @@ async fn record(confirmer: &RuleConfirmer, history: &HistoryHandle, at: Moment, 
 }
 
 /// Returns the tenants whose current documents this node refuses; `None` if that may concern all.
-fn refused_tenants(confirmer: &RuleConfirmer, history: &HistoryHandle) -> Option<Vec<TenantId>> {
-    let mut tenants = confirmer.shared.reloads.kept_tenants(REFUSED_TENANTS_MAX)?;
+pub(crate) fn refused_tenants(shared: &NodeState, history: &HistoryHandle) -> Option<Vec<TenantId>> {
+    let mut tenants = shared.reloads.kept_tenants(REFUSED_TENANTS_MAX)?;
     for rejected in &history.state().rejected {
         match rejected.path.kind() {
             DocumentKind::Tenant(id) if tenants.len() < REFUSED_TENANTS_MAX => tenants.push(id),

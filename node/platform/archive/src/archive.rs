@@ -19,7 +19,7 @@ use crate::executor::Executor;
 use crate::files;
 use crate::jobs::Jobs;
 use crate::storage::{Entry, Storage, Traffic};
-use crate::sweep::Scope;
+use crate::sweep::{Outdated, Scope};
 use crate::tenant::{DataClass, Permission, Rules, TENANTS, TenantLife, Written, parse_object};
 use crate::vault::{Owner, Vault};
 
@@ -226,7 +226,7 @@ impl Archive {
     pub async fn erase(
         &self,
         ids: &Arc<BTreeSet<String>>,
-        confirming: impl Future<Output = Result<()>>,
+        confirming: impl Future<Output = Result<Outdated>>,
     ) -> Result<()> {
         self.sweep(Scope::Ids(Arc::clone(ids)), confirming).await?;
         let erasers = self.erasers().clone();
@@ -238,13 +238,17 @@ impl Archive {
 
     /// Deletes the tenant objects and data keys that the rules forbid. If there are any, it first awaits `confirming`, which
     /// must succeed only once the rules include every change that was made before its first poll.
-    pub async fn sweep(&self, scope: Scope, confirming: impl Future<Output = Result<()>>) -> Result<()> {
+    pub async fn sweep(
+        &self,
+        scope: Scope,
+        confirming: impl Future<Output = Result<Outdated>>,
+    ) -> Result<()> {
         let suspects = self.call("", |vault, _| async move { vault.find_suspects(&scope).await }).await?;
         if suspects.is_empty() {
             return Ok(());
         }
-        confirming.await?;
-        self.call("", |vault, _| async move { vault.delete_suspects(suspects).await }).await
+        let outdated = confirming.await?;
+        self.call("", |vault, _| async move { vault.delete_suspects(suspects, &outdated).await }).await
     }
 
     /// Forgets the keys that any node may now delete for residency. Its time grows with the number of tenants.

@@ -28,7 +28,7 @@ impl Executor {
                     }
                 }),
                 Err(error) => {
-                    tracing::error!(%error, "cannot start the runtime of the archive; restart the node")
+                    tracing::error!(%error, "cannot start the runtime of the archive; restart the node");
                 }
             }
         })?;

@@ -27,6 +27,6 @@ pub use bundle::{Bundle, Lookup, Section};
 pub use error::{ArchiveError, OpenError};
 pub use jobs::{JobStatus, SaveReason};
 pub use storage::{Entry, Traffic};
-pub use sweep::Scope;
+pub use sweep::{Outdated, Scope};
 pub use tenant::{DataClass, Permission, TenantLife, Written};
 pub use vault::Owner;

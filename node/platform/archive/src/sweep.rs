@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use graticule_node_policy::policy::TenantId;
 
 use crate::error::Result;
 use crate::storage::{CONCURRENCY_MAX, Entry};
@@ -20,6 +21,13 @@ pub enum Scope {
     /// All lives of these ids.
     Ids(Arc<BTreeSet<String>>),
     Lives(Arc<BTreeSet<TenantLife>>),
+}
+
+/// The tenants for which a node uses older rules, because it refuses their current documents.
+#[derive(Debug)]
+pub enum Outdated {
+    All,
+    Tenants(Vec<TenantId>),
 }
 
 /// An object that has to go if the node's documents are current.
@@ -62,14 +70,20 @@ impl Vault {
         Ok(suspects)
     }
 
-    pub(crate) async fn delete_suspects(&self, mut suspects: Vec<Suspect>) -> Result<()> {
+    pub(crate) async fn delete_suspects(
+        &self,
+        mut suspects: Vec<Suspect>,
+        outdated: &Outdated,
+    ) -> Result<()> {
         let mut erased = BTreeSet::new();
         suspects.retain(|suspect| match suspect {
             Suspect::Data { tenant, class, .. } if (self.rules)(tenant, *class) == Permission::Erased => {
                 erased.insert(tenant.clone());
                 false
             }
-            Suspect::Data { .. } | Suspect::Marker(_) => true,
+            Suspect::Data { tenant, .. } | Suspect::Marker(tenant) => {
+                matches!(outdated, Outdated::Tenants(ids) if !ids.contains(&tenant.id))
+            }
         });
         stream::iter(erased)
             .map(Ok)
@@ -91,7 +105,7 @@ impl Vault {
                 }
             }
             Scope::Lives(all) if all.len() <= LISTINGS_MAX => {
-                lives.extend(all.iter().map(ToString::to_string))
+                lives.extend(all.iter().map(ToString::to_string));
             }
             Scope::All | Scope::Ids(_) | Scope::Lives(_) => return Ok(vec![TENANTS.to_owned()]),
         }

@@ -23,8 +23,6 @@ pub enum DataClass {
     Serving,
     /// Those that some rule permits. The writer enforces the others.
     PartlyServing,
-    /// Those that may serve its portal.
-    Portal,
     /// Those that may have its private keys.
     Receiving,
 }
@@ -75,15 +73,13 @@ impl fmt::Display for TenantLife {
 }
 
 impl DataClass {
-    pub const ALL: [Self; 5] =
-        [Self::Anywhere, Self::Serving, Self::PartlyServing, Self::Portal, Self::Receiving];
+    pub const ALL: [Self; 4] = [Self::Anywhere, Self::Serving, Self::PartlyServing, Self::Receiving];
 
     pub fn is_permitted(self, tenant: &Tenant, region: RegionIndex) -> bool {
         match self {
             Self::Anywhere => true,
             Self::Serving => tenant.common_regions().contains(region),
             Self::PartlyServing => tenant.permitted_regions().contains(region),
-            Self::Portal => tenant.portal_regions().contains(region),
             Self::Receiving => !tenant.forbids_keys_in(region),
         }
     }
@@ -93,7 +89,6 @@ impl DataClass {
             Self::Anywhere => "anywhere",
             Self::Serving => "serving",
             Self::PartlyServing => "partly-serving",
-            Self::Portal => "portal",
             Self::Receiving => "receiving",
         }
     }

@@ -1,4 +1,4 @@
-//! Tests with several nodes that share objects in memory. `tests/archive` has those with S3 and directories.
+//! Tests with several nodes that share objects in memory. `tests/durability` has those with S3 and directories.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -145,10 +145,13 @@ async fn erasure_spares_the_successor_and_stops_late_writers() {
     late.put_bundle("b", bundle(&[ACME, "acme+2"])).await.unwrap();
     let (archive, permission) = bucket.node_of("eu", 1);
     *permission.lock().unwrap() = Permission::Erased;
-    archive.erase(&Arc::new(BTreeSet::from(["acme".to_owned()])), ready(Ok(()))).await.unwrap();
+    archive
+        .erase(&Arc::new(BTreeSet::from(["acme".to_owned()])), ready(Ok(Outdated::Tenants(vec![]))))
+        .await
+        .unwrap();
 
     late.put_bundle("b", bundle(&[ACME, "acme+2"])).await.unwrap();
-    assert_eq!(late.put_tenant(&acme(), DataClass::Portal, "n", vec![]).await.unwrap(), Written::Refused);
+    assert_eq!(late.put_tenant(&acme(), DataClass::Serving, "n", vec![]).await.unwrap(), Written::Refused);
     assert_eq!(bucket.node().put_bundle("c", bundle(&[ACME])).await.unwrap(), [acme(), acme()]);
     assert_eq!(archive.folders("tenants").await.unwrap(), ["acme+2"]);
     assert_eq!(bucket.section("b", ACME, DataClass::Anywhere).await, Lookup::Deleted);
@@ -166,16 +169,19 @@ async fn only_confirmed_rules_delete() {
         archive.sweep(Scope::All, ready(Err(ArchiveError::TimedOut))).await.unwrap_err();
         let catching_up = async {
             set(Permission::Permitted);
-            Ok(())
+            Ok(Outdated::Tenants(vec![]))
         };
         archive.sweep(Scope::All, catching_up).await.unwrap();
     }
+    set(Permission::Forbidden);
+    archive.sweep(Scope::All, ready(Ok(Outdated::Tenants(vec![acme().id])))).await.unwrap();
+    archive.sweep(Scope::All, ready(Ok(Outdated::All))).await.unwrap();
     set(Permission::Unknown);
-    archive.sweep(Scope::All, ready(Ok(()))).await.unwrap();
+    archive.sweep(Scope::All, ready(Ok(Outdated::Tenants(vec![])))).await.unwrap();
     assert_eq!(bucket.section("b", ACME, DataClass::Serving).await, Lookup::Found(ACME.into()));
 
     set(Permission::Forbidden);
-    archive.sweep(Scope::All, ready(Ok(()))).await.unwrap();
+    archive.sweep(Scope::All, ready(Ok(Outdated::Tenants(vec![])))).await.unwrap();
     assert_eq!(bucket.section("b", ACME, DataClass::Serving).await, Lookup::Deleted);
     assert_eq!(bucket.section("b", ACME, DataClass::Anywhere).await, Lookup::Found(ACME.into()));
     set(Permission::Permitted);
