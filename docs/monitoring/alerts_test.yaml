@@ -41,6 +41,21 @@ tests:
               summary: store-failing, node eu-1, region eu
               action: graticule status shows the cause, and what to do first.
               runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#store-fails
+  - name: a failing archive alerts after three minutes, with its region and runbook
+    interval: 15s
+    input_series:
+      - series: graticule_problems{job="graticule",kind="archive-failing",severity="warning",affected_region="eu",runbook="archive-fails"}
+        values: 1x40
+    alert_rule_test:
+      - {eval_time: 2m, alertname: GraticuleProblem, exp_alerts: []}
+      - eval_time: 5m
+        alertname: GraticuleProblem
+        exp_alerts:
+          - exp_labels: {job: graticule, kind: archive-failing, region: eu, severity: warning, runbook: archive-fails}
+            exp_annotations:
+              summary: archive-failing, region eu
+              action: graticule status shows the cause, and what to do first.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#archive-fails
   - name: a lasting warning alerts; a short one, a notice, a customer's DNS, one refusal and a slow model do not
     interval: 15s
     input_series:
