@@ -56,49 +56,49 @@ struct Story<'a> {
 impl<'a> Story<'a> {
     /// The replaced voter then meets one of its former peers. They were a majority, and must not act as one.
     async fn cut_off_voter(&mut self) {
-        let [lost, peer, last] = self.settle().await;
+        let [lost, peer, third] = self.settle().await;
         self.partition(&[lost]);
         assert!(!self.publish(lost).await);
         sleep(25 * SECOND).await;
-        assert!(self.history(last).await.voters.iter().all(|voter| voter != lost.name()));
+        assert!(self.history(third).await.voters.iter().all(|voter| voter != lost.name()));
         self.partition(&[lost, peer]);
         assert!(!self.publish(lost).await && !self.publish(peer).await, "two leaders");
-        assert!(self.publish(last).await);
+        assert!(self.publish(third).await);
     }
 
     /// Splits the fleet at random, within a few round trips of the beginning of a replacement.
     async fn interrupt_replacement(&mut self) {
-        let [lost, peer, last] = self.settle().await;
+        let [lost, peer, third] = self.settle().await;
         self.partition(&[lost]);
         sleep(Duration::from_millis(self.random.random_range(15_000..17_500))).await;
-        let others = self.fleet.machines().filter(|machine| machine.name() != last.name());
+        let others = self.fleet.machines().filter(|machine| machine.name() != third.name());
         let side: Vec<_> = others.filter(|_| self.random.random_bool(0.5)).chain([peer]).collect();
         self.partition(&side);
         sleep(10 * SECOND).await;
-        let published = [self.publish(peer).await, self.publish(last).await];
+        let published = [self.publish(peer).await, self.publish(third).await];
         assert_ne!(published, [true; 2], "two leaders");
     }
 
     async fn lose_disk(&mut self) {
-        let [empty, peer, last] = self.settle().await;
+        let [empty, peer, third] = self.settle().await;
         empty.crash();
         empty.lose_disk();
         empty.start().await.unwrap();
         sleep(20 * SECOND).await;
         self.partition(&[peer]);
         sleep(5 * SECOND).await;
-        assert!(self.publish(last).await, "the vote of {} is still lost", empty.name());
+        assert!(self.publish(third).await, "the vote of {} is still lost", empty.name());
     }
 
     async fn cut_off_region(&mut self) {
-        let [lost, _, last] = self.settle().await;
-        let before = self.history(last).await.voters;
+        let [lost, _, third] = self.settle().await;
+        let before = self.history(third).await.voters;
         let region: Vec<_> =
             self.fleet.machines().filter(|machine| machine.region() == lost.region()).collect();
         self.partition(&region);
         sleep(25 * SECOND).await;
-        assert!(self.publish(last).await);
-        assert_eq!(self.history(last).await.voters, before);
+        assert!(self.publish(third).await);
+        assert_eq!(self.history(third).await.voters, before);
     }
 
     async fn refresh(&mut self) {

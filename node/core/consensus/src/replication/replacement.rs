@@ -106,10 +106,10 @@ impl Electorate<'_> {
         if former_self.is_some_and(|former| replaced.is_none_or(|voter| voter.id != former.id)) {
             return false;
         }
-        let votes = self.votes_in(spare.region, replaced);
-        let stays_minority = 2 * (votes + 1) <= self.wanted.max(self.voters.len());
+        let held = self.votes_in(spare.region, replaced);
+        let stays_minority = 2 * (held + 1) <= self.wanted.max(self.voters.len());
         let is_spread =
-            || stays_minority || self.regions.iter().all(|region| self.votes_in(region, replaced) >= votes);
+            || stays_minority || self.regions.iter().all(|region| self.votes_in(region, replaced) >= held);
         let Some(voter) = replaced else {
             return spare.stable_for >= if is_spread() { STABLE_TIME } else { REGION_WAIT };
         };

@@ -124,7 +124,7 @@ impl Fleet {
             for notice in notices.iter().filter(|_| !self.random.with(self.loss_per_mille)) {
                 match notice.clone() {
                     Notice::Vote { from, to, message } => {
-                        consensus.handle_vote(&sender, from, to, message, self.now)
+                        consensus.handle_vote(&sender, from, to, message, self.now);
                     }
                     Notice::Progress(progress) => {
                         if progress.index > consensus.catalogue().index() && !consensus.is_leader() {
