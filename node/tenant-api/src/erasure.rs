@@ -1,4 +1,4 @@
-//! Finds out which nodes have erased a tenant.
+//! Prepares erasures, and finds out which nodes have erased a tenant.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,21 +7,22 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use graticule_gossip_core::NodeName;
 use graticule_node_api::UnconfirmedNode;
-use graticule_node_api::tenants::{ErasureResource, FieldError, Rollout};
+use graticule_node_api::tenants::{ErasureResource, FieldError, Rollout, TenantRoute};
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::{
     ANSWER_DELAY_MAX, Access, Audience, CONFIRMATION_TIME_MAX, CallRefusal, Deadline, Pace, PeerCall,
 };
+use graticule_node_editing::{Action, Object};
 use graticule_node_policy::document::DocumentFormat;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_state::ErasureProgress;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::TenantApiState;
 use crate::call::Call;
 use crate::refusal::Refusal;
+use crate::{TenantApiState, owners, unused_uploads};
 
 /// What a node says about an erasure.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,22 @@ pub(super) enum Verdict {
     Failing(String),
     /// It does not try before an operator has changed it.
     Unable(String),
+}
+
+/// Removes the uploads that would outlast an erasure, and returns what its call does to the tenant's document.
+pub(super) async fn prepare(
+    state: &Arc<TenantApiState>,
+    history: &HistoryHandle,
+    call: &Call,
+) -> Result<Action, Refusal> {
+    let keeps_tenant = call.route == TenantRoute::ErasePredecessors;
+    if keeps_tenant {
+        Box::pin(owners::authorize_for_predecessors(state, history, call)).await?;
+    }
+    if !call.options.dry_run {
+        Box::pin(unused_uploads::remove_of(state, history, call.tenant()?)).await;
+    }
+    Ok(if keeps_tenant { Action::Patch(Object::new()) } else { Action::Delete })
 }
 
 /// Responds with the last erasure of the id in the path.

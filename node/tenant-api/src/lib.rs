@@ -270,18 +270,8 @@ async fn dispatch(
         | TenantRoute::DeleteConsumer
         | TenantRoute::DeleteApi
         | TenantRoute::DeleteKey => Action::Delete,
-        TenantRoute::ErasePredecessors => {
-            Box::pin(owners::authorize_for_predecessors(&state, history, &call)).await?;
-            if !call.options.dry_run {
-                Box::pin(unused_uploads::remove_of(&state, history, call.tenant()?)).await;
-            }
-            Action::Patch(Object::new())
-        }
-        TenantRoute::EraseTexts => {
-            if !call.options.dry_run {
-                Box::pin(unused_uploads::remove_of(&state, history, call.tenant()?)).await;
-            }
-            Action::Delete
+        TenantRoute::EraseTexts | TenantRoute::ErasePredecessors => {
+            Box::pin(erasure::prepare(&state, history, &call)).await?
         }
     };
     writes::change(&state, history, call, action).await
