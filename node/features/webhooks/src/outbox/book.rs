@@ -354,3 +354,23 @@ const ATTEMPTS_MIN: u32 = 16;
 const REMOVED_DOMAIN_KEPT_S: u64 = 400 * 86_400;
 /// The time of a mark is moved in steps of this length, because each one is saved.
 const RENEWAL_S: u64 = 7 * 86_400;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_events_of_domains_get_new_ids_after_a_rebuild() {
+        let owner = Owner::default();
+        let [lost, rebuilt] =
+            [1, Catalogue::REBUILT_INDEX_MIN].map(|index| Catalogue::found(7, Vec::new(), index, 0));
+        for (condition, is_kept) in [("reached", true), ("ready", false), ("failing", false)] {
+            let saved = json!({
+                "subject": 1, "number": 1, "condition": condition, "kind": "", "noticed_s": 0, "data": null, "attempts": 0
+            });
+            let event: Event = serde_json::from_value(saved).unwrap();
+            assert_eq!(event.id_in(&owner, Some(&lost)), event.id(&owner));
+            assert_eq!(event.id_in(&owner, Some(&rebuilt)) == event.id(&owner), is_kept, "{condition}");
+        }
+    }
+}
