@@ -164,6 +164,19 @@ impl Disks {
         })
     }
 
+    /// Returns whether the node of a departed disk may be saving for the last time, or may just have returned with it.
+    pub(crate) fn is_in_transition(&self, departed: &DiskRecord, is_final: bool) -> bool {
+        let view = Arc::clone(&self.peers.view.borrow());
+        let Some(member) = view.member(&departed.node) else { return false };
+        if member.alive {
+            let has_other = |record: &DiskRecord| {
+                record.node == departed.node && record != departed && is_live(record, &view)
+            };
+            return !self.list().disks.values().any(has_other);
+        }
+        !is_final && self.now_s() < departed.span().until_s.saturating_add(STOP_TIME_S_MAX)
+    }
+
     /// Adds what this node has observed to the list.
     pub async fn refresh(self: &Arc<Self>) {
         let disks = Arc::clone(self);
@@ -240,3 +253,6 @@ fn is_live(record: &DiskRecord, view: &View) -> bool {
     view.member(&record.node)
         .is_some_and(|member| member.alive && member.announcement.generation.0 == record.generation)
 }
+
+/// How long a node can go on saving after it has left the mesh.
+const STOP_TIME_S_MAX: u64 = 30;

@@ -136,7 +136,10 @@ async fn partitions(archive: &DiskArchive) -> Result<Vec<Vec<Object>>, ArchiveEr
         let checkpoint = archive.checkpoint(TOTALS, disk).await?;
         let saved_s = checkpoint.map_or(objects[0].modified_s, |checkpoint| checkpoint.saved_s);
         let is_silent = saved_s <= until_s.max(passed_s.saturating_sub(3 * DiskArchive::IDLE_INTERVAL_S));
-        if is_silent || checkpoint.is_some_and(|checkpoint| checkpoint.is_final) {
+        let is_final = checkpoint.is_some_and(|checkpoint| checkpoint.is_final);
+        let is_settled =
+            list.disks.get(&disk).is_none_or(|record| !archive.disks.is_in_transition(record, is_final));
+        if is_settled && (is_final || is_silent) {
             partitions.push(objects.to_vec());
         }
     }
