@@ -141,7 +141,7 @@ async fn page(state: &AdminState, log: &UsageLog, after: Option<String>) -> Resu
     let exporter = departed::exporter(disks).await;
     match &exporter {
         Some(archive) if unexported == 0 => {
-            page = from_archive(departed::page(archive, in_archive.as_ref())).await?
+            page = from_archive(departed::page(archive, in_archive.as_ref())).await?;
         }
         Some(_) => page.more = page.cursor.is_some(),
         None => {}

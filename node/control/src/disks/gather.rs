@@ -355,11 +355,11 @@ mod tests {
     /// Returns the causes for a tenant of `eu`. `us` has lost its disk at 200, and `mover` has left it at 150.
     fn causes(tenant: &str, figures: Figures, from_s: u64, fleet_since_s: u64) -> Vec<GapCause> {
         let life = |id: &str| TenantLife::parse(&format!("{id}+first")).unwrap();
-        let lost = record("us", 100, Some(200));
+        let departed = record("us", 100, Some(200));
         let left = Span { from_s: 0, until_s: 150 };
         let list = DiskList {
-            disks: [(DiskId(1), record("eu", 100, None)), (DiskId(2), lost.clone())].into(),
-            losses: vec![Loss::new(Event::Left, lost.region.clone(), Some(&life("mover")), left)],
+            disks: [(DiskId(1), record("eu", 100, None)), (DiskId(2), departed.clone())].into(),
+            losses: vec![Loss::new(Event::Left, departed.region.clone(), Some(&life("mover")), left)],
             fleet_since_s: Some(fleet_since_s),
         };
         let subject = Subject {
@@ -369,7 +369,8 @@ mod tests {
             fingerprint: Some(tenant_fingerprint(&life(tenant))),
             regions: ["eu".parse().unwrap()].into(),
         };
-        let unsaved = subject.may_be_on(&lost).then(|| (DiskId(2), (GapCause::LostDisk, lost.span())));
+        let unsaved =
+            subject.may_be_on(&departed).then(|| (DiskId(2), (GapCause::LostDisk, departed.span())));
         subject.gaps(&list, unsaved.as_slice()).iter().map(|gap| gap.cause).collect()
     }
 

@@ -80,8 +80,8 @@ impl Archiver {
                     self.archive.disks.note_loss(figures, GapCause::LostDisk, None, span);
                 }
             }
-            let saved_s = checkpoint.map_or(0, |checkpoint| checkpoint.saved_s.saturating_sub(OVERLAP_S));
-            let saved_us = saved_s.saturating_mul(1_000_000);
+            let resumed_s = checkpoint.map_or(0, |checkpoint| checkpoint.saved_s.saturating_sub(OVERLAP_S));
+            let saved_us = resumed_s.saturating_mul(1_000_000);
             self.log.on_thread(move |store, context| store.track_changes(saved_us, context)).await?;
             self.has_resumed = true;
         }

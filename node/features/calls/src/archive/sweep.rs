@@ -78,7 +78,7 @@ async fn sweep_if_due(log: &CallLog, archive: &DiskArchive, swept_s: u64) -> Res
                 });
                 match retaining.await {
                     Err(error @ (ArchiveError::Damaged { .. } | ArchiveError::Newer { .. })) => {
-                        result = Err(error)
+                        result = Err(error);
                     }
                     other => other?,
                 }
