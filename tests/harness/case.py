@@ -21,5 +21,6 @@ class Case(unittest.TestCase):
         problems = len(result.failures + result.errors)
         super().run(result)
         if len(result.failures + result.errors) > problems:
-            for log in sorted(self.directory.rglob("*.log"), key=os.path.getmtime)[-6:]:
+            # Numbered ones are the databases of the S3 server.
+            for log in sorted(self.directory.rglob("[!0]*.log"), key=os.path.getmtime)[-6:]:
                 print(f"--- {log.relative_to(self.directory)}\n{tail(log)}")
