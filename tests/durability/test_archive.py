@@ -76,10 +76,13 @@ class Archive(Case):
         fleet = self.fleet("directory", 'archive = { url = "../volume", secret_file = "../secret", save_interval = "1s" }\n')
         volume, unmounted = fleet.directory / "volume", fleet.directory / "unmounted"
         (fleet.directory / "secret").write_text("0" * 64)
-        node = self.start_with_customers(fleet)
+        (node,) = fleet
+        fleet.start()
         until_problem(node, "No such file")
         volume.mkdir()
         until_working(node)
+        node.stop()
+        self.start_with_customers(fleet)
         key = eventually("it has a data key", lambda: next(volume.glob(f"tenants/acme+*/*/data-keys/{'?' * 16}"), None))
         volume.rename(unmounted)
         volume.mkdir(exist_ok=True)
@@ -92,7 +95,7 @@ class Archive(Case):
         erase(node, "acme")
         self.assertEqual(list(volume.glob("tenants/acme+*")), [])
         node.stop()
-        self.assertRegex(node.log.read_text(), "(?<!before )everything is archived")
+        self.assertEqual(node.log.read_text().count(": everything is archived"), 2)
 
     def test_only_current_documents_delete_for_residency(self) -> None:
         self.s3.create_bucket("residency")

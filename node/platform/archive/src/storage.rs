@@ -1,5 +1,6 @@
 //! Stores bytes under names, in a bucket, a directory or memory, with limits on sizes and times.
 
+use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -207,8 +208,7 @@ impl Storage {
                     files
                 } else {
                     let root = root.clone();
-                    let files =
-                        blocking(time_max(0), move || Ok(LocalFileSystem::new_with_prefix(root)?)).await?;
+                    let files = blocking(time_max(0), move || open_directory(&root)).await?;
                     opened.get_or_init(|| files.with_fsync(true).with_automatic_cleanup(true))
                 }
             }
@@ -234,6 +234,15 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let ended = timeout(limit, spawn_blocking(job)).await.map_err(|_| ArchiveError::TimedOut)?;
     ended.map_err(ArchiveError::local)?.map_err(unavailable)
+}
+
+fn open_directory(root: &std::path::Path) -> io::Result<LocalFileSystem> {
+    LocalFileSystem::new_with_prefix(root).map_err(|error| {
+        // The library's message leaves out that of the operating system.
+        let cause =
+            error.source().and_then(Error::source).map_or_else(|| error.to_string(), ToString::to_string);
+        io::Error::other(format!("cannot open {}: {cause}; create or mount the directory", root.display()))
+    })
 }
 
 /// Returns the files that are named `NAME#NUMBER`, with their stamps.
