@@ -4,6 +4,7 @@ import itertools
 import json
 import shutil
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -62,6 +63,10 @@ class Cloud(BaseFleet[Node]):
     def add_archive(self, node: Node) -> None:
         with (node.home / "node.toml").open("a") as config:
             config.write(self.s3.toml(node.region))
+
+    def stop(self) -> None:
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Node.stop, self))
 
     def discard(self, node: Node) -> None:
         node.kill()

@@ -5,6 +5,7 @@ import json
 import os
 import time
 from collections import Counter
+from contextlib import AbstractContextManager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -46,24 +47,22 @@ class Machines(Case):
     def last_month(self) -> None:
         """The fleet has no archive yet, because S3 would refuse the faked clock."""
         now = datetime.now(UTC)
-        then = now.replace(day=1, hour=12) - timedelta(days=1)
-        self.month = self.earlier_month = f"{then:%Y-%m}"
-        clock = {
-            "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
-            "FAKETIME": f"{(then - now).total_seconds():+.0f}",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        }
-        with patch.dict(os.environ, clock):
-            self.cloud = self.enterContext(Cloud(self.directory, self.s3, REGIONS, acme_settings(self.pebble.authority())))
+        last = now.replace(day=1, hour=12) - timedelta(days=1)
+        self.month = self.earlier_month = f"{last:%Y-%m}"
+        # Evidence covers a month only if the fleet is older.
+        with clock_at(last.replace(day=1) - timedelta(days=1)):
+            cloud = Cloud(self.directory, self.s3, REGIONS, acme_settings(self.pebble.authority()))
+            self.cloud = self.enterContext(cloud)
             for region in REGIONS:
-                self.cloud.new_machine(region, has_documents=True, has_archive=False)
-            self.cloud.start_history()
-            self.keys["shop"] = self.cloud.sign_up("shop", residency={"allow": ["country:DE"]})
+                cloud.new_machine(region, has_documents=True, has_archive=False)
+            cloud.start_history()
+            self.keys["shop"] = cloud.sign_up("shop", residency={"allow": ["country:DE"]})
+            cloud.stop()
+        with clock_at(last):
+            cloud.launch()
+            cloud.until_ready()
             self.use("shop", 12)
-            for node in self.cloud:
-                node.child.terminate()
-            for node in self.cloud:
-                node.child.wait(node.timeout_s)
+            cloud.stop()
         self.month = f"{now:%Y-%m}"
 
     def this_month(self) -> None:
@@ -219,6 +218,13 @@ class Machines(Case):
         report.write_text(self.germany.admin("evidence", "report", "shop", "--month", month or self.earlier_month))
         audit = run("graticule", "evidence", "verify", report, "--ca", self.germany.home / "ca.pem", "--tenant", "shop", "--json")
         return {region["region"]: region["counts"] for region in json.loads(audit)["regions"]}
+
+
+def clock_at(moment: datetime) -> AbstractContextManager:
+    """Sets the wall clock of the programs that start within the context."""
+    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+    offset = f"{moment.timestamp() - time.time():+.0f}"
+    return patch.dict(os.environ, LD_PRELOAD=str(library), FAKETIME=offset, FAKETIME_DONT_FAKE_MONOTONIC="1")
 
 
 def pay(node: Node, number: int) -> None:
