@@ -4,7 +4,7 @@ import json
 import secrets
 import shutil
 
-from harness import BaseFleet, Case, Fleet, Node, backend, eventually, run
+from harness import REGIONS, BaseFleet, Case, Node, backend, eventually, region_line, run
 from harness.clients import exchange
 
 PLAN = """version = 1
@@ -23,12 +23,16 @@ class Rebuilding(Case):
         """Without an `interval` of saving, there are no archives."""
         self.enterContext(backend(3000))
         self.home = self.directory / self._testMethodName
-        self.fleet = self.enterContext(Fleet(self.home, "", ("eu-central", "us-east")[:regions]))
-        pools = "".join(f'pools.app.{node.region}.backends = ["127.0.0.1:3000"]\n' for node in self.fleet)
-        self.fleet.write("fleet.toml", (self.fleet.documents / "fleet.toml").read_text() + pools)
+        self.fleet = self.enterContext(BaseFleet(self.home, "edge"))
+        text = 'version = 1\nmesh = "edge"\n'
+        for region in ("eu-central", "us-east")[:regions]:
+            address, *place = REGIONS[region]
+            self.fleet.add(Node(self.fleet.mesh, region, address))
+            text += region_line(region, *place) + f'pools.app.{region}.backends = ["127.0.0.1:3000"]\n'
+        self.fleet.write("fleet.toml", text)
         self.fleet.write("plans/pro.toml", PLAN)
         if second_node:
-            self.fleet.add(self.fleet.extra_node("eu-central", "127.0.0.21", "eu-central-2", ""))
+            self.fleet.add(Node(self.fleet.mesh, "eu-central", "127.0.0.21", "eu-central-2"))
         common = 'workers = 1\ndrain.delay = "0s"\nhistory.stage_time = "1s"\n' + self.fleet.create_root_key("root.key")
         (self.home / "secret").write_text(secrets.token_hex(32))
         for node in self.fleet:
@@ -58,7 +62,7 @@ class Rebuilding(Case):
         return self.node.admin(*arguments, "--key", self.fleet.root_key)
 
     def refused(self, reason):
-        return self.assertRaisesRegex(AssertionError, f"(?s)status 1.*{reason}")
+        return self.assertRaisesRegex(AssertionError, f"(?s)status 2.*{reason}")
 
     def api(self, method, path, document=None):
         response = self.node.call(method, f"/v1/tenants/{path}", document)
@@ -129,7 +133,7 @@ class Files(Rebuilding):
         self.lose_disks()
         self.signed("history", "init", self.home / "export")
         self.sign_up("former")
-        self.fleet.add_tenant("applied")
+        self.fleet.write("tenants/applied.toml", 'version = 1\nid = "applied"\nplan = "pro"\nresidency.allow = ["any"]\n')
         self.signed("apply", self.fleet.documents / "tenants/applied.toml")
         self.assertTrue(all(self.api("GET", tenant)["life"] for tenant in ("former", "applied")))
 
