@@ -109,6 +109,20 @@ class Departures(Archived):
         before = serve_all()
         self.assertEqual({kind for kind, _ in serve_all() - before}, {"chains", "records"})
 
+    def test_chain_that_knew_another_life_gives_nothing_of_the_predecessor(self) -> None:
+        self.fleet.start()
+        self.serve(1)
+        (self.fleet.documents / "tenants/acme.toml").unlink()
+        self.german.until("it is removed", lambda: visit(self.german, "acme.test") != 200)
+        self.fleet.add_tenant("acme", match='host = "successor.test"')
+        self.german.until("the id is reused", lambda: visit(self.german, "successor.test") == 200)
+        self.german.stop()
+        # To the new node, the successor is the first tenant with this id.
+        new = self.replace(self.german)
+        self.forget(self.german)
+        report = new.get_json("/v1/evidence/report?tenant=acme")
+        self.assertIn("another life", {one["node"]: one["reason"] for one in report["missing"]}[self.german.name])
+
     def test_erasure_reaches_a_departed_chain_and_spares_other_tenants(self) -> None:
         prepare_history(self.fleet)
         self.fleet.start_history(all_vote=False)
