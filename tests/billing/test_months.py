@@ -6,11 +6,11 @@ import os
 import re
 import time
 from collections import Counter
-from datetime import UTC, datetime, timedelta, tzinfo
 from pathlib import Path
 from unittest.mock import patch
 
 from harness import Case, eventually, run
+from harness.clock import Clock
 from saas import REGIONS, Node, Saas, new_secret
 from servers import Backend, Metering, Receiver, Resolver
 
@@ -21,40 +21,9 @@ CONSUMER = "marked-consumer"
 PAYMENT_ID = "cus_marked"
 
 
-class Clock:
-    """The wall clock of all programs that the test starts."""
-
-    def __init__(self, directory: Path) -> None:
-        self.file = directory / "clock"
-        self.offset = timedelta()
-        self.set("2031-01-10T09:10:00Z")
-        self.environment = {
-            "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
-            "FAKETIME_TIMESTAMP_FILE": str(self.file),
-            "FAKETIME_CACHE_DURATION": "1",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        }
-
-    def set(self, when: str) -> None:
-        self.offset = datetime.fromisoformat(when) - datetime.now(UTC)
-        draft = self.file.with_name("next-clock")
-        draft.write_text(f"{int(self.offset.total_seconds()):+d}")
-        draft.replace(self.file)
-
-    def as_datetime(self) -> type[datetime]:
-        clock = self
-
-        class Faked(datetime):
-            @classmethod
-            def now(cls, tz: tzinfo | None = None) -> datetime:
-                return datetime.now(tz) + clock.offset
-
-        return Faked
-
-
 class TwoMonths(Case):
     def setUp(self) -> None:
-        self.clock = Clock(self.directory)
+        self.clock = Clock(self.directory, "2031-01-10T09:10:00Z")
         self.enterContext(patch.dict(os.environ, self.clock.environment))
         self.enterContext(patch("standardwebhooks.webhooks.datetime", self.clock.as_datetime()))
         self.resolver = self.enterContext(Resolver())

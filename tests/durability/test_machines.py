@@ -5,15 +5,14 @@ import json
 import os
 import time
 from collections import Counter
-from contextlib import AbstractContextManager
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 from cloud import Cloud
 from harness import Case, Node, backend, eventually, run, self_signed
 from harness.clients import serial, trusting
+from harness.clock import Clock
 from harness.pebble import NameServer, Pebble, acme_settings, certificate_file
 from harness.residue import encodings, search
 from harness.s3 import S3
@@ -47,20 +46,20 @@ class Machines(Case):
     def last_month(self) -> None:
         """The fleet has no archive yet, because S3 would refuse the faked clock."""
         now = datetime.now(UTC)
-        last = now.replace(day=1, hour=12) - timedelta(days=1)
+        last = now.replace(day=1) - timedelta(days=1)
         self.month = self.earlier_month = f"{last:%Y-%m}"
-        # Evidence covers a month only if the fleet is older.
-        with clock_at(last.replace(day=1) - timedelta(days=1)):
+        # Evidence covers a month only if the fleet runs when it begins.
+        clock = Clock(self.directory, f"{last.replace(day=1) - timedelta(days=1):%Y-%m-%d}T23:55:00Z")
+        with patch.dict(os.environ, clock.environment):
             cloud = Cloud(self.directory, self.s3, REGIONS, acme_settings(self.pebble.authority()))
             self.cloud = self.enterContext(cloud)
             for region in REGIONS:
                 cloud.new_machine(region, has_documents=True, has_archive=False)
             cloud.start_history()
             self.keys["shop"] = cloud.sign_up("shop", residency={"allow": ["country:DE"]})
-            cloud.stop()
-        with clock_at(last):
-            cloud.launch()
-            cloud.until_ready()
+            clock.set(f"{self.month}-01T00:00:10Z")
+            # Programs read the faked clock once a second, and nodes then compare theirs.
+            time.sleep(5)
             self.use("shop", 12)
             cloud.stop()
         self.month = f"{now:%Y-%m}"
@@ -218,13 +217,6 @@ class Machines(Case):
         report.write_text(self.germany.admin("evidence", "report", "shop", "--month", month or self.earlier_month))
         audit = run("graticule", "evidence", "verify", report, "--ca", self.germany.home / "ca.pem", "--tenant", "shop", "--json")
         return {region["region"]: region["counts"] for region in json.loads(audit)["regions"]}
-
-
-def clock_at(moment: datetime) -> AbstractContextManager:
-    """Sets the wall clock of the programs that start within the context."""
-    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-    offset = f"{moment.timestamp() - time.time():+.0f}"
-    return patch.dict(os.environ, LD_PRELOAD=str(library), FAKETIME=offset, FAKETIME_DONT_FAKE_MONOTONIC="1")
 
 
 def pay(node: Node, number: int) -> None:
