@@ -56,7 +56,7 @@ class Archive(Scenario):
         self.admin("eu-1", "history", "export", "export")
         for path, text in self.tenant("blog").items():
             (self.work / "export" / path).write_text(text)
-        self.admin("eu-1", "apply", "export", "--key", "root.key", "--now")
+        self.admin("eu-1", "apply", "export", "--key", "root.key")
         for name in self.nodes:
             self.command(MODULES / "rollout/daemon", "stop", self.file(name))
             shutil.rmtree(self.file(name))
