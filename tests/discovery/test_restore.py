@@ -25,7 +25,7 @@ class Restore(Guided):
         (self.directory / "archive.json").write_text(json.dumps(VALUES))
         kubectl("create", "namespace", NAMESPACE)
         kubectl("create", "secret", "generic", "graticule-archive", "-n", NAMESPACE, f"--from-literal=secret={'5' * 64}")
-        self.sh("options='-f archive.json'")
+        self.sh(f"options='-f {self.directory}/archive.json'")
         self.follow("kubernetes.md", "Install the ingress controller")
         self.until_served()
         self.follow("kubernetes.md", "Move the root key and the CA out")
@@ -43,7 +43,8 @@ class Restore(Guided):
         (node,) = eventually("the node is ready", lambda: self.nodes(NAMESPACE))
         token = self.sh(f"kubectl get secret -n {NAMESPACE} {NAME}-tokens -o jsonpath='{{.data.operator}}' | base64 -d")
         access = "--admin=https://127.0.0.1:9901", f"--admin-ca={node.home}/admin-tls/default.pem", f"--token={token}"
-        self.assertIn("restored history", node.execute("snapshot", "restore", f"--key={self.directory}/authority/root.key", *access))
+        key = self.sh("realpath authority/root.key").strip()
+        self.assertIn("restored history", node.execute("snapshot", "restore", "--key", key, *access))
         self.sh(f"kubectl wait -n {NAMESPACE} job --all --for=condition=Complete --timeout=5m")
         self.until_served()
         kubectl("create", "ingress", "later", "--class=graticule", "--rule=later.example/*=api:http")
