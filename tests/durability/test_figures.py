@@ -4,20 +4,32 @@ import json
 import shutil
 import time
 from collections import Counter
+from pathlib import Path
 from typing import Any
 
 from cloud import Cloud
 from harness import Case, Node, backend, eventually
-from harness.s3 import S3
 from traffic import send
 
 EU, US = "eu-central", "us-east"
 
 
-class QuickCloud(Cloud):
-    def add_archive(self, node: Node) -> None:
-        with (node.home / "node.toml").open("a") as config:
-            config.write(self.s3.toml(node.region, save_interval="500ms"))
+class Directories:
+    """Archives in directories, which are quicker to set up than `S3`."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory / "archives"
+        self.secret = directory / "archive.secret"
+        self.secret.write_text("0123456789abcdef" * 4)
+
+    def create_bucket(self, region: str) -> None:
+        (self.directory / region).mkdir(parents=True)
+
+    def toml(self, region: str) -> str:
+        return f'[archive]\nurl = "{self.directory / region}"\nsecret_file = "{self.secret}"\nsave_interval = "500ms"\n'
+
+    def bundles(self, region: str, *folders: str) -> list[Path]:
+        return [file for folder in folders for file in (self.directory / region / folder).glob("*/*/*")]
 
 
 class Figures(Case):
@@ -26,8 +38,8 @@ class Figures(Case):
         directory = self.directory / name
         directory.mkdir()
         self.enterContext(backend())
-        self.s3 = self.enterContext(S3(directory))
-        self.cloud = self.enterContext(QuickCloud(directory, self.s3, sorted({EU, region})))
+        self.archives = Directories(directory)
+        self.cloud = self.enterContext(Cloud(directory, self.archives, sorted({EU, region})))
         self.cloud.settings = self.cloud.settings.replace('usage.period = "5s"', f'usage.period = "{period}"')
         for place in EU, region:
             self.cloud.new_machine(place, has_documents=True, has_archive=has_archive)
@@ -131,9 +143,10 @@ class Figures(Case):
         rest = self.cloud.api("GET", f"acme/calls?cursor={page['next']}")
         self.assertEqual(page["calls"] + rest["calls"], self.cloud.api("GET", "acme/calls")["calls"])
 
-        self.s3.pause()
+        self.first.admin("forget", node.name)
+        unmounted = self.archives.directory.rename(self.cloud.directory / "unmounted")
         self.expect(0, "archive-unavailable")
-        self.s3.resume()
+        unmounted.rename(self.archives.directory)
         self.expect(11)
 
     def test_crash_leaves_unexported_records_and_erasure_removes_their_consumers(self) -> None:
@@ -157,7 +170,7 @@ class Figures(Case):
         for record in self.export():
             billed[record["tenant"], record.get("consumer")] += record["requests"]
         self.assertEqual(billed, {("acme", "app"): 3, ("gone", None): 2})
-        self.assertEqual([key for key in self.s3.keys(EU) if "records/" in key and "evidence" not in key], [])
+        self.assertEqual(self.archives.bundles(EU, "records"), [])
 
     def test_damaged_file_gets_its_usage_back(self) -> None:
         node = self.begin("damaged", EU)
@@ -178,15 +191,11 @@ class Figures(Case):
         self.cloud.discard(node)
         self.restart(self.cloud.new_machine(US))
         self.expect(3)
-
-        def bundles() -> list[str]:
-            return [key for key in self.s3.keys(US) if {"calls", "totals"} & set(key.split("/")[:-1])]
-
-        self.assertEqual(len(bundles()), 2)
+        self.assertEqual(len(self.archives.bundles(US, "calls", "totals")), 2)
         plan = self.cloud.documents / "plans/pro.toml"
         plan.write_text(plan.read_text().replace("route = [", 'route = [{ path_prefix = "/de", residency.allow = ["country:DE"] }, '))
         self.first.admin("apply", self.cloud.documents, "--key", self.cloud.root_key)
-        eventually("the bundles are deleted", lambda: not bundles())
+        eventually("the bundles are deleted", lambda: not self.archives.bundles(US, "calls", "totals"))
         eventually("the log has a gap", lambda: causes_of(self.cloud.api("GET", "acme/calls")) == {"moved"})
         self.assertEqual(requests(self.cloud.api("GET", "acme/usage")["totals"]), 3)
 
