@@ -6,6 +6,7 @@ import os
 import re
 import time
 from collections import Counter
+from datetime import datetime
 from pathlib import Path
 from unittest.mock import patch
 
