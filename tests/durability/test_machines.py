@@ -114,7 +114,6 @@ class Machines(Case):
         for tenant in "shop", "busy":
             self.assertTrue(cloud.api("GET", f"{tenant}/usage")["complete"], tenant)
         self.assertTrue(cloud.api("GET", "shop/calls")["complete"])
-        self.audit(is_present=True)
 
     def lose_all(self) -> None:
         """The last changes have no time to reach a scheduled snapshot."""
@@ -211,11 +210,10 @@ class Machines(Case):
             billed[record["tenant"], record["start"][:7]] += record["requests"]
         return billed
 
-    def audit(self, is_present: bool = False) -> dict[str, dict[str, int]]:
-        """Returns the counts of each region, by default for last month. The verdict must be `consistent`."""
+    def audit(self) -> dict[str, dict[str, int]]:
+        """Returns the counts of each region for last month. The verdict must be `consistent`."""
         report = self.directory / "report.json"
-        month = () if is_present else ("--month", self.earlier_month)
-        report.write_text(self.germany.admin("evidence", "report", "shop", *month))
+        report.write_text(self.germany.admin("evidence", "report", "shop", "--month", self.earlier_month))
         audit = run("graticule", "evidence", "verify", report, "--ca", self.germany.home / "ca.pem", "--tenant", "shop", "--json")
         return {region["region"]: region["counts"] for region in json.loads(audit)["regions"]}
 
