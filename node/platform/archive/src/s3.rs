@@ -138,7 +138,7 @@ impl Transport {
         let error = match self.exchange(server, parts, body).await {
             Ok(response) => match refusal(response.status(), response.body(), is_listing) {
                 Some(error) => error,
-                None => return Ok(response),
+                None => return Ok(without_false_version(url.server_name(), response)),
             },
             Err(cause) => RequestError::Unreachable { server: url.authority.to_string(), cause },
         };
@@ -177,17 +177,36 @@ impl RequestError {
     fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { cause, .. } => matches!(cause, HttpError::Exchange(_) | HttpError::Body(_)),
-            Self::Refused { status, .. } => {
-                status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
+            Self::Refused { status, code, .. } => {
+                // S3 and STS send these two codes with status 400.
+                matches!(code.trim_start_matches(", "), "RequestTimeout" | "IDPCommunicationError")
+                    || matches!(status.as_u16(), 408 | 409 | 429 | 500..)
             }
             Self::Credentials(error) => error.is_transient(),
         }
     }
 }
 
-/// The library would take any 404 for an absent object, and any web page for an empty listing.
+/// Cloudflare R2 keeps no versions, but names one for each write.
+fn without_false_version(host: &str, mut response: Response<Bytes>) -> Response<Bytes> {
+    if host.ends_with(".r2.cloudflarestorage.com") {
+        response.headers_mut().remove("x-amz-version-id");
+    }
+    response
+}
+
+/// The library would take any 404 for an absent object, any web page for an empty listing, and any page without a
+/// token for the last one.
 fn refusal(status: StatusCode, body: &[u8], is_listing: bool) -> Option<RequestError> {
     let text = String::from_utf8_lossy(&body[..body.len().min(INSPECTED_BYTES_MAX)]);
+    if is_listing {
+        let page = String::from_utf8_lossy(body);
+        let token = page.split_once("<NextContinuationToken>");
+        if page.contains("<IsTruncated>true<") && token.is_none_or(|(_, rest)| rest.starts_with("</")) {
+            let advice = "a listing is incomplete; the server must support `ListObjectsV2`";
+            return Some(RequestError::Refused { status, code: String::new(), advice });
+        }
+    }
     if status.is_success() && (!is_listing || text.contains("<ListBucket")) {
         return None;
     }
@@ -203,6 +222,10 @@ fn refusal(status: StatusCode, body: &[u8], is_listing: bool) -> Option<RequestE
         }
         (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "ExpiredToken" | "InvalidToken") => {
             "the credentials are wrong or have expired; replace them"
+        }
+        (408, _) | (_, "RequestTimeout") => "the request has arrived too slowly; check the network",
+        (403, _) if text.contains("sts:AssumeRoleWithWebIdentity") => {
+            "access is denied; let the role's trust policy accept the pod's service account"
         }
         (401 | 403, _) => {
             "access is denied; permit the node to list the bucket, and to get, put and delete objects"
@@ -244,5 +267,48 @@ mod tests {
             assert!(explain(status, code).unwrap().contains(expected), "{code}");
         }
         assert!(refusal(StatusCode::OK, b"<html></html>", true).is_some());
+    }
+
+    #[test]
+    fn a_truncated_listing_needs_a_token() {
+        for (is_truncated, token, is_refused) in [
+            (false, "", false),
+            (true, "", true),
+            (true, "<NextContinuationToken></NextContinuationToken>", true),
+            (true, "<NextContinuationToken>a</NextContinuationToken>", false),
+        ] {
+            let objects = "<Contents/>".repeat(1_000);
+            let page = format!("<ListBucketResult>{objects}<IsTruncated>{is_truncated}</IsTruncated>{token}");
+            assert_eq!(refusal(StatusCode::OK, page.as_bytes(), true).is_some(), is_refused, "{token}");
+        }
+    }
+
+    #[test]
+    fn timeouts_and_conflicts_are_repeated() {
+        for (status, code, expected) in [
+            (400, "RequestTimeout", true),
+            (400, "IDPCommunicationError", true),
+            (409, "ConditionalRequestConflict", true),
+            (400, "InvalidArgument", false),
+            (412, "PreconditionFailed", false),
+        ] {
+            let body = format!("<Error><Code>{code}</Code></Error>");
+            let error = refusal(StatusCode::from_u16(status).unwrap(), body.as_bytes(), false).unwrap();
+            assert_eq!(error.is_transient(), expected, "{code}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_of_sts_names_the_trust_policy() {
+        let body = b"<Message>Not authorized to perform sts:AssumeRoleWithWebIdentity</Message>";
+        assert!(refusal(StatusCode::FORBIDDEN, body, false).unwrap().to_string().contains("trust policy"));
+    }
+
+    #[test]
+    fn only_the_versions_of_r2_are_ignored() {
+        for (host, is_ignored) in [("a.eu.r2.cloudflarestorage.com", true), ("s3.amazonaws.com", false)] {
+            let response = Response::builder().header("x-amz-version-id", "1").body(Bytes::new()).unwrap();
+            assert_eq!(without_false_version(host, response).headers().is_empty(), is_ignored, "{host}");
+        }
     }
 }
