@@ -35,6 +35,7 @@ class S3(Process):
         port = 10_000 + 4 * secrets.randbelow(2_000)
         names = f"master-grpc-{port + 10_000}", f"volume-grpc-{port + 10_001}", f"filer-grpc-{port + 10_002}"
         self.sockets = [Path(f"/tmp/seaweedfs-{name}.sock") for name in (*names, f"s3-grpc-{port + 3}")]
+        self.filer = f"{ADDRESS}:{port + 2}"
         options = {
             "dir": self.home / "data",
             "ip": ADDRESS,
@@ -90,6 +91,10 @@ class S3(Process):
 
     def create_bucket(self, bucket: str) -> None:
         self.expect("PUT", bucket)
+        # The cleaner of empty folders can delete an object that is written while it runs.
+        headers = {"host": self.filer, "Seaweed-X-Amz-Allow-Empty-Folders": "true"}
+        response = exchange(self.filer, "PUT", f"/buckets/{bucket}?tagging", headers, b"")
+        assert response.status < 400, f"cannot turn the cleaner off: {response.status} {response.body!r}"
 
     def get(self, bucket: str, key: str) -> bytes:
         return self.expect("GET", f"{bucket}/{key}")
