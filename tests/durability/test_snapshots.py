@@ -179,6 +179,20 @@ class Archives(Rebuilding):
         self.assertEqual([summary[name] for name in ("removed", "erased", "revoked_keys")], [2, 1, 1])
         self.node.until("the voters are back", lambda: len(self.node.get_json("/v1/history")["voters"]) == 3)
 
+    def test_first_snapshots_after_a_restore_have_the_earlier_texts(self):
+        self.begin(regions=2, interval="10m")
+        self.sign_up("acme")
+        for payment in range(4):
+            self.confirmed("PUT", f"acme/top-ups/p{payment}", {"budget": "credits", "amount": 1})
+        self.lose_disks()
+        self.restore()
+        self.confirmed("PATCH", "acme", {"suspended": True})
+        archives = {archive["region"]: archive["snapshots"] for archive in json.loads(self.node.admin("snapshot", "list", "--json"))}
+        for node in self.fleet:
+            index = max(state["index"] for state in archives[node.region] if not state["journal"])
+            summary = json.loads(node.admin("snapshot", "save", self.file, "--archived", str(index), "--json"))
+            self.assertEqual(summary["missing_texts"], 0, node.region)
+
     def test_credits_stay_spent_after_an_orderly_stop(self):
         self.begin(interval="10m")
         key = self.sign_up("acme")

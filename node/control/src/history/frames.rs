@@ -1,9 +1,11 @@
 //! Encodes a snapshot frame by frame, so that a node never holds all of it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_gossip_core::MeshName;
 use graticule_node_consensus::history::{Catalogue, FrameEncoder};
+use tokio::time::Instant;
 
 use super::HistoryHandle;
 use crate::snapshots::BackupError;
@@ -17,6 +19,8 @@ pub struct Frames {
     is_snapshot: bool,
     /// A backup without some earlier texts is better than none.
     skips_texts: bool,
+    /// Until when a snapshot waits for the earlier texts that a new node is still copying.
+    copy_deadline: Instant,
 }
 
 impl Frames {
@@ -40,6 +44,7 @@ impl Frames {
             encoder: Some(encoder),
             is_snapshot: since == 0,
             skips_texts: false,
+            copy_deadline: Instant::now() + COPY_WAIT_MAX,
         })
     }
 
@@ -54,6 +59,9 @@ impl Frames {
             && let Some(encoder) = self.encoder.take()
         {
             let queries = if self.skips_texts { &[] } else { encoder.queries() };
+            if self.is_snapshot {
+                self.history.reader.until_copied(queries, self.copy_deadline).await;
+            }
             let texts = self.history.reader.available(queries, self.is_snapshot).await;
             self.skips_texts |= texts.len() < queries.len();
             let catalogue = Arc::clone(&self.catalogue);
@@ -67,3 +75,6 @@ impl Frames {
         Ok(frames)
     }
 }
+
+/// It is short, because the journal waits for its first snapshot.
+const COPY_WAIT_MAX: Duration = Duration::from_secs(4);

@@ -8,7 +8,7 @@ use graticule_node_consensus::history::{
 use graticule_node_runtime::task::Background;
 use graticule_node_storage::history::StoreError;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::file::HistoryFile;
 
@@ -52,6 +52,20 @@ impl FileReader {
             sleep(COPY_POLL_INTERVAL).await;
         }
         Err(TextsError::Copying)
+    }
+
+    /// Waits while texts of these documents are being copied, at most until `deadline`.
+    pub(super) async fn until_copied(&self, queries: &[TextQuery], deadline: Instant) {
+        while !queries.is_empty() && Instant::now() < deadline {
+            let queries = queries.to_vec();
+            let is_copying = self.run(move |file| {
+                queries.iter().any(|query| file.archive.completeness(&query.path) == Completeness::Copying)
+            });
+            if !matches!(timeout_at(deadline, is_copying).await, Ok(Ok(true))) {
+                return;
+            }
+            sleep(COPY_POLL_INTERVAL).await;
+        }
     }
 
     /// Returns the encoded response with a page. It is encoded where it is read, so only one exists in both forms.
