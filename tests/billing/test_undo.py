@@ -121,6 +121,7 @@ class Undo(Case):
         self.buy("reused", 2)
         self.assertEqual(self.spend("reused", key, 7), 7)
         self.assertIn("earlier tenant", self.signed(2, "history", "rollback", "reused", "--to", "1"))
+        self.assertIn("reused/predecessors", self.saas.call(self.node, "GET", "/v1/tenants/reused/erasure")[1]["detail"])
         before = self.api("GET", "reused")
         self.node.admin("tenant", "erase-predecessors", "reused", "--dry-run")
         self.assertTrue(all(node.files_with(b"marked-leaver") for node in self.saas))

@@ -64,8 +64,10 @@ pub(super) async fn respond(
         known = history.confirmed_state().await?;
     }
     let erasure = ask_nodes(state, &known, tenant, call.options.wait).await.ok_or_else(|| {
-        let detail =
-            format!("`{tenant}` was never erased; remove it, and call `DELETE /v1/tenants/{tenant}/texts`");
+        let detail = format!(
+            "`{tenant}` was never erased; to erase a removed tenant, call `DELETE /v1/tenants/{tenant}/texts`; \
+             if a new customer has its id, call `DELETE /v1/tenants/{tenant}/predecessors`"
+        );
         Refusal::new(404, "not-erased", "Not erased", detail)
     })?;
     Ok(Json(erasure).into_response())
