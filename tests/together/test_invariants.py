@@ -311,8 +311,8 @@ class Invariants(unittest.TestCase):
     def test_archive_has_nothing_of_a_life_that_is_elsewhere_or_erased(self) -> None:
         self.change(MOVED)
         self.life.erased_everywhere = 60
-        permitted = ("us", "serving", 39), ("eu", "portal", 59), ("ap", "anywhere", 59)
-        for case in *permitted, ("us", "serving", 41), ("ap", "portal", 5), ("eu", "anywhere", 61):
+        permitted = ("us", "serving", 39), ("eu", "partly-serving", 59), ("ap", "anywhere", 59)
+        for case in *permitted, ("us", "serving", 41), ("ap", "partly-serving", 5), ("eu", "anywhere", 61):
             region, data_class, time = case
             self.journal.archive_sightings = [ArchiveSighting(region, self.life, data_class, time, time)]
             self.expect(*([] if case in permitted else ["archives_follow_the_rules"]))
