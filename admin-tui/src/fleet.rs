@@ -17,7 +17,6 @@ use crate::history::History;
 /// A response or a list update from the admin API.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::large_enum_variant, reason = "events and recordings box it as a whole")]
 pub enum Answer {
     /// The identity of the connected node.
     Health(Health),
