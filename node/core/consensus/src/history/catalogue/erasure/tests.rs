@@ -166,7 +166,9 @@ fn records_of_an_earlier_release_are_erased_when_they_are_read() {
             .cloned()
             .collect();
         remove_and_erase(&mut catalogue, &root);
-        let erasure = catalogue.erasures().get("acme").cloned();
+        let mut erasure = catalogue.erasures().get("acme").cloned();
+        // An earlier release has no list of erased lives, which means the same as an empty one.
+        assert_eq!(erasure.as_mut().unwrap().lives.take(), Some(Vec::new()));
         if successor.is_some() {
             succeed(&mut catalogue, &root, successor);
         }
