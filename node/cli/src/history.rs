@@ -5,14 +5,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Subcommand;
 use graticule_node_api::client;
-use graticule_node_api::history::{Committed, HaltQuery, History, HistoryChange, NewHistory, NewRecovery};
-use graticule_node_consensus::history::{Catalogue, DocumentPath, RecoveryOrder};
+use graticule_node_api::history::{Committed, HaltQuery, HistoryChange, NewHistory};
+use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_editing::is_managed;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_runtime::world::World;
-use rand::Rng;
-use time::UtcDateTime;
 
 use super::client::{Caller, block_on, call_as};
 use super::confirmation::{self, Confirmation};
@@ -21,8 +18,10 @@ use super::init::write_new;
 use super::local_documents::LocalDocuments;
 use super::output::{print, print_error, print_json, table};
 use super::published::{PublishedDocuments, ROLLING, conflict_notes};
-use super::signing::{DocumentSigner, KeyOption, PublishOptions};
+use super::recovery::sign_recovery;
+use super::signing::{KeyOption, PublishOptions};
 use super::texts::{self, TextOptions};
+use super::utc::utc;
 use super::{AdminOptions, Failure, snapshot};
 
 /// Begin, show and roll back the history of the fleet's documents.
@@ -231,30 +230,6 @@ async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<Committed, Fai
     Ok(committed)
 }
 
-/// Signs the next recovery of a history.
-pub(super) fn sign_recovery(key: &SigningKey, history: &History) -> Result<NewRecovery, Failure> {
-    let mesh = history.mesh.parse().map_err(|error| Failure::with_cause("unexpected response", error))?;
-    let signer = DocumentSigner { key, mesh: &mesh };
-    let sign = |text| signer.sign(&DocumentPath::recovery(), history.recoveries.saturating_add(1), text);
-    let order = recovery_order(history, &World::system()).map(|order| sign(Some(order.text())));
-    Ok(NewRecovery { proof: sign(None)?, order: order.transpose()? })
-}
-
-/// Returns the order to continue a history in place of all that conflict with it; `None` for a node of release 0.2.0.
-fn recovery_order(history: &History, world: &World) -> Option<RecoveryOrder> {
-    let number = |id: &String| u64::from_str_radix(id, 16).ok();
-    let own = number(&history.id)?;
-    let others = history.conflicts.iter().flat_map(|conflict| &conflict.histories).filter_map(number);
-    let now_ms = world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-    Some(RecoveryOrder {
-        history: own,
-        id: world.random.generator().next_u64(),
-        // The clock of the previous operator may have been ahead.
-        time_ms: now_ms.max(history.recovered_ms.map_or(0, |last| last.saturating_add(1))),
-        replaces: others.filter(|other| *other != own).take(RecoveryOrder::REPLACES_MAX).collect(),
-    })
-}
-
 async fn halt(change: Option<u64>, admin: &AdminOptions) -> Result<Committed, Failure> {
     let change = match change {
         Some(change) => change,
@@ -324,14 +299,6 @@ fn row(change: HistoryChange) -> Vec<String> {
     ]
 }
 
-/// Returns a time such as `2026-12-24 18:30:00`.
-pub(super) fn utc(time: std::time::SystemTime) -> String {
-    let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let time = i64::try_from(seconds).ok().and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds).ok());
-    let time = time.unwrap_or(UtcDateTime::MAX);
-    format!("{} {:02}:{:02}:{:02}", time.date(), time.hour(), time.minute(), time.second())
-}
-
 const EXPORT_LIMITS: &str = "documents alone do not restore spent quotas and credits, earlier texts, or the record of revoked keys \
     and of removed and erased tenants";
 
@@ -340,15 +307,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn time_is_shown_in_utc() {
-        let shown = |seconds| utc(UNIX_EPOCH + Duration::from_secs(seconds));
-        assert_eq!(shown(0), "1970-01-01 00:00:00");
-        assert_eq!(shown(951_782_399), "2000-02-28 23:59:59");
-        assert_eq!(shown(951_782_400), "2000-02-29 00:00:00");
-        assert_eq!(shown(1_798_137_000), "2026-12-24 18:30:00");
-    }
 
     fn change(index: u64, state: &str, nodes: &[&str]) -> HistoryChange {
         let document =

@@ -18,6 +18,7 @@ use super::export_base::ExportBase;
 use super::managed::{Adoption, deciding};
 use super::output::listed;
 use super::published::PublishedDocuments;
+use super::same_tenant::{has_same_keys, life_of};
 
 /// The files that `apply` leaves out although they differ from the fleet.
 #[derive(Debug, Default)]
@@ -286,16 +287,6 @@ pub(super) fn with_suspension(path: &DocumentPath, exported: &str, last: &str) -
     let DocumentKind::Tenant(id) = path.kind() else { return None };
     // Publishing replaces the version.
     Some(with_life(&to_toml(id.as_str(), 1, &keys), &life_of(exported)))
-}
-
-/// Returns whether two documents differ at most in their version, comments and layout.
-pub(super) fn has_same_keys(one: &str, other: &str) -> bool {
-    one == other || from_toml(one).is_ok_and(|keys| from_toml(other) == Ok(keys))
-}
-
-/// The tenant API names every life but the first.
-pub(super) fn life_of(text: &str) -> Life {
-    written_life(text).unwrap_or_default()
 }
 
 const SUSPENDED: &str = "suspended";

@@ -204,7 +204,7 @@ impl Summary {
 }
 
 fn utc(time_ms: u64) -> String {
-    super::history::utc(UNIX_EPOCH + Duration::from_millis(time_ms))
+    super::utc::utc(UNIX_EPOCH + Duration::from_millis(time_ms))
 }
 
 /// The limit of a response, and so of what `save` writes.

@@ -19,19 +19,21 @@ use graticule_node_runtime::task::Background;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::snapshots::{BackupError, JournalState};
-
+mod backup_error;
 pub(crate) mod conflicts;
 pub mod documents_disk;
 pub mod file;
 mod frames;
+mod journal;
 mod peek;
 mod prepared;
 pub(crate) mod saved;
 pub mod signing_key;
 pub(crate) mod texts;
 
+pub use backup_error::BackupError;
 pub use frames::Frames;
+pub(crate) use journal::{Journal, JournalState};
 pub use peek::saved_policy;
 pub use prepared::{PreparedNode, prepare};
 pub use texts::TextsError;

@@ -1,10 +1,10 @@
 //! Keeps the replicated state in the archive of each region, as snapshots and a journal of the records changed since.
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_archive::{Archive, ArchiveError};
+use graticule_node_archive::Archive;
 use graticule_node_consensus::history::Inventory;
 
-use crate::history::HistoryHandle;
+use crate::history::{BackupError, HistoryHandle, Journal};
 use crate::peer_calls::{CallError, CallRouter, Peers};
 
 mod confirmation;
@@ -12,55 +12,14 @@ mod listing;
 mod reader;
 mod writer;
 
-pub(crate) use confirmation::JournalState;
 pub use confirmation::unconfirmed_archive;
 pub use listing::list;
 pub use reader::{load, read_part};
 pub use writer::start;
 
-/// Why the replicated state cannot be saved or loaded.
-#[derive(Debug, thiserror::Error)]
-pub enum BackupError {
-    #[error(transparent)]
-    Archive(#[from] ArchiveError),
-    #[error(
-        "this node has rejected documents of the history, so its copy is incomplete; see `graticule status`"
-    )]
-    Incomplete,
-    #[error(
-        "the archive has a later recovery or another branch of this node's history; if this lasts, restore the fleet \
-         from it, or move its folder `snapshots` away"
-    )]
-    Diverged,
-    #[error(
-        "the archive is intact only up to entry {0}; call a node of another region, or accept the loss of later changes \
-         with --allow-stale"
-    )]
-    Stale(u64),
-    #[error(
-        "the archive has no such snapshot that is intact; see `graticule snapshot list`, and try another region"
-    )]
-    NoSnapshot,
-    #[error("the computation has panicked; see the log of this node")]
-    Panicked,
-}
-
-impl BackupError {
-    /// Returns the message for operators, which may name the bucket.
-    pub fn detail(&self) -> String {
-        if let Self::Archive(error) = self { error.detail() } else { self.to_string() }
-    }
-}
-
-impl From<BackupError> for ArchiveError {
-    fn from(error: BackupError) -> Self {
-        if let BackupError::Archive(error) = error { error } else { Self::local(error) }
-    }
-}
-
 pub fn add_calls(router: &mut CallRouter, peers: &Peers, history: Option<&HistoryHandle>) {
     let handles = (peers.clone(), history.cloned());
-    router.add(&handles, async |(peers, history), call: confirmation::Journal| {
+    router.add(&handles, async |(peers, history), call: Journal| {
         Ok(call.answer(peers, history.as_ref()).await)
     });
     router.add(&handles, async |(peers, history), _: listing::ListSnapshots| {
@@ -92,5 +51,6 @@ fn is_earlier_release(error: &CallError) -> bool {
     matches!(error.status(), Some(400 | 401))
 }
 
+const JOURNAL_JOB: &str = "journal";
 /// How many objects are read or deleted at a time.
 const CONCURRENT_OBJECTS_MAX: usize = 8;

@@ -17,6 +17,7 @@ use crate::disks::{Disks, Figures};
 mod archiver;
 pub mod departed;
 mod erasure;
+mod folders;
 mod writer;
 
 pub use erasure::register_erasure;

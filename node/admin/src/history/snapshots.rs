@@ -12,9 +12,9 @@ use futures_util::{StreamExt, stream};
 use graticule_node_api::Problem;
 use graticule_node_api::snapshots::{ArchivedSnapshot, NewRestore, SnapshotQuery};
 use graticule_node_consensus::history::{Snapshot, Timeline};
-use graticule_node_control::history::{Frames, HistoryHandle};
+use graticule_node_control::history::{BackupError, Frames, HistoryHandle};
 use graticule_node_control::problems::{no_history, panicked};
-use graticule_node_control::snapshots::{self, BackupError};
+use graticule_node_control::snapshots;
 use graticule_node_tenant_api::long_bodies;
 
 use super::{changeable, committed, read, recovery_proof, refusal, respond};

@@ -6,10 +6,11 @@ use graticule_node_consensus::history::DocumentPath;
 
 use super::draft::Draft;
 use crate::managed::{Adoption, deciding};
-use crate::managed_files::{has_same_keys, restored_text, with_suspension};
+use crate::managed_files::{restored_text, with_suspension};
 use crate::output::{listed, print_error};
 use crate::published::{PublishedDocuments, named_files};
 use crate::revoked_keys::without_revived_keys;
+use crate::same_tenant::has_same_keys;
 
 /// Makes the draft publish the `missing` tenants as those of the tenant API. Each comes with its last text, and stays
 /// suspended if that says so.

@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use super::{ACTIVE, Difference, PublishedDocuments, named_files};
 use crate::Failure;
-use crate::managed_files::{has_same_keys, life_of};
 use crate::output::listed;
+use crate::same_tenant::{has_same_keys, life_of};
 
 #[derive(Debug, Default)]
 pub(crate) struct Rollback {

@@ -10,8 +10,8 @@ use graticule_node_api::snapshots::{ArchivedSnapshot, NewRestore, RegionSnapshot
 use super::{archives, read, utc, warn_of_unread};
 use crate::client::{Caller, call_as, upload};
 use crate::confirmation::{self, Confirmation};
-use crate::history::sign_recovery;
 use crate::output::{listed, print, print_error, print_json};
+use crate::recovery::sign_recovery;
 use crate::signing::KeyOption;
 use crate::{AdminOptions, Failure};
 

@@ -7,8 +7,7 @@ use graticule_gossip_core::MeshName;
 use graticule_node_consensus::history::{Catalogue, FrameEncoder};
 use tokio::time::Instant;
 
-use super::HistoryHandle;
-use crate::snapshots::BackupError;
+use super::{BackupError, HistoryHandle};
 
 /// The remaining frames of a snapshot or journal segment.
 #[derive(Debug)]

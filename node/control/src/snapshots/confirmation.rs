@@ -4,30 +4,13 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_consensus::history::{Catalogue, Timeline};
+use graticule_node_consensus::history::Timeline;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use super::writer::JOURNAL_JOB;
-use super::{candidates, is_earlier_release, regions};
-use crate::history::HistoryHandle;
+use super::{JOURNAL_JOB, candidates, is_earlier_release, regions};
+use crate::history::{HistoryHandle, Journal};
 use crate::peer_calls::{ANSWER_DELAY_MAX, Access, PeerCall, Peers};
-
-/// What this node knows about the journal of its region.
-#[derive(Debug, Default)]
-pub(crate) struct JournalState {
-    pub(super) saved: Journal,
-    /// What callers have asked for. The node saves it even if it is not the region's writer.
-    pub(super) wanted: Journal,
-    pub(super) is_failing: bool,
-}
-
-/// The history up to an entry. As a call, it asks a node to have that in its archive, and waits a little.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Journal {
-    timeline: Timeline,
-    index: u64,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -64,14 +47,6 @@ pub fn unconfirmed_archive<'a>(
 }
 
 impl Journal {
-    pub(super) fn of(catalogue: &Catalogue) -> Self {
-        Self { timeline: Timeline::of(catalogue), index: catalogue.index() }
-    }
-
-    pub(super) fn includes(self, other: Self) -> bool {
-        other.index == 0 || self.timeline == other.timeline && self.index >= other.index
-    }
-
     /// Asks one node of a region after the other, until one has saved it.
     pub(super) async fn ask(self, peers: &Peers, history: &HistoryHandle, nodes: Vec<NodeName>) -> Outcome {
         let asking = async {

@@ -16,9 +16,9 @@ use rand::Rng;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::confirmation::{Journal, Outcome};
-use super::{BackupError, CONCURRENT_OBJECTS_MAX, candidates, inventory};
-use crate::history::{Frames, HistoryHandle, HistoryState};
+use super::confirmation::Outcome;
+use super::{BackupError, CONCURRENT_OBJECTS_MAX, JOURNAL_JOB, candidates, inventory};
+use crate::history::{Frames, HistoryHandle, HistoryState, Journal};
 use crate::peer_calls::Peers;
 use crate::service::supervise;
 
@@ -236,7 +236,6 @@ impl Writer {
     }
 }
 
-pub(super) const JOURNAL_JOB: &str = "journal";
 const SNAPSHOT_JOB: &str = "snapshots";
 /// An object ends with the frame that brings it to this size.
 const PART_BYTES: usize = 8 << 20;

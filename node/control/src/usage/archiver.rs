@@ -5,15 +5,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use graticule_node_api::GapCause;
-use graticule_node_archive::{Archive, ArchiveError, DataClass, SaveReason, TenantLife};
+use graticule_node_archive::{Archive, ArchiveError, SaveReason};
 use graticule_node_storage::usage::{ChangedKeys, TOTALS_RETENTION_S, UsageError, UsageRow};
 use graticule_node_telemetry::usage::month_of;
 
 use super::departed::{read_exported, read_unexported, record};
+use super::folders::{EXPORTED, RECORDS, TOTALS, tenant_of};
 use super::{UsageLog, Writer};
-use crate::disks::{
-    Checkpoint, DiskArchive, DiskList, Disks, Figures, Folder, Object, Span, Table, fingerprint,
-};
+use crate::disks::{Checkpoint, DiskArchive, DiskList, Disks, Figures, Object, Span, Table, fingerprint};
 
 /// Any step may be cancelled, so a field changes only when the archive has what it stands for.
 struct Archiver {
@@ -339,24 +338,10 @@ fn by_month(rows: Vec<UsageRow>) -> BTreeMap<String, Table> {
     tables
 }
 
-pub(super) fn tenant_of(id: &str, life: Option<&str>) -> Option<TenantLife> {
-    Some(TenantLife {
-        id: id.parse().ok()?,
-        life: life.map(str::parse).transpose().ok()?.unwrap_or_default(),
-    })
-}
-
 fn partition(sequence: u64) -> String {
     format!("{:012}", sequence / PARTITION_RECORDS)
 }
 
-/// Totals by their keys, in a partition for each month.
-pub(super) const TOTALS: Folder =
-    Folder { name: "usage", class: DataClass::Anywhere, merged_bytes_max: 512 << 20 };
-/// Complete records by `SEQUENCE-ID`, and open ones by their ids in the last partition.
-pub(super) const RECORDS: Folder = Folder { name: "records", ..TOTALS };
-/// The fingerprints of the records that another node has exported, in the partitions of those.
-pub(super) const EXPORTED: Folder = Folder { name: "exported", ..TOTALS };
 const OPEN: &str = "open";
 const JOB: &str = "usage";
 const PARTITION_RECORDS: u64 = 100_000;

@@ -9,7 +9,7 @@ use graticule_node_archive::{ArchiveError, TenantLife};
 use graticule_node_data::DiskId;
 use graticule_node_storage::usage::{Selection, UsageRow, select_archived};
 
-use super::archiver::{EXPORTED, RECORDS, TOTALS, tenant_of};
+use super::folders::{EXPORTED, RECORDS, TOTALS, tenant_of};
 use crate::disks::{ArchiveUse, Checkpoint, DiskArchive, Disks, Figures, Object, Span, Table, fingerprint};
 
 /// The position of a record in the archive.

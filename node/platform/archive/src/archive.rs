@@ -13,15 +13,19 @@ use graticule_node_runtime::world::World;
 
 use crate::bundle::{Bundle, Lookup};
 use crate::cipher::Secret;
-use crate::data_keys::DATA_KEYS;
 use crate::error::{ArchiveError, OpenError, Result};
 use crate::executor::Executor;
 use crate::files;
-use crate::jobs::Jobs;
+use crate::owner::Owner;
 use crate::storage::{Entry, Storage, Traffic};
 use crate::sweep::{Outdated, Scope};
 use crate::tenant::{DataClass, Permission, Rules, TENANTS, TenantLife, Written, parse_object};
-use crate::vault::{Owner, Vault};
+use crate::vault::{DATA_KEYS, Vault};
+
+mod jobs;
+
+use jobs::Jobs;
+pub use jobs::{JobStatus, SaveReason};
 
 /// The archive of a region. Cheap to clone.
 ///

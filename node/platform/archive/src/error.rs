@@ -3,8 +3,10 @@
 use std::error::Error;
 use std::{io, iter};
 
-use crate::s3::RequestError;
-use crate::vault::Owner;
+use graticule_node_tls::http_client::HttpError;
+use http::StatusCode;
+
+use crate::owner::Owner;
 
 /// Why a call has failed. The message may be shown to tenants: only [`detail`](Self::detail) has names and causes.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +47,17 @@ pub struct OpenError {
     pub(crate) cause: Cause,
 }
 
+/// Why a request to S3 has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("cannot reach {server}: {cause}")]
+    Unreachable { server: String, cause: HttpError },
+    #[error("{advice} (status {}{code})", status.as_u16())]
+    Refused { status: StatusCode, code: String, advice: &'static str },
+    #[error("no credentials; set `archive.credentials_file`, or give the machine a role: {0}")]
+    Credentials(Box<Self>),
+}
+
 pub(crate) type Cause = Box<dyn Error + Send + Sync>;
 pub(crate) type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 
@@ -77,6 +90,20 @@ impl ArchiveError {
                 )
             }
             Self::Versioned => format!("{self}; turn versioning off, and delete them"),
+        }
+    }
+}
+
+impl RequestError {
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Unreachable { cause, .. } => matches!(cause, HttpError::Exchange(_) | HttpError::Body(_)),
+            Self::Refused { status, code, .. } => {
+                // S3 and STS send these two codes with status 400.
+                matches!(code.trim_start_matches(", "), "RequestTimeout" | "IDPCommunicationError")
+                    || matches!(status.as_u16(), 408 | 409 | 429 | 500..)
+            }
+            Self::Credentials(error) => error.is_transient(),
         }
     }
 }

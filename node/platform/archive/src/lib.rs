@@ -9,12 +9,10 @@
 mod archive;
 mod bundle;
 mod cipher;
-mod data_keys;
 mod error;
 mod executor;
 mod files;
-mod jobs;
-mod s3;
+mod owner;
 mod storage;
 mod sweep;
 mod tenant;
@@ -22,11 +20,10 @@ mod tenant;
 mod tests;
 mod vault;
 
-pub use archive::Archive;
+pub use archive::{Archive, JobStatus, SaveReason};
 pub use bundle::{Bundle, Lookup, Section};
 pub use error::{ArchiveError, OpenError};
-pub use jobs::{JobStatus, SaveReason};
+pub use owner::Owner;
 pub use storage::{Entry, Traffic};
 pub use sweep::{Outdated, Scope};
 pub use tenant::{DataClass, Permission, TenantLife, Written};
-pub use vault::Owner;

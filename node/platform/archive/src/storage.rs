@@ -22,7 +22,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::error::{ArchiveError, OpenError, Result, unavailable};
-use crate::s3;
+
+mod s3;
 
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]

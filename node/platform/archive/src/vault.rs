@@ -2,23 +2,19 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use minicbor::{Decode, Encode};
 use object_store::PutMode;
 
 use crate::cipher::Secret;
-use crate::data_keys::KeyCache;
 use crate::error::{ArchiveError, Result};
+use crate::owner::Owner;
 use crate::storage::Storage;
 use crate::tenant::Rules;
 
-/// Whose an archive is.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Owner {
-    #[n(0)]
-    pub mesh: String,
-    #[n(1)]
-    pub region: String,
-}
+mod data_keys;
+mod tenant_objects;
+
+pub(crate) use data_keys::DATA_KEYS;
+use data_keys::KeyCache;
 
 /// What the calls on the archive's thread share.
 pub(crate) struct Vault {

@@ -5,6 +5,7 @@
 
 mod codec;
 mod day;
+mod excerpt;
 mod file_name;
 mod index;
 mod label;

@@ -10,7 +10,7 @@ use graticule_node_runtime::task::{self, Task};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::archive::Archive;
+use super::Archive;
 use crate::error::{ArchiveError, Result};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

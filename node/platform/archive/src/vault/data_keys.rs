@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::Vault;
 use crate::cipher::{Secret, random};
 use crate::error::{ArchiveError, Result};
 use crate::tenant::{DataClass, TenantLife, Written};
-use crate::vault::Vault;
 
 #[derive(Clone)]
 pub(crate) struct DataKey {

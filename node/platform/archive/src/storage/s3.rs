@@ -19,20 +19,9 @@ use rustls::ClientConfig;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
-use crate::error::{Cause, OpenError};
+use super::{OBJECT_BYTES_MAX, time_max};
+use crate::error::{Cause, OpenError, RequestError};
 use crate::files;
-use crate::storage::{OBJECT_BYTES_MAX, time_max};
-
-/// Why a request has failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RequestError {
-    #[error("cannot reach {server}: {cause}")]
-    Unreachable { server: String, cause: HttpError },
-    #[error("{advice} (status {}{code})", status.as_u16())]
-    Refused { status: StatusCode, code: String, advice: &'static str },
-    #[error("no credentials; set `archive.credentials_file`, or give the machine a role: {0}")]
-    Credentials(Box<Self>),
-}
 
 #[derive(Debug, Clone)]
 struct Transport {
@@ -170,20 +159,6 @@ impl Transport {
             .and_then(|value| value.to_str().ok()?.parse().ok());
         let collecting = timeout(time_max(length.unwrap_or(0)), response.collect(OBJECT_BYTES_MAX as usize));
         Ok(collecting.await??.map(Collected::to_bytes))
-    }
-}
-
-impl RequestError {
-    fn is_transient(&self) -> bool {
-        match self {
-            Self::Unreachable { cause, .. } => matches!(cause, HttpError::Exchange(_) | HttpError::Body(_)),
-            Self::Refused { status, code, .. } => {
-                // S3 and STS send these two codes with status 400.
-                matches!(code.trim_start_matches(", "), "RequestTimeout" | "IDPCommunicationError")
-                    || matches!(status.as_u16(), 408 | 409 | 429 | 500..)
-            }
-            Self::Credentials(error) => error.is_transient(),
-        }
     }
 }
 
