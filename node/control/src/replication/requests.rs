@@ -38,12 +38,14 @@ pub(super) struct Requests {
 
 type Reply = oneshot::Sender<Response>;
 
-/// A change that has passed the leader's checks.
+/// A change that the leader does not reject.
 enum Accepted {
     /// The encoded entry.
     New(Bytes),
     /// The log has it at this index, for example because the response to the first attempt was lost.
     Known(u64),
+    /// An entry that is not applied yet has come first. Until it is, the caller could not see why it was rejected.
+    Overtaken,
 }
 
 impl Accepted {
@@ -208,6 +210,7 @@ impl Requests {
             _ if self.context.consensus.read(|consensus| consensus.replica().term()) != term => {
                 Response::ask_again()
             }
+            Ok(Accepted::Overtaken) => Response::ask_again(),
             Ok(Accepted::Known(index)) if index <= catalogue.index() => Response::Submitted(index),
             Ok(Accepted::Known(index)) => {
                 match self.context.consensus.read(|consensus| consensus.replica().position_at(index)) {
@@ -238,12 +241,16 @@ impl Requests {
             self.context.consensus.read(|consensus| consensus.replica().commands_after(catalogue.index()));
         let check = move |claims: &mut ClaimIndex| -> Result<_, ChangeRefusal> {
             let mut catalogue = catalogue;
+            let may_be_overtaken = !unapplied.is_empty() && catalogue.check(&change).is_ok();
             for (index, payload) in unapplied {
                 // Its own request learns if an entry has no effect.
                 let _ = apply_entry(Arc::make_mut(&mut catalogue), index, &payload);
             }
             if let Some(index) = catalogue.published(&change) {
                 return Ok(Accepted::Known(index));
+            }
+            if may_be_overtaken && catalogue.check(&change).is_err() {
+                return Ok(Accepted::Overtaken);
             }
             check_change_with(claims, &catalogue, keys.root_signers(), &change)?;
             if let Some((node, format)) = oldest {
