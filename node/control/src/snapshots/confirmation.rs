@@ -14,7 +14,7 @@ use crate::peer_calls::{ANSWER_DELAY_MAX, Access, PeerCall, Peers};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Saved,
     Pending,
     Failing,
