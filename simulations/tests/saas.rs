@@ -72,6 +72,9 @@ fn old_event_is_not_given_up_before_it_has_failed_sixteen_times() {
 fn erasure_is_incomplete_until_a_node_returns_after_a_day() {
     story(2, async |fleet| {
         let [leader, absent] = [LEADER, "eu-2"].map(|name| fleet.machine(name).unwrap());
+        // Otherwise it would get the only vote when the leader restarts.
+        reconfigure(absent, |text| text.replace("[history]\n", "[history]\nreplace_voters = false\n")).await;
+        sleep(10 * SECOND).await;
         // Nodes read their signing key from the real disk.
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("signup.key");
