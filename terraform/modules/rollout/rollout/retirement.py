@@ -96,7 +96,8 @@ def retire(node: Node, usage: Usage, token_files: list[str], scratch: Path) -> N
         # A later node on this machine would offer the records again.
         node.host.shell("xargs -0 rm -f --", "\0".join(stores).encode())
     # With `disk`, a later node would overwrite what this one has archived.
-    state = " ".join(f"{quote(data)}/{name}" for name in ("history.redb*", "buckets", "cordons", "dials", "disk", "members", "owner"))
+    names = "history.redb*", "buckets", "cordons", "dials", "disk", "disks", "members", "owner"
+    state = " ".join(f"{quote(data)}/{name}" for name in names)
     # No erasure of a tenant reaches this machine any more, and a later node cannot continue this one's evidence.
     aside = "*.damaged", "damaged-*", "other-node-*/calls", f"other-node-*/{EVIDENCE}"
     directories = " ".join(f"{quote(data)}/{name}" for name in ("acme", "calls", "portal-names", EVIDENCE, *aside))
