@@ -148,6 +148,8 @@ impl Queue {
         }
         self.doubtful_taken.retain(|tenant, _| hosts.policy.tenant_by_id(tenant).is_some());
         self.addresses.clone_from(around.addresses);
+        // A name server that lacks a new tenant denies its name, and resolvers would remember that.
+        let zone_lags = hosts.policy.fleet.dns.is_some() && !around.documents_agree;
         let blank = Record::default();
         let mut candidates = Vec::new();
         for (name, host) in &hosts.wanted {
@@ -167,6 +169,7 @@ impl Queue {
                 Some((Job::Revoke, Priority::Renewal))
             } else if orders && record.progress.revoking.is_none() {
                 self.next_job(name, host, record, around)
+                    .filter(|(job, _)| !(zone_lags && *job == Job::Resolve && self.is_new(name, around.now)))
             } else {
                 None
             };
@@ -264,6 +267,11 @@ impl Queue {
         let Running { job, lane, .. } = self.running.remove(name)?;
         self.shares.get_mut(&job)?.release(&lane);
         Some(lane)
+    }
+
+    /// Returns whether the document with a host may still be on its way to other nodes.
+    fn is_new(&self, name: &str, now: u64) -> bool {
+        self.waiting.get(name).is_some_and(|waiting| now < waiting.since + SPREAD_S)
     }
 
     fn next_job(

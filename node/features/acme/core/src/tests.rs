@@ -7,6 +7,7 @@ use std::sync::Arc;
 use graticule_gossip_core::{Announcement, Generation, MeshAddress};
 use graticule_node_policy::document::testing::{errors, loaded, tenant, tenant_known_by};
 use graticule_node_policy::document::{Lives, Publishing};
+use graticule_node_policy::policy::DnsZone;
 
 use super::*;
 
@@ -63,6 +64,16 @@ fn orders(
     now: u64,
     resolve: impl Fn(&str) -> Option<IpAddr>,
 ) -> Vec<String> {
+    orders_while(true, queue, inventory, now, resolve)
+}
+
+fn orders_while(
+    documents_agree: bool,
+    queue: &mut Queue,
+    inventory: &mut Inventory,
+    now: u64,
+    resolve: impl Fn(&str) -> Option<IpAddr>,
+) -> Vec<String> {
     let address = MeshAddress { base: (FLEET, 1).into(), workers: 1 };
     let mut own = Announcement::new("n".parse().unwrap(), inventory.region().clone(), Generation(1), address);
     own.orders_certificates = true;
@@ -75,7 +86,7 @@ fn orders(
         accounts: &[(ACCOUNT.to_owned(), inventory.region().clone())],
         settings: 0,
         fleet_changed: 0,
-        documents_agree: true,
+        documents_agree,
         has_file: &|_, _| false,
         now,
     };
@@ -196,6 +207,27 @@ fn backoff_doubles_and_ends_when_the_name_is_corrected() {
     }
     assert_eq!(times, [0, 1, 121, 361, 841]);
     assert_eq!(orders(&mut queue, &mut inventory, NOW + 1_000, |_| Some(FLEET)), [HOST]);
+}
+
+#[test]
+fn new_host_is_looked_up_once_the_name_servers_have_its_tenant() {
+    for (has_zone, agreed_s, expected_s) in [(true, 0, 0), (true, 2, 2), (true, DAY, 5), (false, DAY, 0)] {
+        let mut policy = loaded(&[tenant("shop", ANY)]).policy;
+        policy.fleet.dns =
+            has_zone.then(|| DnsZone { name: "edge.example".to_owned(), name_servers: Vec::new() });
+        let mut inventory = node("de", ANY);
+        inventory.set_hosts(Hosts::of(Arc::new(policy)));
+        let mut queue = Queue::default();
+        let ordered_s = (0..10).find(|&elapsed_s| {
+            let resolve = |_: &str| {
+                assert_eq!(elapsed_s, expected_s);
+                Some(FLEET)
+            };
+            orders_while(elapsed_s >= agreed_s, &mut queue, &mut inventory, NOW + elapsed_s, resolve)
+                == [HOST]
+        });
+        assert_eq!(ordered_s, Some(expected_s));
+    }
 }
 
 #[test]
