@@ -31,13 +31,16 @@ fn json_line_describes_a_working_fleet() {
 }
 
 #[test]
-fn interrupt_stops_all_processes() {
+fn demo_keeps_its_ports_until_an_interrupt_stops_all_processes() {
     run_timing_test(LIMIT, async {
         let base = consecutive_ports(120);
         let base_text = base.to_string();
         let mut demo = Demo::start(&["--nodes-per-region", "1", "--port", &base_text]).await;
         assert_eq!(demo.line.nodes.len(), 3);
         assert_eq!(demo.line.nodes[0].http.port(), base);
+        let second = run(["demo", "--for", "0s", "--nodes-per-region", "1", "--port", &base_text]).await;
+        assert_eq!(second.stdout, "", "a second demo must not present the nodes of the first");
+        assert!(second.stderr.contains("choose other ports with --port"), "{}", second.stderr);
         // This demo has the delays between regions.
         berlin_is_served_in_the_union_only(&demo).await;
         demo.signal("INT");

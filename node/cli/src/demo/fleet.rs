@@ -1,7 +1,7 @@
 //! Starts the processes of the demo's fleet, waits until they are ready, and stops them together.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -41,6 +41,7 @@ impl Fleet {
         write_documents(directory.path(), &backends, &incidents)?;
         let host_authority = write_certificates(directory.path(), &incidents)?;
         let mut nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
+        nodes.iter().try_for_each(check_admin_port)?;
         let name_server = plan::add_name_server(&mut nodes, options.port)?;
         let history = write_history(directory.path(), &nodes)?;
         portal::write_secret(&directory.path().join("secrets"))?;
@@ -95,6 +96,14 @@ impl Fleet {
     pub(super) fn clients_authority(&self) -> PathBuf {
         self.directory.path().join("clients.pem")
     }
+}
+
+/// A node that cannot listen ends. But if another demo answers at its admin address, it would seem ready before that.
+fn check_admin_port(node: &Node) -> io::Result<()> {
+    TcpListener::bind(node.admin).map(drop).map_err(|error| {
+        let message = format!("cannot listen on {}: {error}; choose other ports with --port", node.admin);
+        io::Error::new(error.kind(), message)
+    })
 }
 
 const FEATURE_TABLES: &str = "\n[backends]\nsecrets = \"../secrets\"\n\n[calls]\n\n[evidence]\n";

@@ -12,7 +12,8 @@ pub(super) fn screen(fleet: &Fleet, requests: &str) -> String {
     let mut paragraphs = vec![region_table(fleet), format!("{RULES}\n{requests}")];
     paragraphs.extend(things_to_try(fleet));
     paragraphs.extend(commands::end_incidents(fleet));
-    paragraphs.push("Ctrl-C ends everything. Start the demo with --all to see more features.".to_owned());
+    paragraphs
+        .push("Ctrl-C ends everything. Start again for a whole fleet, with --all to see more.".to_owned());
     paragraphs.join("\n\n")
 }
 
@@ -45,7 +46,7 @@ fn things_to_try(fleet: &Fleet) -> Option<String> {
   {kill_backends}; {globe}
 2. Lose the whole EU. globe moves on, and berlin is refused rather than moved:
   {kill_region}; sleep 1; {globe}
-  {berlin}
+  {berlin} -w '\\n'
 3. After a few seconds, see the problems that the fleet has found:
   {inspect}"
     ))

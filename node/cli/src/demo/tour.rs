@@ -59,9 +59,9 @@ pub(super) fn suggestions(fleet: &Fleet, portal: &Portal) -> String {
         try_sign_up(eu, us),
         try_evidence(fleet, eu),
         try_change(fleet, eu),
-        try_outage(fleet, eu),
-        try_incidents(fleet),
         try_portal(portal),
+        try_incidents(fleet),
+        try_outage(fleet, eu),
     ];
     format!("\n{}\n\nCtrl-C ends everything and leaves nothing behind.", paragraphs.join("\n\n"))
 }
@@ -95,7 +95,7 @@ fn try_dns(fleet: &Fleet) -> String {
 fn try_budget(Node { http, admin, .. }: &Node) -> String {
     let graticule = graticule();
     format!(
-        "Exceed globe's worldwide budget of 5 searches a second, and see this node get all of it:
+        "Exceed globe's worldwide budget of 5 searches a second, and see how the nodes share it:
   curl -s -o /dev/null -w '%{{http_code}} ' -H 'Host: globe.example' 'http://{http}/search?[1-40]'
   {graticule} budget globe --admin {admin}"
     )
@@ -118,7 +118,7 @@ fn try_shop(eu: &Node, us: &Node) -> String {
         "Call an API whose e-mail addresses stay in the EU, and whose OpenAPI description is enforced:
   {curl} -H 'X-Forwarded-For: 134.76.10.46' {eu}   # a client in Germany
   {curl} -H 'X-Forwarded-For: 18.9.22.69' {us}   # a client in the USA
-  {curl} '{us}?limit=many'"
+  {curl} -w '\\n' '{us}?limit=many'"
     )
 }
 
@@ -126,7 +126,7 @@ fn try_sign_up(Node { admin, .. }: &Node, Node { http, .. }: &Node) -> String {
     let graticule = graticule();
     format!(
         r#"Sign up a customer at one node, which all nodes serve when the call returns:
-  curl -X PUT http://{admin}/v1/tenants/newco -d '{{"plan": "pro", "residency": {{"allow": ["set:EU"]}}}}'
+  curl -w '\n' -X PUT http://{admin}/v1/tenants/newco -d '{{"plan": "pro", "residency": {{"allow": ["set:EU"]}}}}'
   curl -i -H 'Host: newco.app.example' http://{http}/hello
   {graticule} tenant show newco --resolved --admin {admin}"#
     )
@@ -168,7 +168,9 @@ fn try_change(fleet: &Fleet, Node { admin, .. }: &Node) -> String {
 
 fn try_outage(fleet: &Fleet, eu: &Node) -> String {
     let kill = commands::kill_region(fleet, &eu.region);
-    format!("Stop a region:\n  {kill}   # the EU goes dark: berlin is refused, globe is served elsewhere")
+    format!(
+        "Last, stop a region, which stays down until you restart the demo:\n  {kill}   # the EU goes dark: berlin is refused, globe is served elsewhere"
+    )
 }
 
 fn try_incidents(fleet: &Fleet) -> String {
