@@ -6,8 +6,10 @@ RUN apt-get update \
     && rustup component add llvm-tools
 WORKDIR /source
 COPY . .
-RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    node="$(node/packaging/optimize --if-possible)" \
+# Cargo would take a changed file for unchanged if it is older than the build in the cache.
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target,sharing=locked \
+    find . -path ./target -prune -o -type f -exec touch {} + \
+    && node="$(node/packaging/optimize --if-possible)" \
     && cargo build --locked --profile dist --package graticule-sim \
     && cargo build --locked --profile dist --package graticule-tui \
     && cargo build --locked --profile dist --package graticule-controller \
