@@ -163,6 +163,8 @@ class Runner(unittest.TestCase):
         self.assertFalse(has_run("graticule_geo-1", 0))
         (self.checkout / "scenario.toml").write_text("2")
         self.assertTrue(has_run("graticule_geo-1", 0))
+        self.environment["QUOTA_SEEDS"] = "500"
+        self.assertTrue(has_run("graticule_geo-1", 0))
         self.assertEqual([has_run("system-1", 0) for _ in range(2)], [True, True])
 
     def test_any_failure_fails_the_run(self) -> None:
