@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Returns the first of `count` consecutive loopback ports that are free for TCP and UDP and were not
@@ -11,15 +11,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 ///
 /// They are below the kernel's ephemeral port range, so they stay free even while a process is down.
 pub fn reserve_ports(count: u16) -> io::Result<u16> {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    static BEGIN: OnceLock<u32> = OnceLock::new();
     // Several programs on one machine start at different ports.
-    let begin = *BEGIN.get_or_init(|| RandomState::new().build_hasher().finish() as u32 / 2);
-    let count = u32::from(count);
+    static NEXT: LazyLock<AtomicU32> =
+        LazyLock::new(|| AtomicU32::new(RandomState::new().build_hasher().finish() as u32 / 2));
+    reserve_from(&NEXT, count.into(), is_free)
+}
+
+/// A reserved port looks free until its process starts. So runs of all lengths take turns in one cycle through the range.
+fn reserve_from(next: &AtomicU32, count: u32, is_free: impl Fn(u16) -> bool) -> io::Result<u16> {
     for _ in 0..ATTEMPTS_MAX {
-        let at = begin + NEXT.fetch_add(count, Ordering::Relaxed);
-        let first = LOWEST + (at % (HIGHEST - LOWEST - count));
-        if (first..first + count).all(|port| is_free(port as u16)) {
+        let first = LOWEST + next.fetch_add(count, Ordering::Relaxed) % (HIGHEST - LOWEST);
+        if (first..first + count).all(|port| port < HIGHEST && is_free(port as u16)) {
             return Ok(first as u16);
         }
     }
@@ -35,3 +37,25 @@ fn is_free(port: u16) -> bool {
 const LOWEST: u32 = 10_000;
 const HIGHEST: u32 = 32_000;
 const ATTEMPTS_MAX: usize = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn runs_of_different_lengths_do_not_overlap() {
+        for start in [0, HIGHEST - LOWEST - 3, u32::MAX / 2] {
+            let next = AtomicU32::new(start);
+            let mut reserved = BTreeSet::new();
+            for count in [7, 1, 2].into_iter().cycle().take(6_000) {
+                let first = u32::from(reserve_from(&next, count, |_| true).unwrap());
+                for port in first..first + count {
+                    assert!((LOWEST..HIGHEST).contains(&port), "{port} is out of range");
+                    assert!(reserved.insert(port), "{port} was reserved twice");
+                }
+            }
+        }
+    }
+}
