@@ -13,7 +13,7 @@ pub(super) fn screen(fleet: &Fleet, requests: &str) -> String {
     paragraphs.extend(things_to_try(fleet));
     paragraphs.extend(commands::end_incidents(fleet));
     paragraphs
-        .push("Ctrl-C ends everything. Start again for a whole fleet, with --all to see more.".to_owned());
+        .push("Ctrl-C ends everything. A new start restores lost regions; --all shows more.".to_owned());
     paragraphs.join("\n\n")
 }
 
