@@ -241,6 +241,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::UsageRecords => get(usage::records),
         Route::UsageAcknowledge => post(usage::acknowledge),
         Route::EvidenceCheckpoint => get(evidence::checkpoint),
+        Route::EvidenceCheckpoints => get(evidence::daily_checkpoints),
         Route::EvidenceReport => get(evidence::report),
         Route::Webhooks => get(webhooks::get),
         Route::WebhookTest => post(webhooks::post_test),

@@ -12,7 +12,7 @@ use crate::disconnect::{DisconnectQuery, Disconnected};
 use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DialQuery, DrainQuery, Drained};
-use crate::evidence::{EvidenceDocument, EvidenceQuery};
+use crate::evidence::{CheckpointQuery, DailyCheckpoint, EvidenceDocument, EvidenceQuery};
 use crate::findings::Finding;
 use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -246,6 +246,11 @@ pub fn acknowledge_usage(query: &UsageAcknowledgeQuery) -> Call<UsageAcknowledge
 /// Gets the newest signed record of every node.
 pub fn evidence_checkpoint() -> Call<EvidenceDocument> {
     Call::new("/v1/evidence/checkpoint")
+}
+
+/// Gets the next daily checkpoints of the called node.
+pub fn evidence_checkpoints(query: &CheckpointQuery) -> Call<Vec<DailyCheckpoint>> {
+    Call::new(format!("/v1/evidence/checkpoints?{}", encode(query)))
 }
 
 /// Gets the evidence of all nodes for one tenant and month.

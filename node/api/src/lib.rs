@@ -51,7 +51,7 @@ pub use domains::{
     Domain, DomainActor, DomainCause, DomainError, DomainQuery, DomainRecord, Domains, RenewQuery,
 };
 pub use drain::{DialQuery, DrainQuery, Drained};
-pub use evidence::{EvidenceDocument, EvidenceQuery};
+pub use evidence::{CheckpointQuery, DailyCheckpoint, EvidenceDocument, EvidenceQuery};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};
 pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};
 pub use forecast::{EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion};

@@ -90,6 +90,9 @@ pub struct Status {
     /// The crashes and kills within an hour, if the node keeps crashing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash_loop: Option<u32>,
+    /// Whether the node records evidence of residency. None if its release does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records_evidence: Option<bool>,
 }
 
 /// The requests of one tenant at one node, over about the last 5 s. Each node lists its busiest 200 tenants, and up to 100

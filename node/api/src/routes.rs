@@ -11,7 +11,7 @@ use crate::disconnect::{DisconnectQuery, Disconnected};
 use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DialQuery, DrainQuery, Drained};
-use crate::evidence::{EvidenceDocument, EvidenceQuery};
+use crate::evidence::{CheckpointQuery, DailyCheckpoint, EvidenceDocument, EvidenceQuery};
 use crate::findings::{Finding, Refusals};
 use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -143,6 +143,8 @@ routes! {
         query: UsageAcknowledgeQuery, response: Json<UsageAcknowledged>;
     EvidenceCheckpoint: "/v1/evidence/checkpoint", "The newest signed record of every node, for an auditor",
         response: Json<EvidenceDocument>;
+    EvidenceCheckpoints: "/v1/evidence/checkpoints", "The daily checkpoints of this node, the oldest first, up to 7 at a time",
+        query: CheckpointQuery, response: Json<Vec<DailyCheckpoint>>;
     EvidenceReport: "/v1/evidence/report", "The signed records of all nodes for a month, with what they say about one tenant",
         query: EvidenceQuery, response: Json<EvidenceDocument>;
     Webhooks: "/v1/webhooks", "How this node delivers events to each destination",

@@ -4,6 +4,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::evidence::DailyCheckpoint;
+
 /// The data of `quota.warning` and `quota.exhausted`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QuotaEvent {
@@ -142,6 +144,11 @@ pub(crate) fn describe(schemas: &mut SchemaGenerator) -> Value {
             "change.halted",
             "A change was halted or rolled back, or is kept in spite of failures",
             schemas.subschema_for::<ChangeEvent>(),
+        ),
+        (
+            "evidence.checkpoint",
+            "The daily checkpoint of evidence, for destinations that name this type",
+            schemas.subschema_for::<DailyCheckpoint>(),
         ),
         (TestEvent::TYPE, "An operator tests the destination", schemas.subschema_for::<TestEvent>()),
     ];

@@ -70,6 +70,20 @@ pub(super) async fn download<T: DeserializeOwned>(
     Ok(response.into_body())
 }
 
+/// Like [`download`], for the tenant API.
+pub(super) async fn download_of_tenant<T: DeserializeOwned>(
+    caller: Caller<'_>,
+    call: &TenantCall<T>,
+) -> Result<Bytes, Failure> {
+    let message = Message { method: Method::GET, path: call.path(), headers: &[], body: &[] };
+    let response = caller.send(&message, DOWNLOAD_TIMEOUT).await?;
+    if !response.status().is_success() {
+        let read = call.read(response.status().as_u16(), response.body());
+        read.map_err(|error| Failure::Failed(error.to_string()))?;
+    }
+    Ok(response.into_body())
+}
+
 /// Sends a change whose body can be large, and which can take minutes.
 pub(super) async fn upload<T: DeserializeOwned>(caller: Caller<'_>, call: &Call<T>) -> Result<T, Failure> {
     let message = Message { method: Method::POST, path: call.path(), headers: &[], body: call.body() };

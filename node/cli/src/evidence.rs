@@ -7,12 +7,17 @@ use graticule_node_evidence_core::{MonthError, Period};
 use super::Failure;
 
 mod collect;
+mod save;
 mod verify;
+
+pub(super) use save::final_report;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum EvidenceCommand {
     /// Write the latest signed record of every node to standard output; send it to the auditor regularly
     Checkpoint(collect::FleetOptions),
+    /// Save the daily checkpoints that a node has made to a directory
+    FetchCheckpoints(save::CheckpointsOptions),
     /// Write what all nodes have recorded about a tenant in a month to standard output
     Report(collect::ReportOptions),
     /// Verify a report offline; exit 0 if it is consistent, 1 if violated or altered, and 2 if incomplete
@@ -29,6 +34,7 @@ struct Month {
 pub(super) fn run(command: &EvidenceCommand) -> Result<(), Failure> {
     match command {
         EvidenceCommand::Checkpoint(options) => collect::checkpoint(options),
+        EvidenceCommand::FetchCheckpoints(options) => save::checkpoints(options),
         EvidenceCommand::Report(options) => collect::report(options),
         EvidenceCommand::Verify(options) => verify::run(options),
     }

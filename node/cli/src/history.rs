@@ -99,6 +99,9 @@ enum HistoryCommand {
         /// Erase only the earlier tenants with this id, and keep the one in force
         #[arg(long)]
         predecessors: bool,
+        /// First save its final report of evidence; nothing is erased if that fails
+        #[arg(long, value_name = "FILE", conflicts_with = "predecessors")]
+        report: Option<PathBuf>,
         #[command(flatten)]
         key: KeyOption,
         #[command(flatten)]
@@ -149,7 +152,10 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             texts::show(tenant.as_ref(), texts, admin)
         }
         HistoryCommand::Show { tenant, admin, .. } => show(tenant.as_ref(), admin),
-        HistoryCommand::Erase { tenant, predecessors, key, confirmation, admin } => {
+        HistoryCommand::Erase { tenant, predecessors, report, key, confirmation, admin } => {
+            if let Some(path) = report {
+                super::evidence::final_report(tenant, path, admin)?;
+            }
             block_on(texts::erase(tenant, *predecessors, key, admin))??;
             super::erasure::follow(tenant, *confirmation, admin)
         }

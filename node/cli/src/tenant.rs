@@ -93,6 +93,9 @@ pub(super) enum TenantCommand {
         /// Also erase its texts, keys, counts and metrics on all nodes
         #[arg(long)]
         erase: bool,
+        /// Save its final report of evidence, which an erasure makes impossible; nothing is erased if that fails
+        #[arg(long, value_name = "FILE", conflicts_with = "no_wait")]
+        report: Option<PathBuf>,
     },
     /// Erase the earlier tenants with this id on all nodes, and keep the present one
     ErasePredecessors(TenantChange),
@@ -174,7 +177,9 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         }
         TenantCommand::Disconnect(options) => disconnect::run(options),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
-        TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
+        TenantCommand::Remove { tenant: TenantChange { id, change }, erase, report } => {
+            remove(id, *erase, report.as_deref(), change)
+        }
         TenantCommand::ErasePredecessors(TenantChange { id, change }) => erase_predecessors(id, change),
         TenantCommand::Erasure { id, wait, admin } => super::erasure::show(id, *wait, admin),
         TenantCommand::TopUp(command) => top_up::run(command),
@@ -257,10 +262,18 @@ fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), F
     change.send(id, call.with_body(&Value::Object(document.clone())).expecting(version))
 }
 
-fn remove(id: &TenantId, erase: bool, change: &ChangeOptions) -> Result<(), Failure> {
+fn remove(id: &TenantId, erase: bool, report: Option<&Path>, change: &ChangeOptions) -> Result<(), Failure> {
     let call = |route| TenantCall::<Removal>::new(route, &[id.as_str()]);
+    let save_report = || report.map_or(Ok(()), |path| super::evidence::final_report(id, path, &change.admin));
     if !erase || change.dry_run {
-        return change.send(id, call(TenantRoute::DeleteTenant));
+        let removal = change.request(call(TenantRoute::DeleteTenant))?;
+        change.report(id, &removal)?;
+        if removal.final_report.is_some() && report.is_none() && !change.admin.json {
+            print_error(format_args!(
+                "before you erase it, save its final report: graticule tenant remove {id} --report FILE"
+            ));
+        }
+        return if change.dry_run { Ok(()) } else { save_report() };
     }
     // Quotas can only be reset while the tenant exists, but must be kept if its removal is refused.
     if change.check(call(TenantRoute::DeleteTenant))?.existed {
@@ -270,6 +283,7 @@ fn remove(id: &TenantId, erase: bool, change: &ChangeOptions) -> Result<(), Fail
     if removal.existed {
         change.report_step(id, &removal)?;
     }
+    save_report()?;
     let erasure = change.request(call(TenantRoute::EraseTexts))?;
     change.report(id, &erasure)?;
     // The only warnings of an erasure are about files that remain.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
-use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
@@ -20,10 +19,9 @@ use graticule_node_control::key_uses;
 use graticule_node_control::peer_calls::{CallRouter, Peers};
 use graticule_node_control::problems::no_history;
 use graticule_node_control::service::supervise;
-use graticule_node_control::tokens::bearer;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_editing::{Action, Object, Target};
-use graticule_node_evidence::reports::{Evidence, report_for_tenant_api};
+use graticule_node_evidence::reports::Evidence;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_portal::secrets::PortalSecrets;
 use graticule_node_runtime::task::{Background, Task};
@@ -41,6 +39,7 @@ mod certificate;
 mod domains;
 mod draft;
 mod erasure;
+mod evidence;
 mod for_features;
 pub mod long_bodies;
 mod lookups;
@@ -220,9 +219,7 @@ async fn dispatch(
         }
         TenantRoute::GetUsage => return Box::pin(usage::respond(&state, &call, &head.headers)).await,
         TenantRoute::GetEvidence => {
-            let month = call.options.month.as_deref();
-            let report = report_for_tenant_api(&state.evidence, call.tenant()?, month, bearer(&head.headers));
-            return Ok(([(header::CONTENT_TYPE, "application/json")], report.await?).into_response());
+            return Box::pin(evidence::respond(&state, history, &call, &head.headers)).await;
         }
         TenantRoute::ListCalls => return Box::pin(call_log::list(&state, &call)).await,
         TenantRoute::GetLocations => return Box::pin(call_log::locations(&state, &call)).await,

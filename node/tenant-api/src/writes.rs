@@ -212,7 +212,13 @@ impl<'w> Write<'w> {
         let location =
             location.map(|change| [(header::LOCATION, format!("/v1/tenants/{tenant}/changes/{change}"))]);
         let body = match result {
-            None => Json(Removal { existed, rollout }).into_response(),
+            None => {
+                let has_report = existed
+                    && call.route == TenantRoute::DeleteTenant
+                    && self.state.evidence.recorder().is_ok();
+                let final_report = has_report.then(|| format!("/v1/tenants/{tenant}/evidence"));
+                Json(Removal { existed, rollout, final_report }).into_response()
+            }
             Some(_) if matches!(self.edit.target, Target::Domain { .. }) => {
                 domains::added(self.state, self.history, &self.call, change.as_ref(), rollout).await?
             }

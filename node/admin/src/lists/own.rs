@@ -313,6 +313,7 @@ fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
             .take(OTHERS_MAX)
             .map(|(name, member)| (name.clone(), member.state().label().to_owned()))
             .collect(),
+        records_evidence: Some(shared.accounting.evidence.get().is_some()),
         ..state.starts.status(&*state.clock)
     }
 }

@@ -110,7 +110,7 @@ routes! {
         &[Parameter::Consumer, Parameter::RequireAll], => Vec<QuotaUsage>;
     GetUsage: GET "/v1/tenants/{id}/usage", "What all nodes have served for a tenant in a month; the called node must be in its regions",
         &[Parameter::Month], => TenantUsage;
-    GetEvidence: GET "/v1/tenants/{id}/evidence", "The signed records of where all nodes have handled a tenant's requests in a month",
+    GetEvidence: GET "/v1/tenants/{id}/evidence", "The signed records of where all nodes have handled a tenant's requests in a month, also after its removal",
         &[Parameter::Month], => EvidenceDocument;
     ListCalls: GET "/v1/tenants/{id}/calls", "The call log of a tenant with a portal, newest first, in pages; the called node must be in its regions",
         CALL_SEARCH, => CallPage;

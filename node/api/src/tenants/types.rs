@@ -92,6 +92,9 @@ pub struct Removal {
     pub existed: bool,
     /// The result of this call.
     pub rollout: Rollout,
+    /// The path of a removed tenant's final report, if the node records evidence. Get it before you erase the tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub final_report: Option<String>,
 }
 
 /// How far a version of a tenant's document has got.

@@ -85,10 +85,7 @@ pub(super) fn report(options: &ReportOptions) -> Result<(), Failure> {
 impl FleetOptions {
     fn write(&self, json: &[u8], missing: &[Missing]) -> Result<(), Failure> {
         print(String::from_utf8_lossy(json).trim_end());
-        for Missing { node, reason } in missing {
-            let warning = format!("warning: {node} has given no evidence, which is a gap: {reason}");
-            print_error(warning.replace(char::is_control, " "));
-        }
+        warn_of_missing(missing);
         if self.require_all && !missing.is_empty() { Err(Failure::Found) } else { Ok(()) }
     }
 }
@@ -138,7 +135,14 @@ fn add_part(report: &mut Report, part: Part) {
     report.parts.push(part);
 }
 
-fn unusable(error: &InputError) -> Failure {
+pub(super) fn warn_of_missing(missing: &[Missing]) {
+    for Missing { node, reason } in missing {
+        let warning = format!("warning: {node} has given no evidence, which is a gap: {reason}");
+        print_error(warning.replace(char::is_control, " "));
+    }
+}
+
+pub(super) fn unusable(error: &InputError) -> Failure {
     Failure::Failed(format!("the node's response {error}"))
 }
 

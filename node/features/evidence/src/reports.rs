@@ -19,6 +19,7 @@ use crate::{Asker, Recorder, StoreError};
 
 mod answers;
 mod collection;
+mod daily;
 mod inquiry;
 mod parts;
 mod turns;
@@ -26,6 +27,7 @@ mod turns;
 use answers::Transfers;
 pub use answers::add_calls;
 use collection::{Collection, gap};
+pub use daily::{daily_checkpoints, start_checkpoints};
 use inquiry::{Inquiry, Topic};
 use turns::ReportTurns;
 
@@ -42,12 +44,21 @@ pub struct Evidence {
     turns: ReportTurns,
 }
 
+/// A tenant between its removal and its erasure.
+#[derive(Debug)]
+pub struct RemovedTenant {
+    pub life: Life,
+    /// In seconds since 1970, if the history still knows it.
+    pub removed_s: Option<u64>,
+}
+
 /// What a caller wants a report of.
 struct Wanted<'a> {
     tenant: &'a TenantId,
     life: &'a Life,
-    /// `None` for the current month, from the first record on.
+    /// `None` for the current month or that of `removed_s`, from the first record on.
     month: Option<&'a str>,
+    removed_s: Option<u64>,
     asker: Asker,
     /// The other nodes check it too.
     token: Option<&'a str>,
@@ -85,13 +96,18 @@ impl Evidence {
 }
 
 /// Returns the newest record of each node, in JSON.
-pub fn checkpoint<'a>(
+pub async fn checkpoint(evidence: &Evidence, token: Option<&str>) -> Result<Vec<u8>, Problem> {
+    collect_heads(evidence, evidence.recorder()?.horizon_s(Asker::Operator), token).await
+}
+
+/// Like [`checkpoint`]. A node first signs a record if its chain ends before `to_s`.
+fn collect_heads<'a>(
     evidence: &'a Evidence,
+    to_s: u64,
     token: Option<&'a str>,
 ) -> BoxFuture<'a, Result<Vec<u8>, Problem>> {
     Box::pin(async move {
         let recorder = evidence.recorder()?;
-        let to_s = recorder.horizon_s(Asker::Operator);
         let collection = &Collection::begin(evidence, token);
         let ask = |node| async move { collection.ask::<Head>(&node, Inquiry::Head { to_s }).await };
         let Answers { replies, missing } = collection.ask_fleet(ask).await;
@@ -123,24 +139,35 @@ pub fn report<'a>(
         };
         assemble(
             evidence,
-            Wanted { tenant: &tenant, life: &life, month: month.as_deref(), asker: Asker::Operator, token },
+            Wanted {
+                tenant: &tenant,
+                life: &life,
+                month: month.as_deref(),
+                removed_s: None,
+                asker: Asker::Operator,
+                token,
+            },
         )
         .await
     })
 }
 
-/// Responds to an authorized call of the tenant API, which sees only the tenant that has the id now.
+/// Responds to an authorized call of the tenant API, which sees only the last tenant with the id.
 pub fn report_for_tenant_api<'a>(
     evidence: &'a Evidence,
     tenant: &'a TenantId,
+    removed: Option<RemovedTenant>,
     month: Option<&'a str>,
     token: Option<&'a str>,
 ) -> BoxFuture<'a, Result<Vec<u8>, Problem>> {
     Box::pin(async move {
         evidence.recorder()?;
-        let life = current_life(evidence, tenant)
+        let removed_s = removed.as_ref().and_then(|removed| removed.removed_s);
+        let life = removed
+            .map(|removed| removed.life)
+            .or_else(|| current_life(evidence, tenant))
             .ok_or_else(|| unknown(format!("there is no tenant `{tenant}`")))?;
-        let wanted = Wanted { tenant, life: &life, month, asker: Asker::Tenant, token };
+        let wanted = Wanted { tenant, life: &life, month, removed_s, asker: Asker::Tenant, token };
         assemble(evidence, wanted).await
     })
 }
@@ -155,20 +182,34 @@ pub fn report_for_portal<'a>(
         let month = Some(month);
         assemble(
             evidence,
-            Wanted { tenant: &tenant.id, life: &tenant.life, month, asker: Asker::Tenant, token: None },
+            Wanted {
+                tenant: &tenant.id,
+                life: &tenant.life,
+                month,
+                removed_s: None,
+                asker: Asker::Tenant,
+                token: None,
+            },
         )
         .await
     })
 }
 
 async fn assemble(evidence: &Evidence, wanted: Wanted<'_>) -> Result<Vec<u8>, Problem> {
-    let Wanted { tenant, life, month, asker, token } = wanted;
+    let Wanted { tenant, life, month, removed_s, asker, token } = wanted;
     let recorder = evidence.recorder()?;
-    let whole =
-        month.map_or_else(|| Ok(Period::month_of(recorder.now_s())), Period::month).map_err(bad_query)?;
+    // The clock of the leader may have been ahead.
+    let removed_s = removed_s.map(|removed_s| removed_s.min(recorder.now_s()));
+    let last_s = removed_s.unwrap_or_else(|| recorder.now_s());
+    let whole = month.map_or_else(|| Ok(Period::month_of(last_s)), Period::month).map_err(bad_query)?;
     refuse_erased(evidence, tenant, life)?;
     let _turn = evidence.turns.take(asker, tenant).await?;
-    let period = whole.until(recorder.horizon_s(asker));
+    // A final report must reach the removal, even if tenants have used up their share of extra records.
+    let horizons = [asker, Asker::Operator].map(|asker| recorder.horizon_s(asker));
+    let horizon_s = horizons.into_iter().find(|horizon_s| Some(*horizon_s) > removed_s);
+    let horizon_s =
+        horizon_s.ok_or_else(|| busy("the records do not reach the removal yet; try again later"))?;
+    let period = whole.until(horizon_s);
     let period = period.ok_or_else(|| bad_query("this month has no records yet; ask for an earlier one"))?;
     let topic = Topic { tenant: tenant.clone(), life: life.clone(), from_s: period.from, to_s: period.to };
     let (parts, missing) = parts::gather(&Collection::begin(evidence, token), &topic).await;

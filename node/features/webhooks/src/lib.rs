@@ -10,6 +10,7 @@ use graticule_node_config::config::EventType;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
 
+mod checkpoints;
 mod commands;
 mod delivery;
 mod domain_source;
@@ -25,6 +26,7 @@ mod scan;
 mod secrets;
 mod sender;
 
+pub use checkpoints::LatestCheckpoint;
 pub use commands::{send_test, statuses};
 pub use domain_source::DomainSource;
 pub use handle::{Webhooks, WebhooksSetup};
@@ -34,12 +36,22 @@ pub use secrets::webhook_faults;
 use sender::Sender;
 
 /// Starts to watch tenants and deliver events. `world` may connect anywhere, because the operator names the URLs.
-pub fn start(webhooks: Arc<Webhooks>, domains: Arc<dyn DomainSource>, world: World) -> Task {
+pub fn start(
+    webhooks: Arc<Webhooks>,
+    domains: Arc<dyn DomainSource>,
+    checkpoint: LatestCheckpoint,
+    world: World,
+) -> Task {
     // After a restart, the turns of the interrupted run would never end.
-    task::spawn("webhooks", Box::pin(run(webhooks, domains, world)))
+    task::spawn("webhooks", Box::pin(run(webhooks, domains, checkpoint, world)))
 }
 
-async fn run(webhooks: Arc<Webhooks>, domains: Arc<dyn DomainSource>, world: World) {
+async fn run(
+    webhooks: Arc<Webhooks>,
+    domains: Arc<dyn DomainSource>,
+    checkpoint: LatestCheckpoint,
+    world: World,
+) {
     let Some(config) = webhooks.config() else {
         if let Err(error) = webhooks.erase().await {
             tracing::warn!(%error, "cannot delete the events of former webhooks");
@@ -53,17 +65,27 @@ async fn run(webhooks: Arc<Webhooks>, domains: Arc<dyn DomainSource>, world: Wor
         if let Some(history) = &webhooks.history {
             history.started().await;
         }
-        let mut types = config.destinations.iter().flat_map(|destination| &destination.events);
-        let has_domains = types.any(|kind| matches!(kind, EventType::DomainReady | EventType::DomainFailing));
+        let is_wanted =
+            |kind| config.destinations.iter().any(|destination| destination.events.contains(&kind));
         let watching = async {
-            if has_domains {
+            if is_wanted(EventType::DomainReady) || is_wanted(EventType::DomainFailing) {
                 domains::watch(&webhooks, &domains).await;
+            }
+        };
+        let forwarding = async {
+            if is_wanted(EventType::EvidenceCheckpoint) {
+                checkpoints::watch(&webhooks, checkpoint).await;
             }
         };
         let destinations = config.destinations.iter().enumerate();
         let deliveries =
             destinations.map(|(at, destination)| delivery::run(&webhooks, &sender, at, destination));
-        tokio::join!(Box::pin(scan::run(&webhooks, config)), Box::pin(watching), join_all(deliveries));
+        tokio::join!(
+            Box::pin(scan::run(&webhooks, config)),
+            Box::pin(watching),
+            Box::pin(forwarding),
+            join_all(deliveries)
+        );
     };
     tokio::join!(Box::pin(sending), Box::pin(delivery::answer_tests(&webhooks, &sender, config)));
 }

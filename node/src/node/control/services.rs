@@ -14,7 +14,7 @@ use graticule_node_control::missing_endpoints::EndpointWatcher;
 use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::service::supervise;
 use graticule_node_control::snapshots;
-use graticule_node_evidence::reports::Evidence;
+use graticule_node_evidence::reports::{Evidence, start_checkpoints};
 use graticule_node_portal::secrets::PortalSecrets;
 use graticule_node_portal::{Applications, NameStore, PortalServer};
 use graticule_node_runtime::task::{Background, Task};
@@ -22,6 +22,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_tenant_api::served_domains::ServedDomains;
 use graticule_node_tenant_api::{TenantApiState, TenantPublisher};
 use graticule_node_webhooks::{WebhookReports, Webhooks, WebhooksSetup};
+use tokio::sync::watch;
 
 use super::{ControlSetup, FleetState};
 use crate::node::resources::Resources;
@@ -88,10 +89,13 @@ impl Services {
         tasks.extend(mirror::start(&self.names, &fleet.peers));
         tasks.extend(mirror::start(&setup.resources.uploads, &fleet.peers));
         tasks.extend(setup.resources.acme.as_ref().and_then(|acme| mirror::start(acme, &fleet.peers)));
+        let (checkpoints, latest_checkpoint) = watch::channel(None);
+        tasks.extend(start_checkpoints(&self.tenants.evidence, data, checkpoints));
         let unguarded = World { net: net.unguarded(), ..world.clone() };
         tasks.push(graticule_node_webhooks::start(
             Arc::clone(&self.webhooks),
             self.tenants.clone(),
+            latest_checkpoint,
             unguarded,
         ));
         let key_uses = KeyUseKeeper {

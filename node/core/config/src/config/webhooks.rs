@@ -37,7 +37,7 @@ settings! {
         secret_file: PathBuf = required("\"webhook.secret\"", path);
         /// The trusted certificates; `None` for those that browsers trust.
         ca: Option<PathBuf> = optional(path);
-        events: Vec<EventType> = default(EventType::all(), values(EVENT_TYPES.len(), one_of(EVENT_TYPES)));
+        events: Vec<EventType> = default(EventType::defaults(), values(EVENT_TYPES.len(), one_of(EVENT_TYPES)));
     }
 }
 
@@ -50,11 +50,13 @@ pub enum EventType {
     DomainFailing,
     KeyExpiring,
     ChangeHalted,
+    EvidenceCheckpoint,
 }
 
 impl EventType {
-    pub fn all() -> Vec<Self> {
-        EVENT_TYPES.iter().map(|(_, kind)| *kind).collect()
+    /// Checkpoints are large and describe the whole fleet, so a destination has to ask for them.
+    pub fn defaults() -> Vec<Self> {
+        EVENT_TYPES.iter().map(|(_, kind)| *kind).filter(|kind| *kind != Self::EvidenceCheckpoint).collect()
     }
 
     /// Returns the `type` of a payload.
@@ -120,6 +122,7 @@ const EVENT_TYPES: &[(&str, EventType)] = &[
     ("domain.failing", EventType::DomainFailing),
     ("key.expiring", EventType::KeyExpiring),
     ("change.halted", EventType::ChangeHalted),
+    ("evidence.checkpoint", EventType::EvidenceCheckpoint),
 ];
 const DESTINATIONS_MAX: usize = 8;
 const NAME_BYTES_MAX: usize = 63;

@@ -68,6 +68,8 @@ impl PeerCall for PageCall {
 
     fn access(&self) -> Access {
         match &self.inquiry {
+            // Daily checkpoints have no token. This signs nothing, and the answer names no tenant.
+            Inquiry::Head { to_s: 0 } => Access::Member,
             Inquiry::Head { .. } => Access::Role(AdminRole::Viewer),
             Inquiry::Report(Topic { tenant, life, .. }, _) => {
                 Access::ReaderOrPortal(tenant.clone(), life.clone())

@@ -11,7 +11,7 @@ fn at(seconds: u64) -> Now {
 }
 
 fn outbox() -> Outbox {
-    Outbox::new("billing", EventType::all(), Vec::new())
+    Outbox::new("billing", EventType::defaults(), Vec::new())
 }
 
 fn fact(tenant: &str, subject: u64) -> Fact {
@@ -60,7 +60,7 @@ fn restarted(outbox: &mut Outbox) -> Outbox {
             .map(|read| books.extend(read))
     });
     saving.unwrap();
-    Outbox::new("billing", EventType::all(), books)
+    Outbox::new("billing", EventType::defaults(), books)
 }
 
 #[test]
