@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::event::Event;
 use crate::period::{Period, Time};
 use crate::record::Subject;
+use crate::stamp::Interval;
 
 mod html;
 mod table;
@@ -26,6 +27,18 @@ pub struct Audit {
     pub recipients: Vec<Recipient>,
     pub rules: Vec<RulesInForce>,
     pub nodes: Vec<NodeSummary>,
+    pub coverage: Coverage,
+    /// How long nodes may follow rules that were replaced.
+    pub grace_s: u64,
+    /// The first rules that the report knows, and then each change.
+    pub timeline: Vec<RuleChange>,
+    pub refused: Vec<Refusal>,
+    /// The requests that a proxy has read first, so that the records do not say where they were decrypted.
+    pub proxied: u64,
+    /// Forks after the period, which do not affect the verdict.
+    pub later_forks: Vec<Finding>,
+    /// Whether some record is of a CA that the auditor has not given.
+    pub lacks_ca: bool,
     /// What no evidence proves.
     pub limits: &'static [&'static str],
 }
@@ -49,6 +62,10 @@ pub struct Finding {
     pub from: u64,
     pub to: u64,
     pub text: String,
+    /// The length of a gap in time, which is 0 if the records are too coarse to tell. `None` for other findings.
+    pub uncovered_ms: Option<u64>,
+    #[serde(skip)]
+    pub(crate) gap: Option<Interval>,
 }
 
 /// Ordered from the gravest. The specification defines the gaps.
@@ -60,6 +77,8 @@ pub enum FindingKind {
     Altered,
     Fork,
     Violation,
+    OutdatedRules,
+    Proxy,
     MissingNode,
     MissingRecords,
     Crash,
@@ -80,7 +99,7 @@ pub struct RegionSummary {
     pub nodes: Vec<String>,
     /// Whether any rule in the period let it serve requests; `None` if the report has no rules.
     pub permitted: Option<bool>,
-    /// Whether it has records, and each proves that it has no leaf of the tenant.
+    /// Whether it has records, and each proves that it has handled nothing of the tenant.
     pub saw_nothing: bool,
     /// By [`Event::name`], without zeros.
     pub counts: BTreeMap<&'static str, u64>,
@@ -107,6 +126,58 @@ pub struct RulesInForce {
     pub first_version: u64,
     pub last_version: u64,
     pub sentences: Vec<String>,
+}
+
+/// How much of the period the gaps take.
+#[derive(Debug, Clone, Serialize)]
+pub struct Coverage {
+    pub period_ms: u64,
+    /// The time with any gap.
+    pub uncovered_ms: u64,
+    /// The time for which no node has records.
+    pub fleet_uncovered_ms: u64,
+    pub nodes: Vec<NodeGap>,
+}
+
+/// The sum of the gaps of a node that has any.
+#[derive(Debug, Clone, Serialize)]
+pub struct NodeGap {
+    pub node: String,
+    pub uncovered_ms: u64,
+}
+
+/// Rules that the fleet has published.
+#[derive(Debug, Clone, Serialize)]
+pub struct RuleChange {
+    /// When the first node had them, in milliseconds since 1970. This can be before the period.
+    pub published_ms: u64,
+    /// Records of version 1 tell only the latest possible time.
+    pub is_exact: bool,
+    /// That of the tenant's document.
+    pub version: u64,
+    pub sentences: Vec<String>,
+    /// The time until all `nodes` had applied them; `None` if one has not.
+    pub took_ms: Option<u64>,
+    /// Those that were running at the change. Empty for the first rules.
+    pub nodes: Vec<Adoption>,
+}
+
+/// When a node followed a change.
+#[derive(Debug, Clone, Serialize)]
+pub struct Adoption {
+    pub node: String,
+    pub region: String,
+    /// When it had these or newer rules, or stopped for good; `None` if the report shows neither.
+    pub applied_ms: Option<u64>,
+}
+
+/// Requests that reached a node which may not read them, and that it refused.
+#[derive(Debug, Clone, Serialize)]
+pub struct Refusal {
+    pub region: String,
+    pub node: String,
+    pub count: u64,
+    pub period: Period,
 }
 
 /// One chain of the report.
@@ -200,7 +271,9 @@ impl FindingKind {
         match self {
             Self::OtherSubject | Self::Altered | Self::Fork => Verdict::Altered,
             Self::Violation => Verdict::Violated,
-            Self::MissingNode
+            Self::OutdatedRules
+            | Self::Proxy
+            | Self::MissingNode
             | Self::MissingRecords
             | Self::Crash
             | Self::LostCounts
@@ -218,6 +291,8 @@ impl FindingKind {
             Self::Altered => "altered",
             Self::Fork => "fork",
             Self::Violation => "violation",
+            Self::OutdatedRules => "gap: outdated rules",
+            Self::Proxy => "gap: proxy",
             Self::MissingNode => "gap: missing node",
             Self::MissingRecords => "gap: missing records",
             Self::Crash => "gap: crash",
@@ -233,7 +308,20 @@ impl FindingKind {
 
 impl Finding {
     pub(crate) fn new(kind: FindingKind, node: Option<&str>, period: Period, text: String) -> Self {
-        Self { kind, node: node.map(str::to_owned), from: period.from, to: period.to, text }
+        Self {
+            kind,
+            node: node.map(str::to_owned),
+            from: period.from,
+            to: period.to,
+            text,
+            uncovered_ms: None,
+            gap: None,
+        }
+    }
+
+    /// Marks the time that the finding leaves uncovered.
+    pub(crate) fn with_gap(self, gap: Interval) -> Self {
+        Self { uncovered_ms: Some(gap.length_ms()), gap: Some(gap), ..self }
     }
 
     pub fn period(&self) -> Period {
@@ -248,6 +336,8 @@ impl Finding {
             let is_same = later.statement() == earlier.statement() && later.from <= earlier.to;
             if is_same {
                 earlier.to = earlier.to.max(later.to);
+                earlier.gap = earlier.gap.zip(later.gap).map(|(own, other)| own.hull(other));
+                earlier.uncovered_ms = earlier.gap.map(Interval::length_ms);
             }
             is_same
         });

@@ -28,6 +28,13 @@ pub(crate) fn digest(value: &impl Serialize) -> Digest {
     sha256(&[&canonical(value)])
 }
 
+/// Reads an optional member. It must not be null, because that would be hashed as if it were absent.
+pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
+}
+
 pub(crate) fn sha256(parts: &[&[u8]]) -> Digest {
     Bytes(hash(&SHA256, parts))
 }

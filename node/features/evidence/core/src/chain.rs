@@ -9,7 +9,7 @@ use crate::activity::Activity;
 use crate::bytes::{Blob, Bytes, digest, first};
 use crate::certificate::{self, NodeName, SignError};
 use crate::entry::{Entry, Header, StoredLeaf, tree_of};
-use crate::record::{DAY_S, Ending, Head, Position, Record, Sighting, Subject};
+use crate::record::{DAY_S, Ending, Head, Position, Record, Sighting, Subject, Timing};
 use crate::stored::StoredError;
 use crate::tenant_file::TenantFile;
 use crate::vrf;
@@ -28,7 +28,7 @@ pub struct Chain {
 /// What a node states about a period, apart from its tenants. Times are seconds since 1970.
 #[derive(Debug, Clone)]
 pub struct Facts {
-    /// Both are raised to the end of the chain, so the clock may step back.
+    /// Both are raised to the end of the chain, unless the record [rewinds](Precision::rewinds) it.
     pub start_s: u64,
     pub end_s: u64,
     /// What the clock shows now.
@@ -45,6 +45,19 @@ pub struct Facts {
     pub country: String,
     /// The other nodes that were alive at some time in the period.
     pub seen: BTreeSet<Sighting>,
+    /// `None` for a record of version 1, which release 0.4.0 can read. A chain that was rewound stays in version 2.
+    pub precision: Option<Precision>,
+}
+
+/// What a node states about the time of a record of version 2.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Precision {
+    /// The milliseconds after `start_s`, below 1,000.
+    pub start_ms: u16,
+    /// The milliseconds after `end_s`, below 1,000.
+    pub end_ms: u16,
+    /// Whether the record may start before the end of the chain, which a wrong clock has dated.
+    pub rewinds: bool,
 }
 
 /// A record that still takes leaves.
@@ -52,6 +65,7 @@ pub struct Facts {
 pub struct Draft {
     chain: Chain,
     facts: Facts,
+    timing: Option<Timing>,
     pub(crate) leaves: BTreeMap<Position, StoredLeaf>,
 }
 
@@ -97,9 +111,21 @@ impl Chain {
 
     /// Begins the next record.
     pub fn begin(&self, mut facts: Facts) -> Draft {
-        facts.start_s = facts.start_s.max(self.end_s().unwrap_or(0));
+        let Precision { start_ms, end_ms, rewinds } = facts.precision.unwrap_or_default();
+        let previous = self.last.as_ref().and_then(|last| last.timing).unwrap_or_default();
+        let mut timing = Timing { end_ms, start_ms, ..previous };
+        if let Some(reached_s) = self.end_s().filter(|reached_s| facts.start_s < *reached_s) {
+            if rewinds {
+                timing.epoch += 1;
+                timing.rewound_from = reached_s;
+            } else {
+                facts.start_s = reached_s;
+                timing.start_ms = previous.end_ms;
+            }
+        }
+        let timing = (facts.precision.is_some() || timing.epoch > 0).then_some(timing);
         facts.end_s = facts.end_s.max(facts.start_s);
-        Draft { chain: self.clone(), facts, leaves: BTreeMap::new() }
+        Draft { chain: self.clone(), facts, timing, leaves: BTreeMap::new() }
     }
 
     /// Makes an entry the end of the chain. Nobody may see it before it is stored, or a crash would fork the chain.
@@ -115,6 +141,8 @@ impl Chain {
 impl Draft {
     /// Adds the leaf of a tenant, unless it was idle. A second one for the same tenant makes the record lossy.
     pub fn add(&mut self, tenant: &Subject, file: &mut TenantFile, activity: &Activity) {
+        let downgraded = self.timing.is_none().then(|| activity.clone().into_version_1());
+        let activity = downgraded.as_ref().unwrap_or(activity);
         if activity.is_empty() {
             return;
         }
@@ -125,7 +153,7 @@ impl Draft {
 
     /// Signs the record with the key of the node's certificate.
     pub fn sign(self, key: &CertifiedKey) -> Result<Entry, SignError> {
-        let Self { chain, facts, leaves } = self;
+        let Self { chain, facts, timing, leaves } = self;
         let leaves: Vec<StoredLeaf> = leaves.into_values().collect();
         let seen: Vec<Sighting> = facts.seen.into_iter().collect();
         let certificates: Vec<Blob> = key.cert.iter().map(|der| Blob(der.to_vec())).collect();
@@ -147,8 +175,9 @@ impl Draft {
             seen: digest(&seen),
             sequence: chain.next_sequence(),
             signed: facts.signed_s,
-            since: chain.last.as_ref().map_or(facts.start_s, |last| last.since),
+            since: chain.last.as_ref().map_or(facts.start_s, |last| last.since.min(facts.start_s)),
             start: facts.start_s,
+            timing,
         };
         let signature = Blob(certificate::sign(key, &record.signed_bytes())?);
         Ok(Entry { header: Header { head: Head { record, signature, certificates }, seen }, leaves })

@@ -46,7 +46,7 @@ impl Entry {
             body.extend(leaf.commitment.0);
             put_slice(&mut body, &leaf.encrypted);
         }
-        frame(&body)
+        frame(&body, self.record().is_version_2())
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, StoredError> {

@@ -54,6 +54,17 @@ pub enum Event {
     Logged(Destination),
     Traced(Destination),
     Key(Key),
+    /// A proxy in front of it has read a request first. The request also counts as decrypted or as cleartext.
+    Proxied,
+    Applied(Applied),
+}
+
+/// A node's statement that it uses the rules of the row, whether or not the tenant has requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Applied {
+    /// When the process first had the row's revision, in milliseconds since 1970.
+    pub since_ms: u64,
 }
 
 /// A model that has got a prompt.
@@ -121,7 +132,18 @@ impl Event {
             Self::Logged(_) => "logged",
             Self::Traced(_) => "traced",
             Self::Key(_) => "key",
+            Self::Proxied => "proxied",
+            Self::Applied(_) => "applied",
         }
+    }
+
+    /// Returns whether a request was read, which a node has to do even to refuse it.
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(self, Self::Decrypted | Self::Received)
+    }
+
+    pub(crate) fn is_version_2(&self) -> bool {
+        matches!(self, Self::Proxied | Self::Applied(_))
     }
 }
 
@@ -134,6 +156,8 @@ impl fmt::Display for Event {
             }
             Self::Cleartext => f.write_str("requests read in cleartext"),
             Self::Received => f.write_str("requests received from other nodes"),
+            Self::Proxied => f.write_str("requests that a proxy read first"),
+            Self::Applied(_) => f.write_str("rules applied"),
             Self::CacheHit => f.write_str("responses from the cache"),
             Self::ConnectionForwarded => f.write_str("connections forwarded"),
             Self::ConnectionServed => f.write_str("connections served"),

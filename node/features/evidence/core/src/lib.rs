@@ -20,6 +20,7 @@ mod period;
 mod record;
 mod report;
 mod rules;
+mod stamp;
 mod stored;
 mod tenant_file;
 #[cfg(any(test, feature = "testing"))]
@@ -28,17 +29,21 @@ mod verify;
 mod vrf;
 
 pub use activity::Activity;
-pub use audit::{Audit, Finding, FindingKind, NodeSummary, Recipient, RegionSummary, RulesInForce, Verdict};
+pub use audit::{
+    Adoption, Audit, Coverage, Finding, FindingKind, NodeGap, NodeSummary, Recipient, Refusal, RegionSummary,
+    RuleChange, RulesInForce, Verdict,
+};
 pub use certificate::{Authorities, SignError};
-pub use chain::{Chain, ChainKey, Draft, Facts};
+pub use chain::{Chain, ChainKey, Draft, Facts, Precision};
 pub use entry::Entry;
-pub use event::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
+pub use event::{Applied, Clients, Destination, Event, Key, KeyChange, Provider, Rule};
 pub use input_error::InputError;
 pub use part::{Part, PartBuilder};
 pub use period::{MonthError, Period};
-pub use record::{ChainId, Ending, Head, Record, Sighting, Subject};
+pub use record::{CLOCK_TOLERANCE_S, ChainId, Ending, Head, Record, Sighting, Subject};
 pub use report::{Checkpoint, Missing, Report};
 pub use rules::Rules;
+pub use stamp::{GRACE_S, Interval, Revision, Stamp};
 pub use stored::StoredError;
 pub use tenant_file::TenantFile;
 pub use verify::{Demand, verify};

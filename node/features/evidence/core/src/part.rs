@@ -1,6 +1,7 @@
 //! One node's part of a report, and how the node makes it from its entries.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -112,17 +113,22 @@ impl PartBuilder {
         }
     }
 
-    /// Takes the next entry, and returns whether later ones are needed. The first must be the last one that starts before
-    /// the period, or an earlier one.
-    pub fn push(&mut self, entry: Entry) -> bool {
+    /// Returns the indexes of the entries that a part needs, given the starts of all entries in the order of the chain.
+    pub fn select(starts_s: &[u64], period: Period) -> Range<usize> {
+        // A chain that was rewound can enter the period more than once. By a right clock, it does so at its beginning.
+        let start_s = |at: &usize| starts_s.get(*at).copied().unwrap_or(period.from);
+        let enters = |at: &usize| start_s(at) >= period.from && (*at == 0 || starts_s[at - 1] < period.from);
+        let entrance = (0..=starts_s.len()).filter(enters).min_by_key(start_s).unwrap_or(0);
+        let horizon_s = period.to.saturating_add(TRAILING_S);
+        let beyond = starts_s.iter().rposition(|start_s| *start_s < horizon_s).map_or(0, |at| at + 1);
+        entrance.saturating_sub(1)..starts_s.len().min(beyond + 1)
+    }
+
+    /// Takes the next of the [selected](Self::select) entries.
+    pub fn push(&mut self, entry: Entry) {
         let Entry { header: Header { head: Head { record, signature, certificates }, seen }, leaves } = entry;
         if record.chain != self.key.public() {
-            return true;
-        }
-        if record.start < self.period.from {
-            // This one proves that no earlier record is in the period.
-            self.records.clear();
-            self.certificates.clear();
+            return;
         }
         let mut proof = None;
         if record.is_in(self.period) {
@@ -130,9 +136,7 @@ impl PartBuilder {
             self.seen.insert(record.seen, seen);
         }
         self.certificates.insert(record.certificates, certificates);
-        let needs_more = record.end < self.period.to.saturating_add(TRAILING_S);
         self.records.push(SignedRecord { record, signature, proof });
-        needs_more
     }
 
     /// Returns `None` if there were no entries.

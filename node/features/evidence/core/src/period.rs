@@ -6,6 +6,8 @@ use graticule_node_base::calendar;
 use serde::{Deserialize, Serialize};
 use time::{Date, Month, UtcDateTime};
 
+use crate::stamp::{Interval, millis};
+
 /// A time span in seconds since 1970, which includes `from` and excludes `to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,6 +53,10 @@ impl Period {
     pub(crate) fn clip(self, from: u64, to: u64) -> Self {
         let from = from.max(self.from).min(self.to);
         Self { from, to: to.min(self.to).max(from) }
+    }
+
+    pub(crate) fn interval(self) -> Interval {
+        Interval { first_ms: millis(self.from), last_ms: millis(self.to) }
     }
 
     /// Returns the shortest period that contains both.

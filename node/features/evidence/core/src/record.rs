@@ -6,8 +6,9 @@ use graticule_node_policy::policy::{Life, TenantId};
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
-use crate::bytes::{Blob, Bytes, Digest, canonical, sha256};
+use crate::bytes::{Blob, Bytes, Digest, canonical, present, sha256};
 use crate::period::Period;
+use crate::stamp::{Interval, millis};
 
 /// One link of a node's chain. Times are seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,9 +32,25 @@ pub struct Record {
     pub(crate) seen: Digest,
     pub sequence: u64,
     pub(crate) signed: u64,
-    /// The start of the chain's first record.
+    /// The earliest start of the chain's records so far.
     pub since: u64,
     pub start: u64,
+    /// `None` in version 1.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub(crate) timing: Option<Timing>,
+}
+
+/// What version 2 adds to a record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Timing {
+    /// The milliseconds after `end`.
+    pub(crate) end_ms: u16,
+    pub(crate) epoch: u64,
+    /// The end of the previous epoch, or 0.
+    pub(crate) rewound_from: u64,
+    /// The milliseconds after `start`.
+    pub(crate) start_ms: u16,
 }
 
 /// The public key of a chain. It is written as 64 hexadecimal digits.
@@ -87,8 +104,49 @@ impl Record {
         ChainId(self.chain)
     }
 
+    pub fn is_version_2(&self) -> bool {
+        self.timing.is_some()
+    }
+
+    /// Returns how often the time of the chain was set back. Within an epoch, times never decrease.
+    pub fn epoch(&self) -> u64 {
+        self.timing.map_or(0, |timing| timing.epoch)
+    }
+
+    /// Returns whether its times let it come before another record of its chain.
+    pub(crate) fn can_precede(&self, later: &Self) -> bool {
+        (self.epoch(), self.end) <= (later.epoch(), later.start)
+    }
+
+    pub(crate) fn is_continued_by(&self, next: &Self) -> bool {
+        self.ending == Ending::Continued && self.end == next.start
+    }
+
+    /// Returns whether the time before the next record skips the instant from which the chain was rewound. Then the clock
+    /// may have been wrong after the rewind, and not before it.
+    pub(crate) fn is_undone_by(&self, next: &Self) -> bool {
+        self.timing.is_some_and(|timing| self.end < timing.rewound_from && timing.rewound_from <= next.start)
+    }
+
+    /// Returns how far it is ahead of the clock that has signed it, or 0 within the tolerance. In version 1 that clock is
+    /// not the fleet's, and after a crash it is that of another process.
+    pub(crate) fn lead_s(&self) -> u64 {
+        let lead_s = self.end.saturating_sub(self.signed);
+        if self.is_version_2() && self.ending != Ending::Crash && lead_s > CLOCK_TOLERANCE_S {
+            lead_s
+        } else {
+            0
+        }
+    }
+
+    pub(crate) fn interval(&self) -> Interval {
+        let Timing { start_ms, end_ms, .. } = self.timing.unwrap_or_default();
+        let time_ms = |time_s, fraction_ms: u16| millis(time_s).saturating_add(fraction_ms.min(999).into());
+        Interval { first_ms: time_ms(self.start, start_ms), last_ms: time_ms(self.end, end_ms) }
+    }
+
     pub(crate) fn signed_bytes(&self) -> Vec<u8> {
-        [RECORD_PREFIX, &canonical(self)].concat()
+        [RECORD_PREFIXES[usize::from(self.is_version_2())], &canonical(self)].concat()
     }
 
     pub(crate) fn hash(&self) -> Digest {
@@ -135,5 +193,7 @@ impl fmt::Display for Subject {
 }
 
 /// The node's key also signs handshakes of TLS 1.3, whose signed bytes begin with spaces.
-const RECORD_PREFIX: &[u8] = b"graticule evidence record 1\n";
+const RECORD_PREFIXES: [&[u8]; 2] = [b"graticule evidence record 1\n", b"graticule evidence record 2\n"];
+/// How far a chain may be ahead of its node's clock.
+pub const CLOCK_TOLERANCE_S: u64 = 60;
 pub(crate) const DAY_S: u64 = 86_400;

@@ -44,13 +44,14 @@ impl Report {
 
     pub fn new(tenant: Subject, period: Period, mut parts: Vec<Part>, missing: Vec<Missing>) -> Self {
         parts.sort_by(|one, other| one.node().cmp(&other.node()));
-        Self { format: REPORT_FORMAT.to_owned(), tenant, period, missing, parts }
+        let is_version_2 = parts.iter().flat_map(|part| &part.records).any(|own| own.record.is_version_2());
+        Self { format: REPORT_FORMAT[usize::from(is_version_2)].to_owned(), tenant, period, missing, parts }
     }
 
     /// Begins the period with the first record of any chain, and ends it with the last if all nodes have stopped in
     /// order. This is for whoever has asked for no particular period.
     pub fn trim(&mut self) {
-        let since = self.parts.iter().filter_map(Part::first).map(|first| first.since).min();
+        let since = self.parts.iter().filter_map(Part::last).map(|last| last.since).min();
         self.period.from = since.filter(|since| *since < self.period.to).unwrap_or(0).max(self.period.from);
         let lasts = || self.parts.iter().filter_map(Part::last);
         if self.missing.is_empty() && lasts().all(|last| last.ending == Ending::Stop) {
@@ -85,7 +86,8 @@ impl Checkpoint {
 
     pub fn new(mut heads: Vec<Head>, missing: Vec<Missing>) -> Self {
         heads.sort_by(|one, other| one.record.node.cmp(&other.record.node));
-        Self { format: CHECKPOINT_FORMAT.to_owned(), missing, heads }
+        let is_version_2 = heads.iter().any(|head| head.record.is_version_2());
+        Self { format: CHECKPOINT_FORMAT[usize::from(is_version_2)].to_owned(), missing, heads }
     }
 
     pub fn to_json(&self) -> Vec<u8> {
@@ -106,7 +108,7 @@ fn line(value: &impl Serialize) -> Vec<u8> {
     json
 }
 
-fn parse<T: DeserializeOwned>(json: &[u8], format: &'static str, bytes_max: usize) -> Result<T, InputError> {
+fn parse<T: DeserializeOwned>(json: &[u8], format: Format, bytes_max: usize) -> Result<T, InputError> {
     #[derive(Deserialize)]
     struct Tagged {
         format: String,
@@ -128,8 +130,12 @@ fn parse<T: DeserializeOwned>(json: &[u8], format: &'static str, bytes_max: usiz
     })
 }
 
-fn check_format(found: &str, expected: &'static str) -> Result<(), InputError> {
-    if found == expected { Ok(()) } else { Err(InputError::Format { found: printable(found), expected }) }
+fn check_format(found: &str, format: Format) -> Result<(), InputError> {
+    if format.contains(&found) {
+        Ok(())
+    } else {
+        Err(InputError::Format { found: printable(found), expected: format[1] })
+    }
 }
 
 fn check_nodes(count: usize) -> Result<(), InputError> {
@@ -143,8 +149,11 @@ pub(crate) fn printable(text: &str) -> String {
     text.chars().take(UNSIGNED_CHARS_MAX).map(replaced).collect()
 }
 
-const REPORT_FORMAT: &str = "graticule-evidence-report-1";
-const CHECKPOINT_FORMAT: &str = "graticule-evidence-checkpoint-1";
+/// The names of versions 1 and 2 of a file.
+type Format = [&'static str; 2];
+
+const REPORT_FORMAT: Format = ["graticule-evidence-report-1", "graticule-evidence-report-2"];
+const CHECKPOINT_FORMAT: Format = ["graticule-evidence-checkpoint-1", "graticule-evidence-checkpoint-2"];
 const NODES_MAX: usize = 10_000;
 const UNSIGNED_CHARS_MAX: usize = 400;
 /// Real reports have more than 30.

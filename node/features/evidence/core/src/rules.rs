@@ -9,11 +9,13 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::bytes::{Digest, digest};
 
+mod comparison;
 mod description;
 mod effort;
 mod evaluation;
 
-pub(crate) use effort::{Effort, sum};
+pub(crate) use comparison::Judgement;
+pub(crate) use effort::{Budget, Effort, sum};
 
 /// The rules of a tenant in a fleet. Cheap to clone and to compare.
 #[derive(Debug, Clone)]

@@ -13,9 +13,10 @@ pub enum StoredError {
     OtherChain,
 }
 
-/// Puts the version before a body, and a checksum after it.
-pub(crate) fn frame(body: &[u8]) -> Vec<u8> {
-    [&[VERSION][..], body, &sha256(&[&[VERSION], body]).0[..CHECKSUM_BYTES]].concat()
+/// Puts the version before a body, and a checksum after it. Release 0.4.0 would take version 2 for damage if it were not named.
+pub(crate) fn frame(body: &[u8], is_version_2: bool) -> Vec<u8> {
+    let version = [if is_version_2 { 2 } else { 1 }];
+    [&version[..], body, &sha256(&[&version, body]).0[..CHECKSUM_BYTES]].concat()
 }
 
 /// Returns the body of a result of [`frame`].
@@ -25,7 +26,7 @@ pub(crate) fn unframe(bytes: &[u8]) -> Result<&[u8], StoredError> {
         return Err(StoredError::Damaged);
     }
     match checked.split_first() {
-        Some((&VERSION, body)) => Ok(body),
+        Some((1 | 2, body)) => Ok(body),
         Some((&version, _)) => Err(StoredError::LaterFormat(version)),
         None => Err(StoredError::Damaged),
     }
@@ -80,5 +81,4 @@ impl<'b> Reader<'b> {
     }
 }
 
-const VERSION: u8 = 1;
 const CHECKSUM_BYTES: usize = 8;

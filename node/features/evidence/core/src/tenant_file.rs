@@ -9,12 +9,13 @@ use std::fmt;
 use aws_lc_rs::hmac;
 use serde::{Deserialize, Serialize};
 
-use crate::activity::{Activity, Opening, Row, RowKind};
+use crate::activity::{Activity, Counter, Opening, Row, RowKind};
 use crate::bytes::{Bytes, Digest, canonical, digest, first};
 use crate::entry::StoredLeaf;
 use crate::record::Position;
 use crate::rules::Rules;
-use crate::stored::{Reader, StoredError, frame, put_number, unframe};
+use crate::stamp::{Documents, Interval, Revision};
+use crate::stored::{Reader, StoredError, frame, put_number, put_slice, unframe};
 
 /// The secret of one life of a tenant on one node, and the texts that its packed counts refer to by number.
 #[derive(Clone)]
@@ -56,12 +57,13 @@ impl TenantFile {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        frame(&canonical(&Stored {
+        let body = canonical(&Stored {
             secret: self.secret,
             next_number: self.next_number,
             rules: self.rules.values().cloned().collect(),
             kinds: self.kinds.values().cloned().collect(),
-        }))
+        });
+        frame(&body, self.numbers.keys().any(|kind| kind.event.is_version_2()))
     }
 
     /// Returns whether it has changed. It must be saved before anything that was packed or sealed with it.
@@ -95,12 +97,24 @@ impl TenantFile {
             self.rules.entry(*digest).or_insert_with(|| rules.clone());
         }
         let mut packed = Vec::new();
-        for (version, counts) in &activity.counts {
-            put_number(&mut packed, *version);
+        for (revision, counts) in &activity.counts {
+            let times = counts.values().filter_map(|counter| counter.time);
+            let base_ms = times.map(|time| time.first_ms).min().unwrap_or(0);
+            put_number(&mut packed, revision.version);
+            if let Some(documents) = &revision.documents {
+                for number in [VERSION_2_MARK, base_ms, documents.fleet, documents.plan_version] {
+                    put_number(&mut packed, number);
+                }
+                put_slice(&mut packed, documents.plan.as_bytes());
+            }
             put_number(&mut packed, counts.len() as u64);
-            for (kind, count) in counts {
+            for (kind, counter) in counts {
                 put_number(&mut packed, self.number_of(kind, now_s));
-                put_number(&mut packed, *count);
+                put_number(&mut packed, counter.count);
+                if let Some(time) = counter.time {
+                    put_number(&mut packed, time.first_ms - base_ms);
+                    put_number(&mut packed, time.last_ms.wrapping_sub(time.first_ms));
+                }
             }
         }
         packed
@@ -165,10 +179,25 @@ impl TenantFile {
         let mut reader = Reader(packed);
         let mut rows = Vec::new();
         while !reader.is_empty() {
-            let version = reader.number()?;
-            for _ in 0..reader.number()? {
+            let mut revision = Revision { version: reader.number()?, documents: None };
+            let mut length = reader.number()?;
+            let mut base_ms = None;
+            if length == VERSION_2_MARK {
+                base_ms = Some(reader.number()?);
+                let (fleet, plan_version) = (reader.number()?, reader.number()?);
+                let plan = str::from_utf8(reader.slice()?).map_err(|_| StoredError::Damaged)?.to_owned();
+                revision.documents = Some(Documents { fleet, plan, plan_version });
+                length = reader.number()?;
+            }
+            for _ in 0..length {
                 let numbered = self.kinds.get(&reader.number()?).ok_or(StoredError::Damaged)?;
-                rows.push(numbered.kind.row(version, reader.number()?));
+                let mut counter = Counter { count: reader.number()?, time: None };
+                if let Some(base_ms) = base_ms {
+                    let first_ms = base_ms.wrapping_add(reader.number()?);
+                    counter.time =
+                        Some(Interval { first_ms, last_ms: first_ms.wrapping_add(reader.number()?) });
+                }
+                rows.push(numbered.kind.row(&revision, counter));
             }
         }
         Ok(rows)
@@ -208,3 +237,5 @@ impl fmt::Debug for TenantFile {
 
 /// A use is noted this far ahead, so that the file of an active tenant is written only that often.
 const USE_AHEAD_S: u64 = 30 * 86_400;
+/// Stands where version 1 has the number of rows, which is never 0.
+const VERSION_2_MARK: u64 = 0;

@@ -15,6 +15,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::bytes::{Bytes, first, sha256};
 use crate::entry::StoredLeaf;
+use crate::stamp::{Documents, Interval, Revision, Stamp};
 use crate::{
     Activity, Authorities, Chain, ChainKey, Clients, Ending, Entry, Event, Facts, Head, Part, PartBuilder,
     Period, Rule, Rules, Sighting, Subject, TenantFile,
@@ -121,6 +122,7 @@ impl Node {
             fleet: "0123456789abcdef".to_owned(),
             country: self.name[..2].to_uppercase(),
             seen: seen.into_iter().filter(|sighting| sighting.node != self.name).collect(),
+            precision: None,
         }
     }
 
@@ -151,10 +153,11 @@ impl Node {
 
     pub fn part(&self, tenant: &Subject, period: Period) -> Option<Part> {
         let mut builder = PartBuilder::new(self.key.clone(), tenant.clone(), self.file(tenant), period);
-        for entry in &self.entries {
-            if !builder.push(Entry::decode(entry).unwrap()) {
-                break;
-            }
+        let mut entries: Vec<Entry> =
+            self.entries.iter().map(|entry| Entry::decode(entry).unwrap()).collect();
+        let starts_s: Vec<u64> = entries.iter().map(|entry| entry.record().start).collect();
+        for entry in entries.drain(PartBuilder::select(&starts_s, period)) {
+            builder.push(entry);
         }
         builder.finish()
     }
@@ -175,13 +178,25 @@ pub fn rules(residency: &str) -> Rules {
     Rules::of(&policy, &policy.tenants[0])
 }
 
-/// Returns events under the tenant's own rule for all clients, in version 1 of its document.
+/// Returns events under the tenant's own rule for all clients, in version 1 of its document and without times.
 pub fn activity(rules: &Rules, counts: &[(Event, u64)]) -> Activity {
     let mut activity = Activity::default();
     for (event, count) in counts {
-        activity.add(rules, 1, Rule { table: 0, clients: Clients::Other }, event.clone(), *count);
+        activity.add(
+            rules,
+            &stamp(1, 0, 0),
+            Rule { table: 0, clients: Clients::Other },
+            event.clone(),
+            *count,
+        );
     }
-    activity
+    activity.into_version_1()
+}
+
+/// Returns the stamp for a version of a tenant without a plan.
+pub fn stamp(version: u64, first_s: u64, last_s: u64) -> Stamp {
+    let revision = Revision { version, documents: Some(Documents { fleet: 1, ..Documents::default() }) };
+    Stamp { revision, time: Interval { first_ms: first_s * 1_000, last_ms: last_s * 1_000 } }
 }
 
 fn ed25519() -> KeyPair {

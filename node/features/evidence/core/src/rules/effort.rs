@@ -15,6 +15,43 @@ pub(crate) struct Effort {
     name: u64,
 }
 
+/// The steps that a verification has taken. Once they exceed the limit, its results are incomplete and must be discarded.
+#[derive(Default)]
+pub(crate) struct Budget {
+    spent: u64,
+}
+
+impl Budget {
+    /// Returns whether the steps may be taken.
+    pub(crate) fn spend(&mut self, steps: u64) -> bool {
+        self.spent = self.spent.saturating_add(steps);
+        !self.is_exceeded()
+    }
+
+    /// Returns whether [`Rules::judge`] may be called with these arguments.
+    pub(crate) fn spend_on_comparison(
+        &mut self,
+        newer: &Rules,
+        own: &Rules,
+        rule: Rule,
+        event: &Event,
+    ) -> bool {
+        if self.is_exceeded() {
+            return false;
+        }
+        let size =
+            |rules: &Rules| sum(rules.text().tables.iter().map(|table| table.places().count() as u64 + 1));
+        let effort = newer.effort();
+        self.spend(sum([size(newer).saturating_mul(size(own)), effort.location]))
+            && self
+                .spend(sum(newer.counterparts(own, rule).into_iter().map(|rule| effort.of_row(rule, event))))
+    }
+
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.spent > STEPS_MAX
+    }
+}
+
 impl Rules {
     pub(crate) fn effort(&self) -> Effort {
         let text = self.text();
@@ -89,5 +126,7 @@ pub(crate) fn sum(steps: impl IntoIterator<Item = u64>) -> u64 {
     steps.into_iter().fold(0, u64::saturating_add)
 }
 
+/// A few seconds. A tenant with 100 routes at 50 nodes in 20 regions needs a few percent of it.
+const STEPS_MAX: u64 = 1 << 30;
 /// Text stays in memory until it is printed.
 const STEPS_PER_WRITTEN_BYTE: u64 = 16;

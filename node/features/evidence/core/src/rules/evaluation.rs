@@ -14,7 +14,12 @@ impl Rules {
         let is_here_permitted = scope.permits_region(here);
         let may_receive = table.receive == Receive::Any || is_here_permitted;
         match event {
-            Event::Cleartext | Event::Answered | Event::Refused | Event::Continued => true,
+            Event::Cleartext
+            | Event::Answered
+            | Event::Refused
+            | Event::Continued
+            | Event::Proxied
+            | Event::Applied(_) => true,
             // Some node has to read the request of a client that may be served nowhere, in order to refuse it.
             Event::Decrypted | Event::Received => {
                 may_receive
@@ -27,6 +32,11 @@ impl Rules {
             Event::Logged(to) | Event::Traced(to) => is_here_permitted && scope.permits_destination(to),
             Event::Key(key) => text.permits_key(key, here),
         }
+    }
+
+    /// Returns whether a rule says where requests may be decrypted.
+    pub(crate) fn restrict_receiving(&self, rule: Rule) -> bool {
+        self.text().tables.get(usize::from(rule.table)).is_some_and(|table| table.receive == Receive::Allowed)
     }
 
     /// Returns whether any rule lets a region serve any client.

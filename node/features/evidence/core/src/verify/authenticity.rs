@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::clocks::{self, Dating};
 use super::parallel;
 use crate::activity::Row;
 use crate::audit::{Finding, FindingKind};
@@ -24,6 +25,8 @@ pub(super) struct Authenticator<'a> {
     certificates: BTreeMap<Digest, Result<NodeCertificate, CertificateError>>,
     mesh: Option<String>,
     chains: BTreeSet<Bytes<32>>,
+    /// Whether a certificate was not issued by a trusted CA.
+    pub(super) lacks_ca: bool,
 }
 
 /// The records of a part, in order, all of them authentic.
@@ -31,6 +34,8 @@ pub(super) struct AuthenticChain<'r> {
     pub(super) first: &'r Record,
     pub(super) last: &'r Record,
     pub(super) records: Vec<AuthenticRecord<'r>>,
+    /// Why records outside the period were left out: an unknown CA, or a fork.
+    pub(super) omissions: Vec<Finding>,
 }
 
 pub(super) struct AuthenticRecord<'r> {
@@ -38,6 +43,7 @@ pub(super) struct AuthenticRecord<'r> {
     pub(super) hash: Digest,
     pub(super) region: String,
     pub(super) was_certified: bool,
+    pub(super) dating: Dating,
     /// Empty outside the period.
     pub(super) seen: &'r [Sighting],
     /// `None` outside the period.
@@ -77,6 +83,8 @@ pub(super) enum Fault {
     Neighbours,
     #[error("commits to other counts than those in the report")]
     Opening,
+    #[error("has a row whose time is malformed")]
+    Time,
 }
 
 /// The values that the records of a part name.
@@ -98,6 +106,7 @@ impl<'a> Authenticator<'a> {
             certificates: BTreeMap::new(),
             mesh: None,
             chains: BTreeSet::new(),
+            lacks_ca: false,
         }
     }
 
@@ -111,9 +120,10 @@ impl<'a> Authenticator<'a> {
         let Self { authorities, tenant, period, .. } = *self;
         let separately = parallel::map(parts, |part| {
             let mut authenticator = Self::new(authorities, tenant, period);
-            (authenticator.check_part(part), authenticator.mesh)
+            (authenticator.check_part(part), authenticator.mesh, authenticator.lacks_ca)
         });
-        let join = |(part, (checked, mesh)): (&Part, (_, Option<String>))| {
+        let join = |(part, (checked, mesh, lacks_ca)): (&Part, (_, Option<String>, bool))| {
+            self.lacks_ca |= lacks_ca;
             let Some(first) = part.first() else { return checked };
             if !self.chains.insert(first.chain) {
                 return Err(Fault::Order.finding("Record", first));
@@ -136,6 +146,7 @@ impl<'a> Authenticator<'a> {
         let certificates = certificates.ok_or(Fault::Lacks("certificates"))?;
         let checked = self.certificates.entry(record.certificates);
         let checked = checked.or_insert_with(|| self.authorities.check(certificates));
+        self.lacks_ca |= matches!(checked, Err(CertificateError::Untrusted));
         let certificate = checked.as_ref().map_err(|error| Fault::Certificate(*error))?;
         let bytes = record.signed_bytes();
         if !certificate.has_signed(&bytes, signature) {
@@ -154,27 +165,46 @@ impl<'a> Authenticator<'a> {
             region: name.region.clone(),
             // With `signed` alone, the key of an expired certificate could sign for any later time.
             was_certified: certificate.was_valid_at(record.signed.max(record.end)),
+            dating: Dating::RIGHT,
             seen: &[],
             contents: None,
         })
     }
 
     fn check_part<'r>(&mut self, part: &'r Part) -> Result<AuthenticChain<'r>, Finding> {
-        let Some((first, last)) = part.first().zip(part.last()) else {
-            return Err(Finding::new(
-                FindingKind::Altered,
-                None,
-                self.period,
-                "A part has no records.".to_owned(),
-            ));
-        };
+        let period = self.period;
         let mut shared = Shared::of(part);
-        let mut records = Vec::new();
-        for signed in &part.records {
-            let record = self.check_record(signed, records.last(), &mut shared);
-            records.push(record.map_err(|fault| fault.finding("Record", &signed.record))?);
+        let mut records: Vec<AuthenticRecord<'r>> = Vec::new();
+        let mut omissions = Vec::new();
+        let trailing =
+            part.records.iter().rposition(|own| own.record.start < period.to).map_or(0, |at| at + 1);
+        for (at, signed) in part.records.iter().enumerate() {
+            // The author could have left out these records too, and the same gaps follow.
+            let is_outside = at >= trailing || (at == 0 && !signed.record.is_in(period));
+            match self.check_record(signed, records.last(), &mut shared) {
+                Ok(record) => {
+                    records.push(record);
+                    continue;
+                }
+                Err(Fault::Certificate(CertificateError::Untrusted)) if is_outside => {
+                    omissions.push(unknown_ca(period))
+                }
+                Err(Fault::Fork) if at > trailing => {
+                    omissions.push(Fault::Fork.finding("Record", &signed.record))
+                }
+                Err(fault) => return Err(fault.finding("Record", &signed.record)),
+            }
+            if at >= trailing {
+                break;
+            }
         }
-        Ok(AuthenticChain { first, last, records })
+        clocks::date(&mut records, period.to);
+        let Some((first, last)) = records.first().zip(records.last()) else {
+            let empty =
+                || Finding::new(FindingKind::Altered, None, period, "A part has no records.".to_owned());
+            return Err(omissions.pop().unwrap_or_else(empty));
+        };
+        Ok(AuthenticChain { first: first.record, last: last.record, records, omissions })
     }
 
     fn check_record<'r>(
@@ -196,6 +226,35 @@ impl<'a> Authenticator<'a> {
             authentic.contents = Some(shared.contents(record, proof, position)?);
         }
         Ok(authentic)
+    }
+}
+
+impl<'r> AuthenticChain<'r> {
+    /// Returns the record that reaches the end of a period for good, and those after it.
+    pub(super) fn closing(&self, period: Period) -> &[AuthenticRecord<'r>] {
+        let is_open = |own: &AuthenticRecord<'_>| own.record.end.min(own.dating.ceiling_s) < period.to;
+        &self.records[self.records.iter().rposition(is_open).map_or(0, |at| at + 1)..]
+    }
+
+    /// Returns when another chain of its node began after its end, or `u64::MAX`.
+    pub(super) fn replaced_s(&self, chains: &[Self]) -> u64 {
+        let others = chains.iter().map(|chain| chain.first);
+        let others = others.filter(|other| other.node == self.last.node && other.chain != self.last.chain);
+        others.map(|other| other.since).filter(|since| *since >= self.last.end).min().unwrap_or(u64::MAX)
+    }
+}
+
+impl<'r> AuthenticRecord<'r> {
+    pub(super) fn rows(&self) -> &[(&'r Row, &'r Rules)] {
+        match &self.contents {
+            Some(Contents::Rows(rows)) => rows,
+            Some(Contents::Absent | Contents::Withheld) | None => &[],
+        }
+    }
+
+    /// Returns whether the node itself says that the record's times are wrong.
+    pub(super) fn is_misdated(&self) -> bool {
+        self.record.end > self.dating.ceiling_s || self.record.lead_s() > 0
     }
 }
 
@@ -235,6 +294,13 @@ impl<'r> Shared<'r> {
             None if is_present => Ok(Contents::Withheld),
             None => Ok(Contents::Absent),
             Some(opening) if is_present && digest(opening) == proof.leaves[0].commitment => {
+                let is_well_formed = |row: &Row| {
+                    row.time.is_some() == row.documents.is_some()
+                        && row.time.is_none_or(|time| time.first_ms <= time.last_ms)
+                };
+                if !opening.rows.iter().all(is_well_formed) {
+                    return Err(Fault::Time);
+                }
                 let rows = opening.rows.iter().map(|row| Some((row, *self.rules.get(&row.rules)?)));
                 rows.collect::<Option<_>>().map(Contents::Rows).ok_or(Fault::Lacks("rules"))
             }
@@ -277,9 +343,16 @@ fn check_link(before: &AuthenticRecord<'_>, record: &Record) -> Result<(), Fault
         0 if record == earlier => Err(Fault::Order),
         0 => Err(Fault::Fork),
         1 if record.previous != before.hash => Err(Fault::Fork),
-        _ if record.start < earlier.end => Err(Fault::Fork),
+        _ if !earlier.can_precede(record) => Err(Fault::Fork),
         _ => Ok(()),
     }
+}
+
+/// Returns the gap for records outside the period whose CA the auditor has not given.
+pub(super) fn unknown_ca(period: Period) -> Finding {
+    let text = "Records just before or after the period are of a CA that you have not given, so they cannot confirm it. \
+                If the fleet has had several CAs, give all of them.";
+    Finding::new(FindingKind::Certificate, None, period, text.to_owned())
 }
 
 impl Fault {

@@ -1,13 +1,14 @@
 //! Compares the chains of a report with the heads that the auditor was given earlier.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::FAULTS_MAX;
-use super::authenticity::{AuthenticChain, AuthenticRecord, Authenticator};
+use super::authenticity::{AuthenticChain, AuthenticRecord, Authenticator, Fault, unknown_ca};
 use crate::audit::{Finding, FindingKind, NodeSummary};
 use crate::bytes::{Bytes, Digest, digest};
+use crate::certificate::CertificateError;
 use crate::period::Period;
-use crate::record::Head;
+use crate::record::{Head, Record};
 use crate::report::Checkpoint;
 
 /// Authentic heads by their chain.
@@ -22,57 +23,82 @@ pub(super) fn relevant_heads<'c>(
     findings: &mut Vec<Finding>,
 ) -> Heads<'c> {
     let mut heads = Heads::new();
+    let mut untrusted = BTreeSet::new();
     let all = checkpoints.iter().flat_map(|checkpoint| &checkpoint.heads);
     for Head { record, signature, certificates } in all.filter(|head| head.record.end > period.from) {
         if findings.len() >= FAULTS_MAX {
             break;
         }
+        let is_later = record.start >= period.to;
+        if is_later && untrusted.len() >= FAULTS_MAX {
+            continue;
+        }
         let certificates = (digest(certificates) == record.certificates).then_some(certificates.as_slice());
         match authenticator.check_signature(record, signature, certificates) {
             Ok(head) => heads.entry(record.chain).or_default().push(head),
+            Err(Fault::Certificate(CertificateError::Untrusted)) if is_later => {
+                untrusted.insert(record.certificates);
+            }
             Err(fault) => findings.push(fault.finding("In a checkpoint, record", record)),
         }
+    }
+    if !untrusted.is_empty() {
+        findings.push(unknown_ca(period));
     }
     heads
 }
 
-/// Returns a finding for each chain that contradicts one of its heads.
-pub(super) fn forks(chains: &[AuthenticChain<'_>], heads: &Heads<'_>) -> Vec<Finding> {
-    let fork = |chain: &AuthenticChain<'_>| {
-        let contradicted = heads.get(&chain.first.chain)?.iter().filter(|head| contradicts(chain, head));
-        let head = contradicted.map(|head| head.record).min_by_key(|head| head.sequence)?;
-        let text = format!(
-            "The chain has forked: a checkpoint has a record {} that does not fit the records in the report. The node \
-             was restored from a backup, or its records were rewritten.",
-            head.sequence
-        );
-        Some(Finding::new(
-            FindingKind::Fork,
-            Some(&head.node),
-            Period { from: head.start, to: head.end },
-            text,
-        ))
-    };
-    chains.iter().filter_map(fork).collect()
+/// A contradiction between a chain and one of its heads.
+pub(super) struct Fork {
+    pub(super) finding: Finding,
+    /// Whether an earlier head confirms the whole period, so that the chain has forked after it.
+    pub(super) is_later: bool,
 }
 
-/// Times never decrease along a chain, so only the records next to the head need to be compared.
+pub(super) fn fork(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Period) -> Option<Fork> {
+    let contradicted = heads.get(&chain.first.chain)?.iter().filter(|head| contradicts(chain, head));
+    let contradicted: Vec<&Record> = contradicted.map(|head| head.record).collect();
+    let head = contradicted.iter().min_by_key(|head| head.sequence)?;
+    let closing = chain.closing(period).first().map(|own| own.record.sequence);
+    let confirming =
+        confirmed(chain, heads).into_iter().filter(|own| closing.is_some_and(|at| own.sequence >= at));
+    let is_later = confirming.min_by_key(|own| own.sequence).is_some_and(|own| {
+        let follows = |head: &&Record| {
+            own.end <= head.start
+                && match head.sequence.saturating_sub(own.sequence) {
+                    0 => false,
+                    1 => head.previous == own.hash(),
+                    _ => true,
+                }
+        };
+        contradicted.iter().all(follows)
+    });
+    let text = format!(
+        "The chain has forked: a checkpoint has a record {} that does not fit the records in the report. The node \
+         was restored from a backup or a snapshot, or its records were rewritten.",
+        head.sequence
+    );
+    let period = Period { from: head.start, to: head.end };
+    Some(Fork { finding: Finding::new(FindingKind::Fork, Some(&head.node), period, text), is_later })
+}
+
+/// Records are ordered by epoch and time, so only those next to the head need to be compared.
 fn contradicts(chain: &AuthenticChain<'_>, head: &AuthenticRecord<'_>) -> bool {
     let sequence = head.record.sequence;
     let at = chain.records.partition_point(|own| own.record.sequence < sequence);
     chain.records.iter().skip(at.saturating_sub(1)).take(3).any(|own| {
         match own.record.sequence.checked_sub(sequence) {
             None if own.record.sequence + 1 == sequence && own.hash != head.record.previous => true,
-            None => own.record.end > head.record.start,
+            None => !own.record.can_precede(head.record),
             Some(0) => own.hash != head.hash,
             Some(1) if own.record.previous != head.hash => true,
-            Some(_) => own.record.start < head.record.end,
+            Some(_) => !head.record.can_precede(own.record),
         }
     })
 }
 
-/// Describes a chain, and until when checkpoints protect it from being rewritten.
-pub(super) fn summary(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Period) -> NodeSummary {
+/// Returns the records whose hash a head has, and that no missing record separates from the first.
+fn confirmed<'r>(chain: &AuthenticChain<'r>, heads: &Heads<'_>) -> Vec<&'r Record> {
     let unbroken = chain.records.chunk_by(|one, next| one.record.sequence + 1 == next.record.sequence).next();
     let unbroken = unbroken.unwrap_or_default();
     let find = |sequence: u64, hash: Digest| {
@@ -83,6 +109,16 @@ pub(super) fn summary(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Per
         let sequence = head.record.sequence;
         find(sequence, head.hash).or_else(|| find(sequence.checked_sub(1)?, head.record.previous))
     });
+    confirmed.collect()
+}
+
+/// Describes a chain, and until when checkpoints protect it from being rewritten.
+pub(super) fn summary(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Period) -> NodeSummary {
+    // The head of an earlier epoch has a time that it does not vouch for.
+    let confirmed_s = |record: &Record| {
+        let at = chain.records.partition_point(|own| own.record.sequence < record.sequence);
+        record.end.min(chain.records[at].dating.ceiling_s).min(period.to)
+    };
     let in_period = || chain.records.iter().filter(|own| own.contents.is_some());
     let latest = in_period().next_back().or(chain.records.last());
     let mut releases: Vec<String> = in_period().map(|own| own.record.release.clone()).collect();
@@ -93,6 +129,6 @@ pub(super) fn summary(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Per
         releases,
         records: in_period().count() as u64,
         period: period.clip(chain.first.start, chain.last.end),
-        checkpointed_until: confirmed.map(|record| record.end.min(period.to)).max(),
+        checkpointed_until: confirmed(chain, heads).into_iter().map(confirmed_s).max(),
     }
 }

@@ -1,27 +1,31 @@
 //! Finds the times and nodes about which authentic records prove nothing.
 
-use std::collections::BTreeMap;
+use graticule_node_policy::policy::Life;
 
-use super::Demand;
 use super::authenticity::{AuthenticChain, AuthenticRecord, Contents};
 use super::checkpoints::Heads;
+use super::timeline::Timeline;
+use super::{Demand, sightings};
 use crate::audit::{Finding, FindingKind};
 use crate::part::TRAILING_S;
 use crate::period::Period;
-use crate::record::{DAY_S, Ending, Record, Sighting};
+use crate::record::{DAY_S, Ending, Record};
 use crate::report::{Report, printable};
+use crate::stamp::{Interval, millis};
 
 pub(super) fn find(
     report: &Report,
     chains: &[AuthenticChain<'_>],
     heads: &Heads<'_>,
+    timeline: &Timeline<'_>,
     demand: &Demand,
 ) -> Vec<Finding> {
     let mut gaps = Gaps { period: report.period, findings: Vec::new() };
     for chain in chains {
-        gaps.check_ends(chain, heads);
+        gaps.check_ends(chain, heads, chain.replaced_s(chains));
+        gaps.check_rewinds(chain);
         for [earlier, later] in chain.records.array_windows() {
-            gaps.check_link(earlier.record, later.record);
+            gaps.check_link(earlier, later);
         }
         for authentic in chain.records.iter().filter(|authentic| authentic.contents.is_some()) {
             gaps.check_record(authentic);
@@ -31,8 +35,12 @@ pub(super) fn find(
     gaps.check_heads(chains, heads);
     gaps.check_sightings(chains);
     gaps.check_coverage(chains, demand.period.unwrap_or(report.period));
+    gaps.check_statements(chains);
     if demand.life.is_none() {
         gaps.check_presence(chains);
+        if demand.tenant.is_some() && report.tenant.life != Life::UNNAMED.to_string() {
+            gaps.check_succession(&report.tenant.life, timeline);
+        }
     }
     gaps.findings
 }
@@ -43,23 +51,30 @@ struct Gaps {
 }
 
 impl Gaps {
-    fn check_ends(&mut self, chain: &AuthenticChain<'_>, heads: &Heads<'_>) {
+    fn check_ends(&mut self, chain: &AuthenticChain<'_>, heads: &Heads<'_>, replaced_s: u64) {
         let AuthenticChain { first, last, .. } = *chain;
         let Period { from, to } = self.period;
         if first.sequence > 0 && first.start >= from {
             let text = "The node's earlier records are not in the report.";
             self.add(FindingKind::MissingRecords, &first.node, first.since, first.start, text);
         }
+        let own_heads = || heads.get(&last.chain).into_iter().flatten().map(|head| head.record);
+        if let Some(head) = own_heads().find(|head| head.epoch() > last.epoch() && head.start < to) {
+            let text = "A checkpoint shows that the node's clock was set back. The records since then are not in the report.";
+            self.add(FindingKind::MissingRecords, &last.node, head.start, to, text);
+        }
         if last.end >= to {
             return self.check_confirmation(chain, heads);
         }
-        if heads.get(&last.chain).into_iter().flatten().any(|head| head.record.sequence > last.sequence) {
+        if own_heads().any(|head| head.sequence > last.sequence) {
             let text = "A checkpoint shows that the node has later records, which are not in the report.";
             self.add(FindingKind::MissingRecords, &last.node, last.end, to, text);
         } else if last.ending != Ending::Stop {
             let text = "The node's records end without an orderly stop. It has crashed, could not write, or its later \
                         records were left out.";
-            self.add(FindingKind::MissingRecords, &last.node, last.end, to, text);
+            self.add(FindingKind::MissingRecords, &last.node, last.end, replaced_s, text);
+        } else if last.lead_s() > 0 {
+            self.add(FindingKind::Clock, &last.node, last.end, replaced_s, WRONG_CLOCK);
         }
     }
 
@@ -68,8 +83,10 @@ impl Gaps {
         let Period { from, to } = self.period;
         let heads = || heads.get(&chain.first.chain).into_iter().flatten().map(|head| head.record);
         let closing = heads().filter(|head| head.end >= to && head.start < to.saturating_add(TRAILING_S));
+        let after = chain.closing(self.period);
+        let closing =
+            closing.filter(|head| after.first().is_none_or(|own| head.epoch() >= own.record.epoch()));
         let Some(closing) = closing.map(|head| head.sequence).min() else { return };
-        let after = &chain.records[chain.records.partition_point(|own| own.record.end < to)..];
         let unbroken = after.chunk_by(|one, next| one.record.sequence + 1 == next.record.sequence).next();
         let reached = unbroken.and_then(<[_]>::last).map_or(0, |own| own.record.sequence);
         if reached.saturating_add(1) < closing {
@@ -80,27 +97,60 @@ impl Gaps {
         }
     }
 
-    fn check_link(&mut self, earlier: &Record, later: &Record) {
-        if earlier.end >= self.period.to || later.start < self.period.from {
+    /// The records that a rewind takes back belong somewhere between the last record that stays and the rewind.
+    fn check_rewinds(&mut self, chain: &AuthenticChain<'_>) {
+        let mut right_until_s = None;
+        for AuthenticRecord { record, dating, .. } in &chain.records {
+            if record.end <= dating.ceiling_s {
+                right_until_s = Some(record.end);
+                continue;
+            }
+            let from = *right_until_s.get_or_insert(record.start.saturating_sub(dating.lead_s));
+            if from < self.period.to && dating.ceiling_s >= self.period.from {
+                self.add(FindingKind::Clock, &record.node, from, dating.ceiling_s, WRONG_CLOCK);
+            }
+        }
+    }
+
+    fn check_link(&mut self, earlier: &AuthenticRecord<'_>, later: &AuthenticRecord<'_>) {
+        let (dating, earlier, later) = (later.dating, earlier.record, later.record);
+        let until_s = later.start.min(dating.ceiling_s);
+        // Missing records can have any times if the chain was rewound among them.
+        let hides_rewind = later.sequence - earlier.sequence > 1 && later.epoch() > earlier.epoch();
+        if !hides_rewind && (earlier.end >= self.period.to || later.start < self.period.from) {
             return;
         }
-        let is_seamless = earlier.ending == Ending::Continued && earlier.end == later.start;
         if later.sequence - earlier.sequence > 1 {
             let text = format!(
                 "The records between {} and {} are not in the report.",
                 earlier.sequence, later.sequence
             );
-            self.add(FindingKind::MissingRecords, &later.node, earlier.end, later.start, &text);
-        } else if earlier.ending != Ending::Stop && !is_seamless {
+            self.add(FindingKind::MissingRecords, &later.node, earlier.end, until_s, &text);
+        } else if earlier.is_continued_by(later) || earlier.end > until_s {
+            // Either nothing lies between them, or the gap of a rewind includes it.
+        } else if is_clock_jump(earlier, later) || (earlier.ending == Ending::Stop && dating.lead_s > 0) {
+            self.add(FindingKind::Clock, &later.node, earlier.end, until_s, WRONG_CLOCK);
+        } else if earlier.ending != Ending::Stop {
             let text = "The node has crashed, could not write, or has run without evidence, so some of what it did is not \
                         recorded.";
-            self.add(FindingKind::Crash, &later.node, earlier.end, later.start, text);
+            let gap = Interval {
+                first_ms: earlier.interval().last_ms.max(millis(self.period.from)),
+                last_ms: later.interval().first_ms.min(millis(self.period.to.min(dating.ceiling_s))),
+            };
+            let period = self.period.clip(earlier.end, until_s);
+            self.findings.push(
+                Finding::new(FindingKind::Crash, Some(&later.node), period, text.to_owned()).with_gap(gap),
+            );
         }
     }
 
     fn check_record(&mut self, authentic: &AuthenticRecord<'_>) {
         let record = authentic.record;
-        let mut add = |kind, text: &str| self.add(kind, &record.node, record.start, record.end, text);
+        let [from, to] = [record.start, record.end].map(|time_s| time_s.min(authentic.dating.ceiling_s));
+        let mut add = |kind, text: &str| self.add(kind, &record.node, from, to, text);
+        if authentic.is_misdated() {
+            add(FindingKind::Clock, WRONG_CLOCK);
+        }
         if record.lossy {
             add(
                 FindingKind::LostCounts,
@@ -154,27 +204,10 @@ impl Gaps {
         }
     }
 
-    /// A report cannot leave out a node or its last run without leaving out all that have seen it.
     fn check_sightings(&mut self, chains: &[AuthenticChain<'_>]) {
-        let mut runs = BTreeMap::<&str, Runs>::new();
-        for chain in chains {
-            runs.entry(&chain.first.node).or_default().add(chain, self.period);
-        }
-        let mut unaccounted = BTreeMap::<&Sighting, Period>::new();
-        for AuthenticRecord { record, seen, .. } in chains.iter().flat_map(|chain| &chain.records) {
-            let span = Period { from: record.start, to: record.end };
-            for sighting in *seen {
-                if !runs
-                    .get(sighting.node.as_str())
-                    .is_some_and(|runs| runs.account_for(sighting.run, record.end))
-                {
-                    unaccounted.entry(sighting).and_modify(|all| *all = all.hull(span)).or_insert(span);
-                }
-            }
-        }
-        for (sighting, span) in unaccounted {
-            let text = "Other nodes have seen this node running, but the report has no records of that run. It keeps no \
-                        evidence, has lost records, or was left out.";
+        for (sighting, span) in sightings::unaccounted(chains, self.period) {
+            let text = "Other nodes have seen this node running, but the report has no records of that run at that time. It \
+                        keeps no evidence, has lost records, had a wrong clock, or was left out.";
             self.add(FindingKind::MissingNode, &sighting.node, span.from, span.to, text);
         }
     }
@@ -183,7 +216,10 @@ impl Gaps {
     fn check_coverage(&mut self, chains: &[AuthenticChain<'_>], demanded: Period) {
         // The time after an orderly stop counts, but only if the node's sightings before it are in the period.
         let span = |chain: &AuthenticChain<'_>| {
-            let first = chain.records.iter().find(|authentic| authentic.contents.is_some())?;
+            let first = chain
+                .records
+                .iter()
+                .find(|own| own.contents.is_some() && own.record.start <= own.dating.ceiling_s)?;
             Some(self.period.clip(first.record.start, chain.last.end))
         };
         let mut spans: Vec<Period> = chains.iter().filter_map(span).collect();
@@ -194,12 +230,10 @@ impl Gaps {
         for span in spans {
             if covered < span.from {
                 let text = "The report has no records of any node for this time.".to_owned();
-                self.findings.push(Finding::new(
-                    FindingKind::Uncovered,
-                    None,
-                    Period { from: covered, to: span.from },
-                    text,
-                ));
+                let period = Period { from: covered, to: span.from };
+                self.findings.push(
+                    Finding::new(FindingKind::Uncovered, None, period, text).with_gap(period.interval()),
+                );
             }
             covered = covered.max(span.to);
         }
@@ -215,47 +249,54 @@ impl Gaps {
         }
     }
 
+    /// Nodes state their rules at the beginning of a month. The author must not escape that with a period that begins later.
+    fn check_statements(&mut self, chains: &[AuthenticChain<'_>]) {
+        let from = self.period.from;
+        let has_times = |chain: &AuthenticChain<'_>| {
+            chain.records.iter().flat_map(AuthenticRecord::rows).any(|(row, _)| row.time.is_some())
+        };
+        if Period::month_of(from).from == from || !chains.iter().any(has_times) {
+            return;
+        }
+        for chain in chains
+            .iter()
+            .filter(|chain| chain.first.is_version_2() && chain.first.start < from && !has_times(chain))
+        {
+            let text =
+                "The report does not show which rules this node had. Ask for one that begins with the month.";
+            let node = Some(chain.first.node.as_str());
+            self.findings.push(Finding::new(FindingKind::OutdatedRules, node, self.period, text.to_owned()));
+        }
+    }
+
+    /// The author must not hide a tenant behind a later one with the same id.
+    fn check_succession(&mut self, life: &str, timeline: &Timeline<'_>) {
+        if timeline.start_ms().is_none_or(|start_ms| start_ms > millis(self.period.from)) {
+            let text = format!(
+                "Another tenant may have had this id earlier in the period, and the report does not cover that one. If you \
+                 mean only the later tenant, verify again with --life {life}."
+            );
+            self.findings.push(Finding::new(FindingKind::UnknownTenant, None, self.period, text));
+        }
+    }
+
     fn add(&mut self, kind: FindingKind, node: &str, from: u64, to: u64, text: &str) {
-        self.findings.push(Finding::new(kind, Some(node), self.period.clip(from, to), text.to_owned()));
+        let period = self.period.clip(from, to);
+        self.findings
+            .push(Finding::new(kind, Some(node), period, text.to_owned()).with_gap(period.interval()));
     }
 }
 
-/// The runs of one node that a report accounts for.
-#[derive(Default)]
-struct Runs {
-    /// Those with records, and when the first of these starts.
-    starts: BTreeMap<u64, u64>,
-    /// Lower runs have ended before the period.
-    at_start: Option<u64>,
-    /// Higher runs have begun after the period.
-    at_end: Option<u64>,
+/// Returns whether the time between two consecutive records is due to a clock that has jumped forward.
+fn is_clock_jump(earlier: &Record, later: &Record) -> bool {
+    let is_running =
+        earlier.is_version_2() && earlier.ending == Ending::Continued && earlier.run == later.run;
+    is_running || earlier.is_undone_by(later) || earlier.lead_s() > 0
 }
 
-impl Runs {
-    fn add(&mut self, chain: &AuthenticChain<'_>, period: Period) {
-        for AuthenticRecord { record, .. } in &chain.records {
-            let start = self.starts.entry(record.run).or_insert(record.start);
-            *start = record.start.min(*start);
-        }
-        if chain.first.start < period.from {
-            self.at_start = self.at_start.max(Some(chain.first.run));
-        }
-        if chain.last.end >= period.to {
-            self.at_end = Some(self.at_end.unwrap_or(u64::MAX).min(chain.last.run));
-        }
-    }
-
-    fn account_for(&self, run: u64, seen_before_s: u64) -> bool {
-        self.starts
-            .get(&run)
-            .is_some_and(|start| *start <= seen_before_s.saturating_add(CLOCK_DIFFERENCE_S_MAX))
-            || self.at_start.is_some_and(|at_start| run < at_start)
-            || self.at_end.is_some_and(|at_end| run > at_end)
-    }
-}
-
+const WRONG_CLOCK: &str =
+    "The node's clock was wrong, or the node was suspended, so no record reliably covers this time.";
 /// After a clock has jumped ahead and back, a node's records have later times than their events. So the jump is a gap.
 const RECORD_S_MAX: u64 = 7_200;
 /// A node whose disk fails keeps its counts for a day.
 const SIGNING_DELAY_S_MAX: u64 = 2 * DAY_S;
-const CLOCK_DIFFERENCE_S_MAX: u64 = 3_600;

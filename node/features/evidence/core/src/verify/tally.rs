@@ -1,13 +1,16 @@
-//! Sums up the rows of authentic records, and judges them by their rules.
+//! Sums up the rows of authentic records, and decides which are violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::authenticity::{AuthenticChain, AuthenticRecord, Contents};
+use super::lateness::{self, Judge, Lateness};
+use super::timeline::Timeline;
 use crate::activity::{Row, RowKind};
-use crate::audit::{Finding, FindingKind, Recipient, RegionSummary, RulesInForce};
+use crate::audit::{Finding, FindingKind, Recipient, Refusal, RegionSummary, RuleChange, RulesInForce};
 use crate::event::Event;
-use crate::period::Period;
-use crate::rules::{Effort, Rules, sum};
+use crate::period::{Period, Time};
+use crate::rules::{Budget, Effort, Judgement, Rules, sum};
+use crate::stamp::GRACE_S;
 
 /// All rows of a report's period.
 #[derive(Default)]
@@ -17,6 +20,8 @@ pub(super) struct Tally<'a> {
     records: BTreeMap<&'a str, Vec<&'a AuthenticRecord<'a>>>,
     /// The versions of the document that nodes have used with each text of rules, in spans without another text between.
     spans: Vec<Span<'a>>,
+    pub(super) changes: Vec<RuleChange>,
+    pub(super) refused: Vec<Refusal>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +35,15 @@ struct Total<'a> {
     rules: &'a Rules,
     usage: Usage,
     count: u64,
+    /// By its own rules, once they are evaluated.
+    is_permitted: Option<bool>,
+    breach: Option<Breach>,
+}
+
+#[derive(Clone, Copy)]
+enum Breach {
+    OwnRules,
+    NewerRules(Lateness),
 }
 
 struct Span<'a> {
@@ -47,18 +61,22 @@ struct Usage {
 
 impl<'a> Tally<'a> {
     /// Returns `None` if the rules would take too long to evaluate.
-    pub(super) fn of(chains: &'a [AuthenticChain<'a>], period: Period) -> Option<Self> {
+    pub(super) fn of(
+        chains: &'a [AuthenticChain<'a>],
+        timeline: &Timeline<'a>,
+        period: Period,
+    ) -> Option<Self> {
         let mut tally = Self::default();
         let mut versions = BTreeMap::<(u64, &Rules), Usage>::new();
-        for authentic in chains.iter().flat_map(|chain| &chain.records) {
-            let Some(contents) = &authentic.contents else { continue };
+        for authentic in chains.iter().flat_map(|chain| &chain.records).filter(|own| own.contents.is_some()) {
             tally.records.entry(&authentic.region).or_default().push(authentic);
-            let Contents::Rows(rows) = contents else { continue };
             let period = period.clip(authentic.record.start, authentic.record.end);
-            for &(row, rules) in rows {
+            for &(row, rules) in authentic.rows() {
                 let usage = Usage { period, first_version: row.version, last_version: row.version };
                 versions.entry((row.version, rules)).or_insert(usage).add(usage);
-                tally.add(authentic, row, rules, usage);
+                if !is_statement(row) {
+                    tally.add(authentic, row, rules, usage);
+                }
             }
         }
         let mut versions: Vec<_> = versions.into_iter().collect();
@@ -69,10 +87,75 @@ impl<'a> Tally<'a> {
                 _ => tally.spans.push(Span { rules, usage }),
             }
         }
-        (tally.steps() <= STEPS_MAX).then_some(tally)
+        let mut budget = Budget::default();
+        if budget.spend(tally.steps()) {
+            tally.judge(chains, Judge::new(timeline, &mut budget));
+            tally.excuse_refusals();
+            tally.changes = timeline.changes(chains, period, &mut budget);
+        }
+        (!budget.is_exceeded()).then_some(tally)
     }
 
-    /// Estimates from above the steps of all other methods.
+    fn judge(&mut self, chains: &'a [AuthenticChain<'a>], mut judge: Judge<'a, '_>) {
+        for occurrence in
+            chains.iter().enumerate().flat_map(|(index, chain)| lateness::occurrences(index, chain))
+        {
+            let source = Source::of(occurrence.authentic, occurrence.row);
+            let Some(total) = self.totals.get_mut(&source) else { continue };
+            let RowKind { rule, event, .. } = &source.kind;
+            // Answers are judged only for `excuse_refusals`.
+            let event = if *event == Event::Answered { &Event::Relayed } else { event };
+            let is_permitted =
+                *total.is_permitted.get_or_insert_with(|| total.rules.permit(*rule, event, source.region));
+            if !is_permitted && !judge.is_leftover(&occurrence) {
+                total.breach = Some(Breach::OwnRules);
+            } else if let Some(lateness) = judge.lateness(&occurrence) {
+                total.breach = Some(match total.breach {
+                    None => Breach::NewerRules(lateness),
+                    Some(Breach::NewerRules(earlier)) => Breach::NewerRules(earlier.join(lateness)),
+                    Some(Breach::OwnRules) => Breach::OwnRules,
+                });
+            }
+        }
+    }
+
+    /// Anybody can send a request to any node. Reading it there is no violation if nothing else became of it.
+    fn excuse_refusals(&mut self) {
+        let mut groups = BTreeMap::<_, Vec<(&Event, &mut Total<'a>)>>::new();
+        for (Source { region, node, kind }, total) in &mut self.totals {
+            if !matches!(kind.event, Event::Key(_)) {
+                groups.entry((*region, *node, kind.rules, kind.rule)).or_default().push((&kind.event, total));
+            }
+        }
+        for ((region, node, _, rule), group) in groups {
+            let refusals = sum(group
+                .iter()
+                .filter(|(event, _)| **event == Event::Refused)
+                .map(|(_, total)| total.count));
+            let is_excused = refusals > 0 && has_only_refused(&group);
+            for (event, total) in group {
+                if *event == Event::Answered {
+                    total.breach = (!total.rules.permit(rule, event, region)).then_some(Breach::OwnRules);
+                } else if is_excused && event.is_read() && total.breach.take().is_some() {
+                    let (count, period) = (total.count.min(refusals), total.usage.period);
+                    match self.refused.last_mut() {
+                        Some(last) if last.region == region && last.node == node => {
+                            last.count = last.count.saturating_add(count);
+                            last.period = last.period.hull(period);
+                        }
+                        _ => self.refused.push(Refusal {
+                            region: region.to_owned(),
+                            node: node.to_owned(),
+                            count,
+                            period,
+                        }),
+                    }
+                }
+            }
+        }
+    }
+
+    /// Estimates from above the steps to judge all rows by their own rules, and to summarise them.
     fn steps(&self) -> u64 {
         let mut efforts = BTreeMap::<&Rules, Effort>::new();
         let mut regions: BTreeSet<&str> = self.records.keys().copied().collect();
@@ -96,21 +179,13 @@ impl<'a> Tally<'a> {
         sum(of_rows.chain(of_spans))
     }
 
-    pub(super) fn violations(&self) -> Vec<Finding> {
-        let broken = self.totals.iter().filter(|(source, total)| !total.is_permitted(source));
-        let finding = |(source, total): (&Source<'_>, &Total<'_>)| {
-            let Usage { period, first_version, last_version } = total.usage;
-            let text = format!(
-                "In {}: {} ({}), which the rules for {} do not permit there ({}).",
-                source.region,
-                source.kind.event,
-                total.count,
-                total.rules.name_of(source.kind.rule),
-                RulesInForce::versions(first_version, last_version),
-            );
-            Finding::new(FindingKind::Violation, Some(source.node), period, text)
-        };
-        broken.map(finding).collect()
+    pub(super) fn findings(&self, period: Period) -> Vec<Finding> {
+        self.totals.iter().filter_map(|(source, total)| total.finding(source, period)).collect()
+    }
+
+    pub(super) fn proxied(&self) -> u64 {
+        let proxied = self.totals.iter().filter(|(source, _)| source.kind.event == Event::Proxied);
+        sum(proxied.map(|(_, total)| total.count))
     }
 
     /// Returns the regions with records, and those without that the rules know.
@@ -139,7 +214,7 @@ impl<'a> Tally<'a> {
                 });
                 recipient.count = recipient.count.saturating_add(total.count);
                 recipient.period = recipient.period.hull(total.usage.period);
-                recipient.permitted &= total.is_permitted(source);
+                recipient.permitted &= !total.is_violation();
             }
         }
         recipients.into_values().collect()
@@ -154,8 +229,13 @@ impl<'a> Tally<'a> {
     }
 
     fn add(&mut self, authentic: &'a AuthenticRecord<'a>, row: &Row, rules: &'a Rules, usage: Usage) {
-        let source = Source { region: &authentic.region, node: &authentic.record.node, kind: row.kind() };
-        let total = self.totals.entry(source).or_insert(Total { rules, usage, count: 0 });
+        let total = self.totals.entry(Source::of(authentic, row)).or_insert(Total {
+            rules,
+            usage,
+            count: 0,
+            is_permitted: None,
+            breach: None,
+        });
         total.usage.add(usage);
         total.count = total.count.saturating_add(row.count);
     }
@@ -173,15 +253,20 @@ impl<'a> Tally<'a> {
                 .map(|span| span.rules.reach(region))
                 .reduce(|one, other| one || other),
             saw_nothing: !records.is_empty()
-                && records.iter().all(|own| matches!(own.contents, Some(Contents::Absent))),
+                && records.iter().all(|own| {
+                    !matches!(own.contents, Some(Contents::Withheld))
+                        && own.rows().iter().all(|(row, _)| is_statement(row))
+                }),
             counts: BTreeMap::new(),
             violated: BTreeSet::new(),
         };
-        for (source, total) in self.totals.iter().filter(|(source, _)| source.region == region) {
+        for (source, total) in
+            self.totals.iter().filter(|(source, total)| source.region == region && total.count > 0)
+        {
             let name = source.kind.event.name();
             let count = summary.counts.entry(name).or_default();
             *count = count.saturating_add(total.count);
-            if !total.is_permitted(source) {
+            if total.is_violation() {
                 summary.violated.insert(name);
             }
         }
@@ -189,9 +274,83 @@ impl<'a> Tally<'a> {
     }
 }
 
+/// Returns whether a row is about the node's rules, and not about the tenant's data.
+fn is_statement(row: &Row) -> bool {
+    matches!(row.event, Event::Applied(_))
+}
+
+/// Returns whether a node has refused all that it must not read, given its totals for one rule.
+fn has_only_refused(group: &[(&Event, &mut Total<'_>)]) -> bool {
+    let [mut reads, mut outcomes, mut cleartext, mut forbidden_answers] = [0u64; 4];
+    for (event, total) in group {
+        let counter = match (event, total.breach) {
+            (Event::Decrypted | Event::Received, _) => &mut reads,
+            (Event::Answered, Some(_)) => &mut forbidden_answers,
+            (Event::Refused | Event::Served | Event::Relayed | Event::Answered, None) => &mut outcomes,
+            (Event::Cleartext, None) => &mut cleartext,
+            (Event::Continued, _) | (_, None) => continue,
+            (_, Some(_)) => return false,
+        };
+        *counter = counter.saturating_add(total.count);
+    }
+    // Any node may redirect a request that has arrived without TLS.
+    sum([reads, cleartext]) <= sum([outcomes, forbidden_answers]) && forbidden_answers <= cleartext
+}
+
+impl<'a> Source<'a> {
+    fn of(authentic: &'a AuthenticRecord<'a>, row: &Row) -> Self {
+        Self { region: &authentic.region, node: &authentic.record.node, kind: row.kind() }
+    }
+}
+
 impl Total<'_> {
-    fn is_permitted(&self, source: &Source<'_>) -> bool {
-        self.rules.permit(source.kind.rule, &source.kind.event, source.region)
+    fn is_violation(&self) -> bool {
+        matches!(
+            self.breach,
+            Some(Breach::OwnRules | Breach::NewerRules(Lateness { judgement: Judgement::Forbidden, .. }))
+        )
+    }
+
+    fn finding(&self, source: &Source<'_>, reported: Period) -> Option<Finding> {
+        let Source { region, node, kind: RowKind { rule, event, .. } } = source;
+        let Usage { mut period, first_version, last_version } = self.usage;
+        let count = self.count;
+        let (kind, text) = match self.breach {
+            Some(Breach::OwnRules) => {
+                let requests = self.rules.name_of(*rule);
+                let versions = RulesInForce::versions(first_version, last_version);
+                let text = format!(
+                    "In {region}: {event} ({count}), which the rules for {requests} do not permit there ({versions})."
+                );
+                (FindingKind::Violation, text)
+            }
+            Some(Breach::NewerRules(Lateness { published_ms, time, count_max, .. })) => {
+                period = reported.clip(time.first_ms / 1_000, time.last_ms.div_ceil(1_000));
+                let (kind, conclusion) = if self.is_violation() {
+                    (FindingKind::Violation, "The new rules do not permit that there.")
+                } else {
+                    (FindingKind::OutdatedRules, "The records do not show whether that broke the new rules.")
+                };
+                let amount = if count_max > 1 { format!(" (up to {count_max})") } else { String::new() };
+                let text = format!(
+                    "In {region}: {event}{amount} under outdated rules for {}, more than {GRACE_S} s after they were \
+                     replaced at {} UTC. {conclusion}",
+                    self.rules.name_of(*rule),
+                    Time(published_ms / 1_000),
+                );
+                (kind, text)
+            }
+            None if *event == Event::Proxied && self.rules.restrict_receiving(*rule) => {
+                let text = format!(
+                    "In {region}: {event} ({count}). The rules for {} limit where they may be decrypted, and the records \
+                     do not show where the proxy is.",
+                    self.rules.name_of(*rule),
+                );
+                (FindingKind::Proxy, text)
+            }
+            None => return None,
+        };
+        Some(Finding::new(kind, Some(node), period, text))
     }
 }
 
@@ -203,7 +362,5 @@ impl Usage {
     }
 }
 
-/// A few seconds. A tenant with 100 routes at 50 nodes in 20 regions needs a few percent of it.
-const STEPS_MAX: u64 = 1 << 30;
 /// Of all rules together. A fleet has far fewer.
 const REGIONS_MAX: usize = 1_024;

@@ -3,10 +3,12 @@
 use std::ops::Range;
 
 use super::*;
-use crate::testing::{ALWAYS, Ca, HOUR_S, JANUARY_S, Node, activity, rules, subject};
-use crate::{Activity, Ending, Event, Facts, Rules, Subject};
+use crate::testing::{ALWAYS, Ca, HOUR_S, JANUARY_S, Node, activity, rules, stamp, subject};
+use crate::{Activity, Ending, Event, Facts, Precision, Rules, Subject};
 
 mod certificates;
+mod changes;
+mod clocks;
 mod forgeries;
 mod inputs;
 mod pitfalls;
@@ -84,6 +86,11 @@ impl Fleet {
 
 fn at(hour: u64) -> u64 {
     JANUARY_S + hour * HOUR_S
+}
+
+/// Makes a record one of version 2.
+fn precise(facts: Facts) -> Facts {
+    Facts { precision: Some(Precision::default()), ..facts }
 }
 
 fn hours(span: Range<u64>) -> Period {
@@ -177,7 +184,7 @@ fn each_version_is_judged_by_its_own_rules() {
     let (rule, moved) = (crate::Rule::CONNECTION, rules("allow = ['country:US']"));
     for (hour, version) in [(1, 2), (2, 3)] {
         let mut activity = Activity::default();
-        activity.add(&moved, version, rule, Event::Served, 4);
+        activity.add(&moved, &stamp(version, at(hour), at(hour)), rule, Event::Served, 4);
         fleet.us.seal(fleet.us.hour(hour, []), &[(subject("acme"), activity)]);
         fleet.de.seal(fleet.de.hour(hour, []), &[]);
     }

@@ -118,3 +118,15 @@ fn file_without_a_ca_is_refused() {
     }
     assert!(Authorities::from_pem(pem.replace('\n', "\r\n").as_bytes()).is_ok());
 }
+
+#[test]
+fn unknown_ca_outside_the_period_is_a_gap_and_hides_no_violation() {
+    let mut fleet = Fleet::after(1);
+    fleet.hour_of_de(1, |_| ());
+    fleet.hour_of_us(1, &[(Event::Served, 1)]);
+    fleet.us.certified = Ca::new("new", ALWAYS).issue("us-1", ALWAYS);
+    fleet.run(2..4);
+    let audits = [0..1, 0..2, 0..3].map(|span| fleet.verify_with(&fleet.report(span), &[fleet.checkpoint()]));
+    assert!(audits.iter().all(|audit| audit.lacks_ca));
+    assert_eq!(audits.map(|audit| audit.verdict), [Verdict::Incomplete, Verdict::Violated, Verdict::Altered]);
+}

@@ -226,11 +226,27 @@ fn shortened_period_does_not_satisfy_a_demand() {
 fn report_of_another_tenant_or_life_is_never_consistent_for_this_one() {
     let fleet = with_violation();
     let demand = Demand { tenant: Some("acme".to_owned()), ..Demand::default() };
-    for other in [subject("acne"), Subject { life: "second".to_owned(), ..subject("acme") }] {
+    let second = Subject { life: "second".to_owned(), ..subject("acme") };
+    let of_first = Demand { life: Some("first".to_owned()), ..demand.clone() };
+    for (other, kind) in [(subject("acne"), FindingKind::OtherSubject), (second, FindingKind::UnknownTenant)]
+    {
         let mut report = fleet.report_of(&other, hours(0..3));
         assert_eq!(kinds(&fleet.verify(&report)), [FindingKind::UnknownTenant]);
-        assert_eq!(kinds(&fleet.demand(&report, &demand)), [FindingKind::OtherSubject]);
+        assert_eq!(kinds(&fleet.demand(&report, &demand)), [kind]);
+        assert_eq!(kinds(&fleet.demand(&report, &of_first)), [FindingKind::OtherSubject]);
         report.tenant = subject("acme");
         assert_eq!(kinds(&fleet.demand(&report, &demand)), [FindingKind::Altered]);
     }
+}
+
+#[test]
+fn checkpoint_of_the_rewritten_chain_does_not_excuse_the_fork() {
+    let mut fleet = with_violation();
+    fleet.run(3..5);
+    let original = fleet.checkpoint();
+    fleet.us.entries.truncate(1);
+    fleet.us.seal(Facts { ending: Ending::Stop, ..fleet.us.hour(1, []) }, &[]);
+    fleet.hour_of_us(6, &[]);
+    let audit = fleet.verify_with(&fleet.report(0..2), &[fleet.checkpoint(), original]);
+    assert_eq!(kinds(&audit), [FindingKind::Fork]);
 }

@@ -18,7 +18,10 @@ fn varied() -> Fleet {
         Event::Traced(Destination::Country("US".to_owned())),
     ];
     fleet.hour_of_de(2, |_| ());
-    fleet.hour_of_us(2, &events.map(|event| (event, 1)));
+    let (tenant, mut activity) = fleet.of_acme(&events.map(|event| (event, 1)));
+    let applied = Event::Applied(crate::Applied { since_ms: at(2) * 1_000 });
+    activity.add(&fleet.rules, &stamp(1, at(2), at(2) + 9), crate::Rule::CONNECTION, applied, 1);
+    fleet.us.seal(precise(fleet.us.hour(2, [fleet.de.sighting()])), &[(tenant, activity)]);
     fleet
 }
 
@@ -71,9 +74,10 @@ fn damaged_report_is_refused_with_the_reason() {
         (json.replacen("\"count\":10", "\"count\":-1", 1), "at line 1 column"),
         (json.replacen("\"lossy\"", "\"lossy\":true,\"lossy\"", 1), "duplicate field `lossy`"),
         (json.replacen("\"lossy\"", "\"note\":1,\"lossy\"", 1), "unknown field `note`"),
+        (json.replacen("\"lossy\"", "\"timing\":null,\"lossy\"", 1), "invalid type: null"),
         (json.replace("\"acme\"", "\"acme\\nfirst\""), "invalid id or life"),
         (json.replace(&format!("\"to\":{}", at(1)), "\"to\":0"), "does not end after it begins"),
-        (json.replace("report-1", "report-2"), "has the format `graticule-evidence-report-2`"),
+        (json.replace("report-1", "report-3"), "has the format `graticule-evidence-report-3`"),
         (
             String::from_utf8(fleet.checkpoint().to_json()).unwrap(),
             "has the format `graticule-evidence-checkpoint-1`",

@@ -120,13 +120,76 @@ fn restored_backup_is_a_fork_however_long_its_chain_has_become() {
 }
 
 #[test]
-fn request_that_is_decrypted_outside_and_refused_counts_as_decrypted_there() {
+fn request_that_is_decrypted_outside_is_no_violation_only_if_it_is_refused() {
+    use Event::{Answered, Cleartext, Decrypted, Logged, Received, Refused, Relayed, Served};
+    let audit_with = |more: &[Event]| {
+        let mut fleet = Fleet::after(0);
+        fleet.hour_of_de(0, |_| ());
+        let counts: Vec<_> =
+            [Decrypted, Refused].iter().chain(more).map(|event| (event.clone(), 1)).collect();
+        fleet.hour_of_us(0, &counts);
+        fleet.verify(&fleet.report(0..1))
+    };
+    for (more, refused) in [(vec![], 1), (vec![Received, Refused], 2), (vec![Cleartext, Answered], 1)] {
+        let audit = audit_with(&more);
+        assert_consistent(&audit);
+        assert_eq!((count(&audit, "us", "decrypted"), audit.refused[0].count), (1, refused));
+    }
+    for more in [Decrypted, Received, Cleartext, Answered, Served, Relayed, Logged(crate::Destination::Node)]
+    {
+        let audit = audit_with(&[more]);
+        assert_eq!((audit.verdict, audit.refused.len()), (Verdict::Violated, 0), "{audit}");
+    }
+}
+
+#[test]
+fn fork_spoils_neither_a_confirmed_period_before_it_nor_one_after_it() {
+    let mut fleet = Fleet::after(3);
+    let (snapshot, before) = (fleet.de.clone(), fleet.checkpoint());
+    fleet.run(3..5);
+    let checkpoints = [before, fleet.checkpoint()];
+    fleet.de = snapshot;
+    fleet.de.run += 1;
+    fleet.run(5..8);
+    let [earlier, own, later] =
+        [0..2, 2..6, 6..8].map(|span| fleet.verify_with(&fleet.report(span), &checkpoints));
+    assert_consistent(&earlier);
+    assert_eq!((earlier.later_forks.len(), own.findings[0].kind), (1, FindingKind::Fork));
+    assert_consistent(&later);
+    // Without the earlier checkpoint, the period itself could have been rewritten.
+    assert_eq!(kinds(&fleet.verify_with(&fleet.report(0..2), &checkpoints[1..])), [FindingKind::Fork]);
+}
+
+#[test]
+fn replaced_node_is_a_gap_only_from_a_crash_to_its_successor() {
+    for (ending, uncovered_ms) in [(Ending::Stop, 0), (Ending::Continued, 600_000)] {
+        let mut fleet = Fleet::after(1);
+        fleet.hour_of_de(1, |facts| (facts.end_s, facts.ending) = (at(2) - 600, ending));
+        fleet.hour_of_us(1, &[]);
+        let old = fleet.de.part(&subject("acme"), hours(0..4));
+        fleet.de.lose_disk();
+        fleet.run(2..4);
+        let mut report = fleet.report(0..4);
+        assert_only(&fleet.verify(&report), FindingKind::MissingNode, "de-1", hours(0..2));
+        report.parts.extend(old);
+        let audit = fleet.verify(&report);
+        assert_eq!(audit.coverage.uncovered_ms, uncovered_ms);
+        assert_eq!(audit.verdict == Verdict::Consistent, ending == Ending::Stop);
+    }
+}
+
+#[test]
+fn gap_of_a_crash_is_measured_in_milliseconds() {
     let mut fleet = Fleet::after(0);
-    fleet.hour_of_de(0, |_| ());
-    fleet.hour_of_us(0, &[(Event::Decrypted, 1), (Event::Refused, 1)]);
-    let audit = fleet.verify(&fleet.report(0..1));
-    assert_only(&audit, FindingKind::Violation, "us-1", hours(0..1));
-    assert_eq!(count(&audit, "us", "decrypted"), 1);
+    let precision = Some(Precision { start_ms: 200, end_ms: 400, rewinds: false });
+    fleet.hour_of_de(0, |facts| {
+        (facts.end_s, facts.ending, facts.precision) = (at(0) + 9, Ending::Crash, precision)
+    });
+    fleet.hour_of_de(0, |facts| (facts.start_s, facts.precision) = (at(0) + 10, precision));
+    fleet.hour_of_us(0, &[]);
+    let Audit { coverage, findings, .. } = fleet.verify(&fleet.report(0..1));
+    assert_eq!((coverage.period_ms, coverage.uncovered_ms, coverage.fleet_uncovered_ms), (3_600_000, 800, 0));
+    assert_eq!((coverage.nodes[0].uncovered_ms, findings[0].uncovered_ms), (800, Some(800)));
 }
 
 #[test]

@@ -1,0 +1,68 @@
+//! Finds the runs that nodes have seen, and of which the report has no records at that time.
+//!
+//! A report cannot leave out a node or a run without leaving out all that have seen it.
+
+use std::collections::BTreeMap;
+
+use super::authenticity::{AuthenticChain, AuthenticRecord};
+use crate::period::Period;
+use crate::record::{Ending, Record, Sighting};
+
+/// Returns each such run, and when it was seen.
+pub(super) fn unaccounted<'r>(
+    chains: &[AuthenticChain<'r>],
+    period: Period,
+) -> BTreeMap<&'r Sighting, Period> {
+    let mut runs = BTreeMap::<&str, Vec<Runs<'_>>>::new();
+    for chain in chains {
+        runs.entry(&chain.first.node).or_default().push(Runs::of(chain, chain.replaced_s(chains)));
+    }
+    let mut unaccounted = BTreeMap::<&Sighting, Period>::new();
+    // A misdated record is a gap already, and would put the blame on other nodes.
+    let witnesses = chains.iter().flat_map(|chain| &chain.records).filter(|own| !own.is_misdated());
+    for AuthenticRecord { record, seen, .. } in witnesses {
+        let span = Period { from: record.start, to: record.end };
+        for sighting in *seen {
+            let mut of_node = runs.get(sighting.node.as_str()).into_iter().flatten();
+            if !of_node.any(|runs| runs.account_for(sighting.run, span, period)) {
+                unaccounted.entry(sighting).and_modify(|all| *all = all.hull(span)).or_insert(span);
+            }
+        }
+    }
+    unaccounted
+}
+
+/// The runs of one chain.
+struct Runs<'r> {
+    /// The time that the records of each run and the gaps next to them explain.
+    spans: BTreeMap<u64, Period>,
+    first: &'r Record,
+    last: &'r Record,
+}
+
+impl<'r> Runs<'r> {
+    fn of(chain: &AuthenticChain<'r>, replaced_s: u64) -> Self {
+        let mut spans = BTreeMap::<u64, Period>::new();
+        let next_starts = chain.records.iter().skip(1).map(|next| next.record.start).chain([replaced_s]);
+        for (AuthenticRecord { record, dating, .. }, next_s) in chain.records.iter().zip(next_starts) {
+            let has_stopped = record.ending == Ending::Stop && record.lead_s() == 0;
+            let to = if has_stopped { record.end } else { next_s };
+            let span =
+                Period { from: record.start.saturating_sub(dating.lead_s), to: to.min(dating.ceiling_s) };
+            spans.entry(record.run).and_modify(|all| *all = all.hull(span)).or_insert(span);
+        }
+        Self { spans, first: chain.first, last: chain.last }
+    }
+
+    fn account_for(&self, run: u64, seen: Period, period: Period) -> bool {
+        let Self { spans, first, last } = self;
+        let from = seen.from.saturating_sub(SIGHTING_TOLERANCE_S);
+        let to = seen.to.saturating_add(SIGHTING_TOLERANCE_S);
+        spans.get(&run).is_some_and(|span| span.from <= to && from <= span.to)
+            || (run < first.run && (from..period.from).contains(&first.start))
+            || (run > last.run && (period.to..=to).contains(&last.end))
+    }
+}
+
+/// Clocks differ, and gossip takes a while to notice that a run has ended.
+const SIGHTING_TOLERANCE_S: u64 = 300;
