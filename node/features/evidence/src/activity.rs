@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use graticule_node_config::config::OtlpConfig;
-use graticule_node_evidence_core::{Activity, Clients, Destination, Event, Provider, Rule, Rules};
+use graticule_node_evidence_core::{
+    Activity, Clients, Destination, Event, Interval, Provider, Revision, Rule, Rules, Stamp,
+};
 use graticule_node_policy::policy::{Fleet, ModelTarget, Policy, Tenant, TenantSettings};
 use graticule_node_state::{AppliedRule, ClientRule, Handling, Tally};
 
@@ -38,10 +40,16 @@ pub(crate) fn collector(otlp: Option<&OtlpConfig>) -> Destination {
 }
 
 /// Returns what a tally has counted.
-pub(crate) fn counted(tally: &Tally, collector: &Destination, texts: &mut RuleTexts) -> Activity {
+pub(crate) fn counted(
+    tally: &Tally,
+    collector: &Destination,
+    texts: &mut RuleTexts,
+    now_ms: u64,
+) -> Activity {
     let handled = [
         (Handling::Decrypted, Event::Decrypted),
         (Handling::Cleartext, Event::Cleartext),
+        (Handling::Proxied, Event::Proxied),
         (Handling::Received, Event::Received),
         (Handling::Relayed, Event::Relayed),
         (Handling::Served, Event::Served),
@@ -57,20 +65,26 @@ pub(crate) fn counted(tally: &Tally, collector: &Destination, texts: &mut RuleTe
     let handled: [_; Handling::COUNT] = handled.map(|(handling, event)| (event, tally.count(handling)));
     let calls = tally.model_calls.iter();
     let calls = calls.map(|(target, count)| (Event::Provider(provider(&tally.policy.fleet, target)), *count));
-    rows(tally, handled.into_iter().chain(calls), texts)
+    rows(tally, handled.into_iter().chain(calls).filter(|(_, count)| *count > 0), texts, now_ms)
 }
 
-/// Returns the requests and connections of a tally that are still open, for the period that begins.
-pub(crate) fn continued(tally: &Tally, texts: &mut RuleTexts) -> Activity {
-    rows(tally, [(Event::Continued, tally.open)].into_iter(), texts)
+/// Returns that requests or connections of a tally are still open. `count` is 0 if the period has counted them already.
+pub(crate) fn continued(tally: &Tally, count: u64, texts: &mut RuleTexts, now_ms: u64) -> Activity {
+    rows(tally, [(Event::Continued, count)].into_iter(), texts, now_ms)
 }
 
-fn rows(tally: &Tally, counts: impl Iterator<Item = (Event, u64)>, texts: &mut RuleTexts) -> Activity {
+fn rows(
+    tally: &Tally,
+    counts: impl Iterator<Item = (Event, u64)>,
+    texts: &mut RuleTexts,
+    now_ms: u64,
+) -> Activity {
     let mut activity = Activity::default();
     let mut rules = None;
-    for (event, count) in counts.filter(|(_, count)| *count > 0) {
+    let stamp = Stamp { revision: Revision::of(&tally.policy, &tally.tenant), time: Interval::at(now_ms) };
+    for (event, count) in counts {
         let rules = rules.get_or_insert_with(|| texts.of(&tally.policy, &tally.tenant));
-        activity.add(rules, tally.tenant.version.0, rule(tally.rule), event, count);
+        activity.add(rules, &stamp, rule(tally.rule), event, count);
     }
     activity
 }

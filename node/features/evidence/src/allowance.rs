@@ -36,7 +36,9 @@ impl Allowance {
             Asker::Operator => self.operators.is_below(RECORDS_MAX - MARGIN_RECORDS, RECORD_INTERVAL, now),
             Asker::Tenant => self.tenants.is_below(TENANT_RECORDS_MAX, TENANT_RECORD_INTERVAL, now),
         };
-        if has_record { now_s + 1 } else { self.granted_s.max(now_s - now_s % HOUR_S) }
+        // The time may have been set back since then.
+        let granted_s = if self.granted_s <= now_s + 1 { self.granted_s } else { 0 };
+        if has_record { now_s + 1 } else { granted_s.max(now_s - now_s % HOUR_S) }
     }
 
     /// Returns whether a record up to `to_s` may be signed, and counts it if so.

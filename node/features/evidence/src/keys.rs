@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_evidence_core::{Activity, Event, Key, KeyChange, Period, Rule, Rules};
+use graticule_node_evidence_core::{
+    Activity, Event, Interval, Key, KeyChange, Period, Revision, Rule, Rules, Stamp,
+};
 use graticule_node_policy::policy::{HostPattern, Policy, Tenant, TenantIndex};
 
 use crate::activity::RuleTexts;
-use crate::period::{OpenPeriod, TenantLife};
+use crate::period::{LISTED_TENANTS_MAX, OpenPeriod, TenantLife};
 
 /// Lists the keys that the node has now. It is called on a background thread.
 pub type KeySource = Box<dyn Fn() -> KeyNames + Send>;
@@ -33,9 +35,9 @@ pub(crate) struct KeyWatch {
 /// A tenant with keys at this node.
 struct Holder {
     keys: BTreeSet<HeldKey>,
-    /// The rules that the keys are judged by, and the version of the tenant that has them.
+    /// The rules that the keys are judged by, and the revision that has them.
     rules: Rules,
-    version: u64,
+    revision: Revision,
     /// When the tenant was first seen with other rules.
     changed_s: Option<u64>,
     /// Whether its keys were listed by this process, in this month and under these rules.
@@ -54,6 +56,15 @@ impl KeyWatch {
         self.has_backlog || self.month_s != Some(Period::month_of(period.heading.start_s).from)
     }
 
+    /// Has the next scan list all keys again.
+    pub(crate) fn relist(&mut self) {
+        self.has_backlog = true;
+        for holder in self.holders.values_mut() {
+            holder.is_listed = false;
+            holder.changed_s = None;
+        }
+    }
+
     /// Adds the changes since the last scan to the period, and the keys that are not listed. Returns the number of tenants
     /// that this has concerned.
     pub(crate) fn scan(
@@ -62,10 +73,10 @@ impl KeyWatch {
         names: &KeyNames,
         texts: &mut RuleTexts,
         period: &mut OpenPeriod,
+        now_ms: u64,
     ) -> usize {
         let month_s = Period::month_of(period.heading.start_s).from;
         let last_month_s = self.month_s.replace(month_s);
-        let now_s = period.heading.complete_s;
         let mut before = std::mem::take(&mut self.holders);
         let mut found = Vec::new();
         for (tenant, keys) in names.by_tenant(policy) {
@@ -75,12 +86,12 @@ impl KeyWatch {
                 // What a process finds at first has not arrived now.
                 keys: if last_month_s.is_none() { keys.clone() } else { BTreeSet::new() },
                 rules: rules.clone(),
-                version: tenant.version.0,
+                revision: Revision::of(policy, tenant),
                 changed_s: None,
                 is_listed: false,
             });
             holder.is_listed &= last_month_s == Some(month_s);
-            holder.follow(rules, tenant.version.0, now_s);
+            holder.follow(rules, Revision::of(policy, tenant), now_ms / 1_000);
             found.push((life, holder, keys));
         }
         let gone = before.into_iter().map(|(life, holder)| (life, holder, BTreeSet::new()));
@@ -90,9 +101,9 @@ impl KeyWatch {
         // The tenants that are gone come first, because an erasure waits for them.
         for (life, mut holder, keys) in gone.chain(found) {
             if !holder.is_listed || holder.keys != keys {
-                if noted < NOTED_TENANTS_MAX {
+                if noted < LISTED_TENANTS_MAX {
                     noted += 1;
-                    period.add(life.clone(), holder.note(keys));
+                    period.add(life.clone(), holder.note(keys, now_ms));
                 } else {
                     self.has_backlog = true;
                 }
@@ -107,34 +118,35 @@ impl KeyWatch {
 
 impl Holder {
     /// Adopts other rules, after [`REMOVAL_S_MAX`] if it has a key that they could forbid.
-    fn follow(&mut self, rules: Rules, version: u64, now_s: u64) {
+    fn follow(&mut self, rules: Rules, revision: Revision, now_s: u64) {
         let is_changed = rules != self.rules;
         let has_own = self.keys.iter().any(|key| !key.is_shared);
         if !is_changed || !has_own || now_s >= *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX {
             self.rules = rules;
-            self.version = version;
+            self.revision = revision;
             self.changed_s = None;
             self.is_listed &= !is_changed;
         }
     }
 
     /// Adopts the keys that the node has now, and returns what records lack about them.
-    fn note(&mut self, keys: BTreeSet<HeldKey>) -> Activity {
-        let mut activity = self.rows(self.keys.difference(&keys), KeyChange::Deleted);
-        activity.merge(self.rows(keys.difference(&self.keys), KeyChange::Arrived));
+    fn note(&mut self, keys: BTreeSet<HeldKey>, now_ms: u64) -> Activity {
+        let mut activity = self.rows(self.keys.difference(&keys), KeyChange::Deleted, now_ms);
+        activity.merge(self.rows(keys.difference(&self.keys), KeyChange::Arrived, now_ms));
         if !self.is_listed {
-            activity.merge(self.rows(keys.intersection(&self.keys), KeyChange::Held));
+            activity.merge(self.rows(keys.intersection(&self.keys), KeyChange::Held, now_ms));
         }
         self.keys = keys;
         self.is_listed = true;
         activity
     }
 
-    fn rows<'k>(&self, keys: impl Iterator<Item = &'k HeldKey>, change: KeyChange) -> Activity {
+    fn rows<'k>(&self, keys: impl Iterator<Item = &'k HeldKey>, change: KeyChange, now_ms: u64) -> Activity {
+        let stamp = Stamp { revision: self.revision.clone(), time: Interval::at(now_ms) };
         let mut activity = Activity::default();
         for HeldKey { host, is_shared } in keys {
             let key = Key { change, host: host.clone(), shared: *is_shared };
-            activity.add(&self.rules, self.version, Rule::CONNECTION, Event::Key(key), 1);
+            activity.add(&self.rules, &stamp, Rule::CONNECTION, Event::Key(key), 1);
         }
         activity
     }
@@ -180,5 +192,3 @@ impl KeyNames {
 
 /// How long a node may take to delete the keys that new rules forbid, before they are listed under those.
 const REMOVAL_S_MAX: u64 = 30;
-/// The most tenants whose keys one scan adds to a period, which limits the memory, and the time until the next save.
-const NOTED_TENANTS_MAX: usize = 20_000;

@@ -10,6 +10,7 @@
 
 mod activity;
 mod allowance;
+mod applied_rules;
 mod archive;
 mod erasure;
 mod error;
@@ -30,4 +31,5 @@ pub use erasure::register_erasure;
 pub use error::StoreError;
 pub use keys::{KeyNames, KeySource};
 pub use recorder::{Recorder, RecorderSetup};
+pub use steady_time::Shift;
 pub use store::part_of_stopped_node;

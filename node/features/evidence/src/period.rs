@@ -41,15 +41,50 @@ pub(crate) struct Heading {
     pub(crate) country: String,
     /// That of the certificate with which the process has counted.
     pub(crate) region: String,
+    /// The fractions of `start_s` and `complete_s`. Journals of 0.4.0 lack these fields and the following.
+    #[serde(default)]
+    pub(crate) start_fraction_ms: u16,
+    #[serde(default)]
+    pub(crate) complete_fraction_ms: u16,
+    /// Whether the record has version 2, which nodes of 0.4.0 cannot read.
+    #[serde(default)]
+    pub(crate) is_version_2: bool,
+    /// Whether the record sets the time of the chain back to its start.
+    #[serde(default)]
+    pub(crate) rewinds: bool,
+}
+
+impl Heading {
+    pub(crate) fn start_ms(&self) -> u64 {
+        self.start_s.saturating_mul(1_000).saturating_add(self.start_fraction_ms.into())
+    }
+
+    pub(crate) fn complete_ms(&self) -> u64 {
+        self.complete_s.saturating_mul(1_000).saturating_add(self.complete_fraction_ms.into())
+    }
+
+    /// Moves the period to a time, and leaves it without length.
+    pub(crate) fn begin_at(&mut self, time_ms: u64) {
+        (self.start_s, self.start_fraction_ms) = split_ms(time_ms);
+        (self.complete_s, self.complete_fraction_ms) = split_ms(time_ms);
+    }
+
+    pub(crate) fn extend_to(&mut self, time_ms: u64) {
+        (self.complete_s, self.complete_fraction_ms) = split_ms(time_ms.max(self.complete_ms()));
+    }
 }
 
 impl OpenPeriod {
-    /// Returns the period that follows this one at `start_s`.
-    pub(crate) fn next(&self, start_s: u64) -> Self {
-        Self { heading: Heading { start_s, is_lossy: false, ..self.heading.clone() }, ..Self::default() }
+    /// Returns the period that follows this one at `start_ms`.
+    pub(crate) fn next(&self, start_ms: u64) -> Self {
+        let mut heading = Heading { is_lossy: false, rewinds: false, ..self.heading.clone() };
+        heading.begin_at(start_ms);
+        heading.extend_to(self.heading.complete_ms());
+        Self { heading, ..Self::default() }
     }
 
     pub(crate) fn add(&mut self, tenant: TenantLife, activity: Activity) {
+        let activity = if self.heading.is_version_2 { activity } else { activity.into_version_1() };
         if !activity.is_empty() {
             self.unsaved.entry(tenant.clone()).or_default().merge(activity.clone());
             self.tenants.entry(tenant).or_default().merge(activity);
@@ -95,4 +130,11 @@ impl TenantLife {
     }
 }
 
+/// Returns the seconds of a time, and the remaining milliseconds.
+pub(crate) fn split_ms(time_ms: u64) -> (u64, u16) {
+    (time_ms / 1_000, (time_ms % 1_000) as u16)
+}
+
+/// The most tenants whose keys or rules one step adds to a period, which limits the memory, and the time until the next save.
+pub(crate) const LISTED_TENANTS_MAX: usize = 20_000;
 pub(crate) const HOUR_S: u64 = 3_600;

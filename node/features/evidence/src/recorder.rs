@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use graticule_gossip_core::{Generation, NodeName, View};
+use graticule_gossip_core::{Generation, Member, MemberState, NodeName, View};
 use graticule_node_config::config::{EvidenceConfig, OtlpConfig};
 use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_evidence_core::{Head, Part, Period, Sighting, Subject};
@@ -21,7 +21,7 @@ use crate::allowance::{Allowance, Asker};
 use crate::archive::SaveTrigger;
 use crate::files::Directory;
 use crate::period::{Heading, OpenPeriod};
-use crate::steady_time::SteadyTime;
+use crate::steady_time::{Reading, Shift, SteadyTime};
 use crate::writer::{Ledger, Memory, Order, Round, Writer};
 use crate::{KeySource, StoreError, activity};
 
@@ -60,6 +60,8 @@ pub struct Recorder {
     turn: tokio::sync::Mutex<()>,
     view: OnceLock<watch::Receiver<Arc<View>>>,
     time: Mutex<SteadyTime>,
+    expects_peers: bool,
+    last_shift: Arc<Mutex<Option<Shift>>>,
     allowance: Mutex<Allowance>,
     /// The end of the last record on disk.
     signed_s: Arc<AtomicU64>,
@@ -78,12 +80,14 @@ impl Recorder {
         let queue = shared.accounting.evidence.get_or_init(|| Arc::new(EvidenceQueue::new(setup.workers)));
         let directory = Directory(setup.data.store(StoreKind::Evidence));
         let started_s = world.clock.wall_s();
+        let started_at = world.clock.now();
         let heading = Heading {
             start_s: started_s,
             complete_s: started_s,
             run: setup.generation.0,
             release: env!("CARGO_PKG_VERSION").to_owned(),
             region: identity.own().region.to_string(),
+            is_version_2: !setup.expects_peers,
             ..Heading::default()
         };
         let node = identity.own().node;
@@ -91,9 +95,11 @@ impl Recorder {
         let previous_run = setup.previous_generation.0;
         let writer = Writer {
             shared: Arc::clone(shared),
+            clock: Arc::clone(&world.clock),
             queue: Arc::clone(queue),
             ledger: Ledger::new(
                 world,
+                shared,
                 directory.clone(),
                 identity,
                 Arc::clone(queue),
@@ -103,6 +109,7 @@ impl Recorder {
             collector: activity::collector(setup.otlp),
             key_source: setup.keys,
             period: OpenPeriod { heading, ..OpenPeriod::default() },
+            complete_at: started_at,
             memory: Memory::default(),
         };
         let recorder = Arc::new(Self {
@@ -118,10 +125,12 @@ impl Recorder {
             turn: tokio::sync::Mutex::default(),
             view: OnceLock::new(),
             time: Mutex::default(),
+            expects_peers: setup.expects_peers,
+            last_shift: Arc::default(),
             allowance: Mutex::default(),
             signed_s: Arc::default(),
             started_s: started_s.into(),
-            started_at: world.clock.now(),
+            started_at,
             begun: OnceCell::new(),
         });
         if setup.expects_peers {
@@ -134,7 +143,7 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Signs the first record once peers have told the time. By a clock that is ahead, it would keep the chain in the future.
+    /// Signs the first record once peers have told the time. By a wrong clock, it would cause a gap.
     async fn begin_by_fleet_time(&self) {
         while !self.begun.initialized()
             && !self.shared.time.is_compared()
@@ -148,18 +157,13 @@ impl Recorder {
     async fn begin(&self) {
         let beginning = || {
             Box::pin(async {
-                if self.shared.time.skew().is_some() {
-                    let started = self
-                        .shared
-                        .time
-                        .since_1970(&*self.clock)
-                        .saturating_sub(self.clock.now().since(self.started_at));
-                    self.started_s.store(started.as_secs(), Ordering::Relaxed);
-                    *lock(&self.time) = SteadyTime::default();
-                }
-                let started_s = self.started_s();
+                let running = self.clock.now().since(self.started_at);
+                let started = self.shared.time.since_1970(&*self.clock).saturating_sub(running);
+                self.started_s.store(started.as_secs(), Ordering::Relaxed);
+                *lock(&self.time) = SteadyTime::default();
+                let started_ms = started.as_millis() as u64;
                 // The writer logs a failure, and repeats this with each step.
-                drop(timeout(DISK_TIMEOUT, self.with_writer(move |writer| writer.open(started_s))).await);
+                drop(timeout(DISK_TIMEOUT, self.with_writer(move |writer| writer.open(started_ms))).await);
                 // If the clock is behind the chain, the time of records goes on from now.
                 self.now_s();
             })
@@ -189,11 +193,14 @@ impl Recorder {
         self.step(Order::Erase).await
     }
 
-    /// Returns the time of records, in seconds since 1970. It never steps back.
+    /// Returns the time of records, in seconds since 1970. It steps back only after a clock was wrong.
     pub fn now_s(&self) -> u64 {
-        // A record that a report has asked for, or the last one of a process, ends with the current second.
-        let signed_s = self.signed_s.load(Ordering::Relaxed).saturating_sub(1);
-        lock(&self.time).now_s(self.shared.time.now_s(&*self.clock).max(signed_s), self.clock.now())
+        self.read_time().time_ms / 1_000
+    }
+
+    /// Returns when this process has last set the time of its chain back.
+    pub fn last_shift(&self) -> Option<Shift> {
+        *lock(&self.last_shift)
     }
 
     /// Returns when this process began to record.
@@ -211,7 +218,10 @@ impl Recorder {
     /// this waits for it.
     pub async fn sign_until(&self, to_s: u64) -> Result<(), StoreError> {
         self.begin_by_fleet_time().await;
-        let is_signed = || self.signed_s.load(Ordering::Relaxed) >= to_s;
+        let is_signed = || {
+            let signed_s = self.signed_s.load(Ordering::Relaxed);
+            signed_s >= to_s && !self.read_time().refutes(signed_s.saturating_mul(1_000))
+        };
         while !is_signed() && (1..=EARLINESS_S_MAX).contains(&to_s.saturating_sub(self.now_s())) {
             sleep(CLOCK_POLL_INTERVAL).await;
         }
@@ -249,6 +259,20 @@ impl Recorder {
         self.reading.run(job).await.ok_or(StoreError::Panicked)
     }
 
+    fn read_time(&self) -> Reading {
+        let fleet = &self.shared.time;
+        // A node that has found no member for a while knows that some time has passed, without having compared its clock.
+        let is_settled = !self.expects_peers || fleet.is_compared() || fleet.passed_s() > 0;
+        let clock = Reading {
+            time_ms: fleet.since_1970(&*self.clock).as_millis() as u64,
+            at: self.clock.now(),
+            is_trusted: is_settled && fleet.skew().is_none_or(|skew| !skew.is_tie),
+        };
+        // A record that a report has asked for, or the last one of a process, ends with the current second.
+        let signed_s = self.signed_s.load(Ordering::Relaxed).saturating_sub(1);
+        lock(&self.time).follow(clock, signed_s.saturating_mul(1_000))
+    }
+
     async fn step(&self, order: Order) -> Result<(), StoreError> {
         self.begin_by_fleet_time().await;
         self.step_in_turn(order, self.turn.lock().await).await
@@ -259,10 +283,14 @@ impl Recorder {
         order: Order,
         _turn: tokio::sync::MutexGuard<'_, ()>,
     ) -> Result<(), StoreError> {
-        let asked_s = self.now_s();
+        let asked = self.read_time();
         let is_complete = timeout(WORKER_TIMEOUT, self.queue.collect()).await.is_ok();
-        let mut round = Round { complete_s: is_complete.then_some(asked_s), ..Round::default() };
+        let mut round = Round { complete: is_complete.then_some(asked), ..Round::default() };
         let view = self.view.get().map(|view| Arc::clone(&view.borrow()));
+        round.allows_version_2 = view.as_ref().is_some_and(|view| {
+            let knows_members = view.members.len() > 1 || self.shared.time.passed_s() > 0;
+            knows_members && !view.members.values().any(needs_version_1)
+        });
         for member in view.iter().flat_map(|view| view.live()) {
             if member.node == self.node {
                 round.run = Some(member.generation.0);
@@ -279,6 +307,7 @@ impl Recorder {
     ) -> Result<T, StoreError> {
         let writer = Arc::clone(&self.writer);
         let signed_s = Arc::clone(&self.signed_s);
+        let last_shift = Arc::clone(&self.last_shift);
         let save_trigger = self.save_trigger.clone();
         let running = self.writing.run(move || {
             let mut guard = writer.lock().unwrap_or_else(|poisoned| {
@@ -295,7 +324,10 @@ impl Recorder {
             {
                 save_trigger.record_written();
             }
-            signed_s.fetch_max(guard.ledger.end_s().unwrap_or(0), Ordering::Relaxed);
+            if let Some(end_s) = guard.ledger.end_s() {
+                signed_s.store(end_s, Ordering::Relaxed);
+            }
+            *lock(&last_shift) = guard.memory.last_shift;
             result
         });
         running.await.ok_or(StoreError::Panicked)?
@@ -306,6 +338,11 @@ impl fmt::Debug for Recorder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Recorder").field("directory", &self.directory).finish_non_exhaustive()
     }
+}
+
+/// Returns whether a member may collect records, but cannot read those of version 2.
+fn needs_version_1(member: &Member) -> bool {
+    member.announcement.software.starts_with("0.4.") && member.state() != MemberState::Left
 }
 
 /// These locks guard a few numbers, which are valid even if a holder has panicked.

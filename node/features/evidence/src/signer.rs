@@ -1,6 +1,9 @@
 //! The node's key, as records are signed with it.
 
+use std::sync::Arc;
+
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use graticule_node_tls::identity::{Identity, LeafCertificate, PairFiles, PeerIdentity};
 use rustls::crypto::aws_lc_rs;
 use rustls::sign::CertifiedKey;
@@ -10,6 +13,7 @@ use crate::StoreError;
 /// Follows the certificate that the node uses for its tunnels, and not files that it has refused.
 pub(crate) struct Signer {
     world: World,
+    shared: Arc<NodeState>,
     identity: Identity,
     loaded: Option<LoadedKey>,
 }
@@ -17,13 +21,11 @@ pub(crate) struct Signer {
 struct LoadedKey {
     own: PeerIdentity,
     key: CertifiedKey,
-    /// The wall clock at that time, by which the certificate was valid.
-    loaded_s: u64,
 }
 
 impl Signer {
-    pub(crate) fn new(world: World, identity: Identity) -> Self {
-        Self { world, identity, loaded: None }
+    pub(crate) fn new(world: World, shared: Arc<NodeState>, identity: Identity) -> Self {
+        Self { world, shared, identity, loaded: None }
     }
 
     /// Reads the key again if the node has another certificate. The previous key stays in use if that fails.
@@ -33,18 +35,18 @@ impl Signer {
             return Ok(());
         }
         match self.read(&own) {
-            Ok(key) => self.loaded = Some(LoadedKey { own, key, loaded_s: self.world.clock.wall_s() }),
+            Ok(key) => self.loaded = Some(LoadedKey { own, key }),
             Err(error) if self.loaded.is_none() => return Err(error),
             Err(_) => {}
         }
         Ok(())
     }
 
-    /// Returns the key, and the time of a signature. That is not before the certificate's, even if the clock has stepped back.
+    /// Returns the key, and the time of a signature. It shows a verifier whether the chain is ahead of the fleet's clock.
     pub(crate) fn key(&self) -> Result<(&CertifiedKey, u64), StoreError> {
         let loaded =
             self.loaded.as_ref().ok_or_else(|| StoreError::Signing("it has not been read".to_owned()))?;
-        Ok((&loaded.key, loaded.loaded_s.max(self.world.clock.wall_s())))
+        Ok((&loaded.key, self.shared.time.now_s(&*self.world.clock)))
     }
 
     fn read(&self, own: &PeerIdentity) -> Result<CertifiedKey, StoreError> {

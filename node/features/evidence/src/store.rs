@@ -68,23 +68,18 @@ impl Directory {
         // In this order, because the file of a tenant is saved before the records that need it.
         let listed = records.list()?;
         let mut builder = PartBuilder::new(key, tenant.clone(), self.tenants().find(tenant)?, period);
-        let first = RecordFile::first_for(&listed, period);
         let has_stopped = self.0.exists(STOPPED_FILE).map_err(self.error_at(STOPPED_FILE))?;
-        for (at, file) in listed.iter().enumerate().skip(first) {
+        for file in RecordFile::needed(&listed, period) {
             // A process that could not sign has run since, so this record must not vouch for the time after it.
             let is_outdated_stop = |record: &Record| {
                 record.ending == Ending::Stop
                     && record.end < period.to
-                    && at + 1 == listed.len()
+                    && listed.last() == Some(file)
                     && !has_stopped
             };
             match records.read(file) {
                 Ok(entry) if is_outdated_stop(entry.record()) => {}
-                Ok(entry) => {
-                    if !builder.push(entry) {
-                        break;
-                    }
-                }
+                Ok(entry) => builder.push(entry),
                 Err(error) => tracing::error!(%error, "cannot read a record of evidence; reports show a gap"),
             }
         }

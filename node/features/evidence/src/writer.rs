@@ -4,12 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use graticule_node_evidence_core::{Destination, Ending, Head, Sighting};
+use graticule_node_runtime::world::Clock;
+use graticule_node_shared::Moment;
 use graticule_node_state::{EvidenceQueue, NodeState, Tally};
 
 use crate::StoreError;
 use crate::activity::{self, RuleTexts};
+use crate::applied_rules::RuleWatch;
 use crate::keys::{KeySource, KeyWatch};
-use crate::period::{HOUR_S, OpenPeriod, TenantLife};
+use crate::period::{HOUR_S, Heading, OpenPeriod, TenantLife};
+use crate::steady_time::{Reading, Shift};
 
 mod ledger;
 
@@ -18,11 +22,14 @@ pub(crate) use ledger::Ledger;
 /// Owns the evidence of a running node. Its calls block until the disk responds.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<NodeState>,
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) queue: Arc<EvidenceQueue>,
     pub(crate) ledger: Ledger,
     pub(crate) collector: Destination,
     pub(crate) key_source: KeySource,
     pub(crate) period: OpenPeriod,
+    /// The moment up to which the period is complete.
+    pub(crate) complete_at: Moment,
     pub(crate) memory: Memory,
 }
 
@@ -30,15 +37,20 @@ pub(crate) struct Writer {
 #[derive(Default)]
 pub(crate) struct Memory {
     texts: RuleTexts,
+    rules: RuleWatch,
     keys: KeyWatch,
     /// When keys were last scanned.
     scanned_s: u64,
-    /// The tenants whose keys were added to the open period.
-    key_tenants: usize,
+    /// The tenants whose keys or rules were added to the open period.
+    listed_tenants: usize,
+    /// When open requests were last noted.
+    continued_s: u64,
+    pub(crate) last_shift: Option<Shift>,
     /// When the disk began to fail, or counts were last discarded because of that.
     failing_since_s: Option<u64>,
     /// Whether the open period names an erased tenant.
     has_erased: bool,
+    /// Whether there is a record since the start, and since the last step of the clock.
     has_signed: bool,
     is_finished: bool,
 }
@@ -47,7 +59,9 @@ pub(crate) struct Memory {
 #[derive(Default)]
 pub(crate) struct Round {
     /// The time up to which all workers have handed over their counts; `None` if one has not responded.
-    pub(crate) complete_s: Option<u64>,
+    pub(crate) complete: Option<Reading>,
+    /// Whether all members are known to read records of version 2.
+    pub(crate) allows_version_2: bool,
     /// The generation that the node announces, once it gossips.
     pub(crate) run: Option<u64>,
     /// The other members that are alive.
@@ -68,12 +82,11 @@ pub(crate) enum Order {
 
 impl Writer {
     /// Signs what the previous process has left, and a first record without length.
-    pub(crate) fn open(&mut self, started_s: u64) -> Result<(), StoreError> {
-        self.period.heading.start_s = started_s;
-        self.period.heading.complete_s = started_s;
+    pub(crate) fn open(&mut self, started_ms: u64) -> Result<(), StoreError> {
+        self.period.heading.begin_at(started_ms);
         self.describe_documents();
         let opened = self.ledger.save(&mut self.period, &self.shared.erased_lives());
-        let opened = opened.and_then(|()| self.sign(self.period.heading.start_s, &Round::default(), &[]));
+        let opened = opened.and_then(|()| self.sign(started_ms, &Round::default(), &[]));
         self.note_result(opened)
     }
 
@@ -90,13 +103,16 @@ impl Writer {
     }
 
     fn try_step(&mut self, round: &Round, order: Order) -> Result<(), StoreError> {
+        let followed = round.complete.map_or(Ok(()), |reading| self.follow_clock(reading));
         let tallies = self.absorb(round, order);
+        followed?;
         self.ledger.save(&mut self.period, &self.shared.erased_lives())?;
         let complete_s = self.period.heading.complete_s;
+        let complete_ms = self.period.heading.complete_ms();
         if let Some(hour_s) = self.period.passed_hour_s() {
             // A record that ends a moment after midnight would belong to two months.
-            let end_s = if complete_s - hour_s <= LATENESS_S_MAX { hour_s } else { complete_s };
-            self.sign(end_s, round, &tallies)?;
+            let end_ms = if complete_s - hour_s <= LATENESS_S_MAX { hour_s * 1_000 } else { complete_ms };
+            self.sign(end_ms, round, &tallies)?;
             self.memory.texts = RuleTexts::default();
             self.ledger.expire(complete_s.min(self.shared.time.passed_s()))?;
         }
@@ -106,10 +122,10 @@ impl Writer {
         let is_wanted =
             matches!(order, Order::SignUntil(to_s) if self.ledger.end_s().is_none_or(|end_s| end_s < to_s));
         let has_new_run = round.run.is_some_and(|run| run > self.period.heading.run);
-        // Signing the keys of many tenants later would delay a shutdown.
-        let has_listing = self.memory.key_tenants > KEY_TENANTS_MAX;
+        // Signing the keys or rules of many tenants later would delay a shutdown.
+        let has_listing = self.memory.listed_tenants > UNSIGNED_TENANTS_MAX;
         if is_wanted || has_new_run || has_listing || self.memory.has_erased || !self.memory.has_signed {
-            self.sign(complete_s, round, &tallies)?;
+            self.sign(complete_ms, round, &tallies)?;
         }
         if order == Order::Erase {
             self.ledger.erase(&self.shared.erased_lives())?;
@@ -117,20 +133,61 @@ impl Writer {
         Ok(())
     }
 
+    /// Extends the period to a reading. After a long step of the clock, it ends by the old time, and the next begins by the new.
+    fn follow_clock(&mut self, reading: Reading) -> Result<(), StoreError> {
+        let expected_ms = self.time_ms(reading.at);
+        let rewinds = reading.refutes(expected_ms);
+        self.complete_at = reading.at;
+        if !rewinds && reading.time_ms.saturating_sub(expected_ms) <= STEP_AHEAD_MS_MAX {
+            self.period.heading.extend_to(reading.time_ms);
+            return Ok(());
+        }
+        self.period.heading.extend_to(expected_ms);
+        self.ledger.save(&mut self.period, &self.shared.erased_lives())?;
+        self.end_period(expected_ms)?;
+        let heading = &mut self.period.heading;
+        heading.begin_at(reading.time_ms);
+        heading.rewinds = rewinds;
+        heading.is_version_2 |= rewinds;
+        let by_s = expected_ms.abs_diff(reading.time_ms) / 1_000;
+        tracing::warn!(
+            seconds = by_s,
+            is_back = rewinds,
+            "the time of evidence has stepped; reports show a gap"
+        );
+        if rewinds {
+            self.memory.last_shift = Some(Shift { at_s: heading.start_s, by_s });
+        } else {
+            self.queue.gaps.fetch_add(1, Ordering::Relaxed);
+        }
+        self.memory.has_signed = false;
+        self.memory.failing_since_s = None;
+        self.memory.relist();
+        Ok(())
+    }
+
+    /// Returns the time of the open period at a moment, in milliseconds since 1970.
+    fn time_ms(&self, at: Moment) -> u64 {
+        self.period.heading.complete_ms().saturating_add(at.since(self.complete_at).as_millis() as u64)
+    }
+
     /// Adds everything since the last step to the open period. Returns the tallies, whose open requests continue in the next.
     fn absorb(&mut self, round: &Round, order: Order) -> Vec<Tally> {
         let batch = self.queue.take();
         let heading = &mut self.period.heading;
         heading.is_lossy |= batch.has_loss;
-        heading.complete_s = heading.complete_s.max(round.complete_s.unwrap_or(0));
+        if !heading.is_version_2 && (round.allows_version_2 || self.ledger.is_version_2()) {
+            heading.is_version_2 = true;
+            self.memory.relist();
+        }
         self.describe_documents();
         self.discard_if_failing();
         for sighting in &round.seen {
             self.period.note_sighting(sighting.clone());
         }
-        for tally in &batch.tallies {
-            let counted = activity::counted(tally, &self.collector, &mut self.memory.texts);
-            self.period.add(TenantLife::of(&tally.tenant), counted);
+        self.add_tallies(&batch.tallies);
+        if self.period.heading.is_version_2 {
+            self.scan_rules();
         }
         self.scan_keys(order != Order::Save || self.period.passed_hour_s().is_some());
         // The last counts of a tenant can follow its erasure.
@@ -140,13 +197,41 @@ impl Writer {
         batch.tallies
     }
 
-    fn scan_keys(&mut self, is_urgent: bool) {
+    fn add_tallies(&mut self, tallies: &[Tally]) {
+        let now_ms = self.time_ms(self.clock.now());
+        let Memory { texts, continued_s, .. } = &mut self.memory;
+        let notes_open = continued_s.abs_diff(now_ms / 1_000) >= CONTINUED_INTERVAL_S;
+        if notes_open {
+            *continued_s = now_ms / 1_000;
+        }
+        for tally in tallies {
+            let mut counted = activity::counted(tally, &self.collector, texts, now_ms);
+            if notes_open && tally.open > 0 {
+                counted.merge(activity::continued(tally, 0, texts, now_ms));
+            }
+            self.period.add(TenantLife::of(&tally.tenant), counted);
+        }
+    }
+
+    fn scan_rules(&mut self) {
+        // In this order, because rules that are dated too early make other nodes look late.
         let policy = Arc::clone(&self.shared.snapshot().policy);
-        let Memory { keys, texts, scanned_s, key_tenants, .. } = &mut self.memory;
+        let now_ms = self.time_ms(self.clock.now());
+        let Memory { rules, texts, listed_tenants, .. } = &mut self.memory;
+        rules.follow(&policy, texts, now_ms);
+        *listed_tenants += rules.list(&mut self.period, now_ms);
+    }
+
+    fn scan_keys(&mut self, is_urgent: bool) {
         let now_s = self.period.heading.complete_s;
-        let pause_s = policy.tenants.len() as u64 / SCANNED_TENANTS_PER_S;
-        if is_urgent || now_s > *scanned_s + pause_s || keys.is_due(&self.period) {
-            *key_tenants += keys.scan(&policy, &(self.key_source)(), texts, &mut self.period);
+        let pause_s = self.shared.snapshot().policy.tenants.len() as u64 / SCANNED_TENANTS_PER_S;
+        if is_urgent || now_s > self.memory.scanned_s + pause_s || self.memory.keys.is_due(&self.period) {
+            // In this order, because a key arrives after the rules that permit it.
+            let names = (self.key_source)();
+            let policy = Arc::clone(&self.shared.snapshot().policy);
+            let now_ms = self.time_ms(self.clock.now());
+            let Memory { keys, texts, scanned_s, listed_tenants, .. } = &mut self.memory;
+            *listed_tenants += keys.scan(&policy, &names, texts, &mut self.period, now_ms);
             *scanned_s = now_s;
         }
     }
@@ -165,21 +250,31 @@ impl Writer {
         let now_s = self.period.heading.complete_s;
         if self.memory.failing_since_s.is_some_and(|since_s| now_s >= since_s + UNSAVED_S_MAX) {
             tracing::error!("discarding evidence that could not be saved for a day; reports show a gap");
-            self.period = self.period.next(self.period.heading.start_s);
-            self.period.heading.is_lossy = true;
-            self.memory.keys = KeyWatch::default();
+            let heading = Heading { is_lossy: true, ..self.period.heading.clone() };
+            self.period = OpenPeriod { heading, ..OpenPeriod::default() };
+            self.memory.relist();
             self.memory.failing_since_s = Some(now_s);
         }
     }
 
-    /// Turns the open period into a record that ends at `end_s`, and opens the next.
-    fn sign(&mut self, end_s: u64, round: &Round, tallies: &[Tally]) -> Result<(), StoreError> {
-        let erased = self.shared.erased_lives();
-        self.ledger.sign(&self.period, end_s, Ending::Continued, &erased)?;
+    /// Turns the open period into a record that ends at `end_ms`, which the next save writes.
+    fn end_period(&mut self, end_ms: u64) -> Result<(), StoreError> {
+        let chain_end_ms = self
+            .ledger
+            .sign(&self.period, end_ms, Ending::Continued, &self.shared.erased_lives())?
+            .saturating_mul(1_000);
         self.memory.has_erased = false;
         self.memory.has_signed = true;
-        self.memory.key_tenants = 0;
-        self.period = self.period.next(end_s.max(self.period.heading.start_s));
+        self.memory.listed_tenants = 0;
+        self.period = self.period.next(end_ms.max(chain_end_ms));
+        Ok(())
+    }
+
+    /// Writes a record that ends at `end_ms`, and carries what goes on over to the next period.
+    fn sign(&mut self, end_ms: u64, round: &Round, tallies: &[Tally]) -> Result<(), StoreError> {
+        self.end_period(end_ms)?;
+        let erased = self.shared.erased_lives();
+        let now_ms = self.time_ms(self.clock.now());
         self.period.heading.run = self.period.heading.run.max(round.run.unwrap_or(0));
         for sighting in &round.seen {
             self.period.note_sighting(sighting.clone());
@@ -187,7 +282,8 @@ impl Writer {
         for tally in tallies.iter().filter(|tally| tally.open > 0) {
             let tenant = TenantLife::of(&tally.tenant);
             if !tenant.is_among(&erased) {
-                self.period.add(tenant, activity::continued(tally, &mut self.memory.texts));
+                self.period
+                    .add(tenant, activity::continued(tally, tally.open, &mut self.memory.texts, now_ms));
             }
         }
         self.ledger.save(&mut self.period, &erased)
@@ -195,15 +291,17 @@ impl Writer {
 
     fn finish(&mut self, round: &Round) -> Result<(), StoreError> {
         if round.run.is_some_and(|run| run > self.period.heading.run) {
-            self.sign(self.period.heading.complete_s, round, &[])?;
+            self.sign(self.period.heading.complete_ms(), round, &[])?;
         }
         self.memory.is_finished = true;
-        let complete_s = self.period.heading.complete_s;
+        let heading = &self.period.heading;
         let erased = self.shared.erased_lives();
-        match round.complete_s {
-            Some(_) => self.ledger.close(&self.period, complete_s + 1, Ending::Stop, &erased),
+        match round.complete {
+            Some(_) => {
+                self.ledger.close(&self.period, (heading.complete_s + 1) * 1_000, Ending::Stop, &erased)
+            }
             // A worker that has not stopped may have counts, and may go on serving.
-            None => self.ledger.close(&self.period, complete_s, Ending::Crash, &erased),
+            None => self.ledger.close(&self.period, heading.complete_ms(), Ending::Crash, &erased),
         }
     }
 
@@ -216,10 +314,22 @@ impl Writer {
     }
 }
 
+impl Memory {
+    /// Has all rules and keys listed again, because the earlier rows are lost or lack the right time.
+    fn relist(&mut self) {
+        self.rules = RuleWatch::default();
+        self.keys.relist();
+    }
+}
+
+/// A record covers a step forward of the clock up to this length. Verifiers accept records of two hours.
+const STEP_AHEAD_MS_MAX: u64 = HOUR_S * 1_000;
+/// How often rows note that requests are still open under their rules.
+const CONTINUED_INTERVAL_S: u64 = 30;
 /// How long after the full hour a record may still be said to end at it.
 const LATENESS_S_MAX: u64 = 3;
 /// The keys of this many tenants lengthen the pause between two scans by a second.
 const SCANNED_TENANTS_PER_S: u64 = 2_000;
-/// A period with the keys of more tenants is signed at once.
-const KEY_TENANTS_MAX: usize = 5_000;
+/// A period with the keys or rules of more tenants is signed at once.
+const UNSIGNED_TENANTS_MAX: usize = 5_000;
 const UNSAVED_S_MAX: u64 = 24 * HOUR_S;

@@ -23,22 +23,23 @@ pub(super) fn start(archive: &Archive, shared: Arc<NodeState>) {
 }
 
 async fn sweep(archive: &Archive, now_s: u64) -> Result<(), ArchiveError> {
-    for Summary { last, retention_s, .. } in Summary::read_all(archive).await? {
-        let before_s = now_s.saturating_sub(retention_s);
-        if last.since >= before_s || now_s.saturating_sub(last.end) < DAY_S {
+    for summary in Summary::read_all(archive).await? {
+        let last = &summary.last;
+        let before_s = now_s.saturating_sub(summary.retention_s);
+        if summary.extent().from >= before_s || now_s.saturating_sub(last.end) < DAY_S {
             continue;
         }
         let objects = ChainObjects { archive, chain: last.chain_id() };
         let Listing { records, bundles, .. } = objects.list().await?;
-        // The node may have returned since its summary was read.
-        let has_ended = last.end < before_s && records.last().is_none_or(|file| file.start_s < before_s);
+        // The node may have returned since its summary was read, or have ended with a clock that was behind.
+        let has_ended = last.end < before_s && records.iter().all(|file| file.start_s < before_s);
         if has_ended && records.len() <= EXPIRED_MAX {
             objects.delete_records(&records).await?;
             for name in bundles.into_iter().chain([objects.summary()]) {
                 archive.delete(&name).await?;
             }
         } else {
-            objects.delete_records(RecordFile::expired(&records, before_s, EXPIRED_MAX)).await?;
+            objects.delete_records(RecordFile::expired(&records, &(before_s..=now_s), EXPIRED_MAX)).await?;
         }
     }
     Ok(())

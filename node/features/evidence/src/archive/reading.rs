@@ -59,16 +59,19 @@ pub(crate) async fn read_part(
     let subject = Subject::new(&tenant.id, &tenant.life);
     let mut builder = Box::new(PartBuilder::new(ChainKey::new(summary.secret), subject, file, period));
 
-    let needed = &records[RecordFile::first_for(&records, period)..];
+    let needed = RecordFile::needed(&records, period);
     let reads: Vec<_> = needed.iter().map(|file| read_record(archive, objects.record(file))).collect();
     let concurrency = (READ_AHEAD_BYTES_MAX / largest_record_bytes.max(1)) as usize;
     let mut reads = stream::iter(reads).buffered(concurrency.clamp(1, CONCURRENT_READS_MAX));
-    let mut needs_more = true;
-    while needs_more && let Some(read) = reads.next().await {
+    while let Some(read) = reads.next().await {
         let Some(contents) = read? else { continue };
-        let pushing = recorder
-            .in_background(move || Entry::decode(&contents).map(|entry| (builder.push(entry), builder)));
-        (needs_more, builder) = pushing.await?.map_err(ArchiveError::local)?;
+        let pushing = recorder.in_background(move || {
+            Entry::decode(&contents).map(|entry| {
+                builder.push(entry);
+                builder
+            })
+        });
+        builder = pushing.await?.map_err(ArchiveError::local)?;
     }
     let part = recorder.in_background(move || builder.finish()).await?;
     // A verifier notices all other missing records, but would take this one as proof that the node has not run since.

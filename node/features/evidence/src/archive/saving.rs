@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use graticule_node_archive::{Archive, ArchiveError, Bundle, DataClass, SaveReason, Section, TenantLife};
 use graticule_node_data::{DataDirectory, StoreKind};
+use graticule_node_evidence_core::Period;
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::sha256;
 use graticule_node_state::NodeState;
@@ -87,8 +88,9 @@ impl Saver {
         writes.buffer_unordered(CONCURRENT_WRITES_MAX).try_collect::<()>().await?;
 
         // A record that has left the disk before its time stays in the archive.
-        let before_s = self.shared.time.passed_s().saturating_sub(self.retention_s);
-        let expired = RecordFile::expired(&records, before_s, expiry::EXPIRED_MAX);
+        let now_s = self.shared.time.passed_s();
+        let retained_s = now_s.saturating_sub(self.retention_s)..=now_s;
+        let expired = RecordFile::expired(&records, &retained_s, expiry::EXPIRED_MAX);
         objects.delete_records(&expired[..expired.partition_point(|file| Some(file) < files.first())]).await
     }
 
@@ -103,7 +105,12 @@ impl Saver {
             let inferred = policy.tenants.iter().filter(|tenant| has_inferred_life(tenant));
             let inferred_lives =
                 inferred.map(|tenant| (fingerprint(&secret, &tenant.id), tenant.life.to_string())).collect();
-            Ok(Some((Summary { secret, last, retention_s, inferred_lives }, files)))
+            let starts_s = || files.iter().map(|file| file.start_s);
+            let extent = (last.epoch() > 0).then(|| Period {
+                from: starts_s().fold(last.since, u64::min),
+                to: starts_s().fold(last.end, u64::max),
+            });
+            Ok(Some((Summary { secret, last, retention_s, inferred_lives, extent }, files)))
         });
         reading.await
     }

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use graticule_node_data::Retirement;
-use graticule_node_evidence_core::{Chain, Ending, Entry, Facts, Head};
+use graticule_node_evidence_core::{Chain, Ending, Entry, Facts, Head, Precision};
 use graticule_node_runtime::world::{Chance, DiskFile, World};
-use graticule_node_state::{ErasedLives, EvidenceQueue};
+use graticule_node_state::{ErasedLives, EvidenceQueue, NodeState};
 use graticule_node_tls::identity::Identity;
 
 use crate::StoreError;
 use crate::files::Directory;
 use crate::journal::Journal;
-use crate::period::{HOUR_S, Heading, OpenPeriod};
+use crate::period::{HOUR_S, Heading, OpenPeriod, split_ms};
 use crate::signer::Signer;
 use crate::store::STOPPED_FILE;
 
@@ -54,6 +54,7 @@ impl Ledger {
     /// Opens nothing yet, because a node must serve requests even if its disk fails.
     pub(crate) fn new(
         world: &World,
+        shared: &Arc<NodeState>,
         directory: Directory,
         identity: Identity,
         queue: Arc<EvidenceQueue>,
@@ -64,7 +65,7 @@ impl Ledger {
             journal: Journal::new(directory.clone()),
             directory,
             node: identity.own().node.to_string(),
-            signer: Signer::new(world.clone(), identity),
+            signer: Signer::new(world.clone(), Arc::clone(shared), identity),
             random: Arc::clone(&world.random),
             queue,
             retention_s,
@@ -84,6 +85,11 @@ impl Ledger {
         self.tip.as_ref()?.sequence()
     }
 
+    /// Returns whether the last record on disk has version 2.
+    pub(super) fn is_version_2(&self) -> bool {
+        self.tip.as_ref().is_some_and(Tip::is_version_2)
+    }
+
     pub(super) fn head(&self) -> Option<Head> {
         Some(self.tip.as_ref()?.last.as_ref()?.head.clone())
     }
@@ -99,29 +105,31 @@ impl Ledger {
     }
 
     /// Signs a period that has been saved. The next [`save`](Self::save) writes the record, and is for the next period.
+    /// Returns the second at which the record ends, which is later than asked for if the chain is ahead.
     pub(super) fn sign(
         &mut self,
         period: &OpenPeriod,
-        end_s: u64,
+        end_ms: u64,
         ending: Ending,
         erased: &ErasedLives,
-    ) -> Result<(), StoreError> {
+    ) -> Result<u64, StoreError> {
         let mut tip = self.tip(&period.heading, erased)?;
-        let signed =
-            tip.confirm(&self.directory).and_then(|()| self.sign_at(&mut tip, period, end_s, ending, erased));
+        let signed = tip
+            .confirm(&self.directory)
+            .and_then(|()| self.sign_at(&mut tip, period, end_ms, ending, erased));
         self.tip = Some(tip);
-        signed.inspect(|()| self.journal.restart())
+        signed.inspect(|_| self.journal.restart())
     }
 
     /// Signs and writes the last record of this process, and leaves the directory to the next.
     pub(super) fn close(
         &mut self,
         period: &OpenPeriod,
-        end_s: u64,
+        end_ms: u64,
         ending: Ending,
         erased: &ErasedLives,
     ) -> Result<(), StoreError> {
-        self.sign(period, end_s, ending, erased)?;
+        self.sign(period, end_ms, ending, erased)?;
         if let Some(tip) = &mut self.tip {
             tip.confirm(&self.directory)?;
         }
@@ -138,7 +146,7 @@ impl Ledger {
     /// Removes some of the records and texts that are too old. It is called every hour.
     pub(super) fn expire(&self, now_s: u64) -> Result<(), StoreError> {
         let before_s = now_s.saturating_sub(self.retention_s);
-        let oldest_s = self.directory.records().expire(before_s)?;
+        let oldest_s = self.directory.records().expire(before_s..=now_s)?;
         self.directory.tenants().expire((now_s / HOUR_S) as u8, before_s.min(oldest_s))
     }
 
@@ -154,12 +162,12 @@ impl Ledger {
             Err(cause @ StoreError::Foreign(_)) => self.begin_anew(Retirement::Foreign, &cause),
             read => read,
         }?;
-        if let Some((period, end_s)) = self.unfinished_period(&tip, has_stopped, own)? {
+        if let Some((period, end_ms)) = self.unfinished_period(&tip, has_stopped, own)? {
             tracing::warn!(
                 since = period.heading.complete_s,
                 "the node has crashed or has run without evidence; reports show a gap"
             );
-            self.sign_at(&mut tip, &period, end_s, Ending::Crash, erased)?;
+            self.sign_at(&mut tip, &period, end_ms, Ending::Crash, erased)?;
         }
         Ok(tip)
     }
@@ -184,7 +192,8 @@ impl Ledger {
         Ok(has_stopped)
     }
 
-    /// Returns what is known about the time since the last record, with its end, unless the node was stopped throughout.
+    /// Returns what is known about the time since the last record, with its end in milliseconds, unless
+    /// the node was stopped throughout.
     fn unfinished_period(
         &self,
         tip: &Tip,
@@ -194,27 +203,31 @@ impl Ledger {
         // The certificate of another region would move the counts there.
         let saved = self.journal.read()?.filter(|saved| saved.period.heading.region == own.region);
         if let Some(saved) = saved.filter(|saved| saved.follows == tip.sequence()) {
-            let end_s = saved.period.heading.complete_s;
-            return Ok(Some((saved.period, end_s)));
+            let end_ms = saved.period.heading.complete_ms();
+            return Ok(Some((saved.period, end_ms)));
         }
         let Some((last, start_s)) = tip.last.as_ref().zip(tip.chain.end_s()) else { return Ok(None) };
         if has_stopped && last.ending == Ending::Stop && last.run == self.previous_run {
             return Ok(None);
         }
-        let heading = Heading { start_s, complete_s: start_s, run: last.run, is_lossy: true, ..own.clone() };
-        Ok(Some((OpenPeriod { heading, ..OpenPeriod::default() }, own.start_s)))
+        let mut heading = Heading { run: last.run, is_lossy: true, ..own.clone() };
+        heading.begin_at(start_s.saturating_mul(1_000));
+        Ok(Some((OpenPeriod { heading, ..OpenPeriod::default() }, own.start_ms())))
     }
 
     fn sign_at(
         &mut self,
         tip: &mut Tip,
         period: &OpenPeriod,
-        end_s: u64,
+        end_ms: u64,
         ending: Ending,
         erased: &ErasedLives,
-    ) -> Result<(), StoreError> {
+    ) -> Result<u64, StoreError> {
         let (key, signed_s) = self.signer.key()?;
         let Heading { start_s, run, is_lossy, release, documents, country, .. } = period.heading.clone();
+        let Heading { start_fraction_ms, is_version_2, rewinds, .. } = period.heading;
+        let (end_s, end_fraction_ms) = split_ms(end_ms);
+        let precision = Precision { start_ms: start_fraction_ms, end_ms: end_fraction_ms, rewinds };
         let mut draft = tip.chain.begin(Facts {
             start_s,
             end_s,
@@ -226,12 +239,16 @@ impl Ledger {
             fleet: documents,
             country,
             seen: period.seen.clone(),
+            precision: (is_version_2 || tip.is_version_2()).then_some(precision),
         });
         self.directory.tenants().add_leaves(&mut draft, &period.tenants, erased, &*self.random)?;
-        tip.unconfirmed = Some(draft.sign(key).map_err(|error| StoreError::Signing(error.to_string()))?);
+        let entry =
+            tip.unconfirmed.insert(draft.sign(key).map_err(|error| StoreError::Signing(error.to_string()))?);
         self.queue.records.fetch_add(1, Ordering::Relaxed);
-        self.queue.gaps.fetch_add(u64::from(is_lossy || ending == Ending::Crash), Ordering::Relaxed);
-        Ok(())
+        self.queue
+            .gaps
+            .fetch_add(u64::from(is_lossy || rewinds || ending == Ending::Crash), Ordering::Relaxed);
+        Ok(entry.record().end)
     }
 }
 
@@ -249,6 +266,10 @@ impl Tip {
 
     fn sequence(&self) -> Option<u64> {
         self.last.as_ref().map(|last| last.sequence)
+    }
+
+    fn is_version_2(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.head.record.is_version_2())
     }
 
     fn confirm(&mut self, directory: &Directory) -> Result<(), StoreError> {
