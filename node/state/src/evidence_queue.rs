@@ -53,6 +53,8 @@ pub enum Handling {
     Decrypted,
     /// It has read the request of a client that has not used TLS.
     Cleartext,
+    /// In addition to either, a trusted proxy has read the request first, and may have ended the client's TLS.
+    Proxied,
     /// It has read a request that another node has relayed, whatever has followed.
     Received,
     /// It has sent a request on to another node.

@@ -4,12 +4,14 @@
 
 use std::rc::Rc;
 
-use graticule_node_http::{headers, path};
+use graticule_node_http::headers::{self, ClientAddressHeader, ClientAddressRule};
+use graticule_node_http::path;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{ClientCountry, TenantIndex};
-use graticule_node_routing::decide::{Decision, Rationale, Snapshot};
+use graticule_node_routing::decide::{Decision, Snapshot};
 use graticule_node_state::{AppliedRule, Handling};
 
+use super::edge_request::Routed;
 use super::parse::{RequestFacts, is_for_another_life};
 use super::portal;
 use crate::gateway::{Gateway, RequestRecord, RuleCounters, Witness};
@@ -21,10 +23,12 @@ use crate::message::ClientRequest;
 pub(super) fn routed(
     witness: &Witness,
     record: &mut RequestRecord,
-    snapshot: &Snapshot,
-    rationale: &Rationale,
+    routed: &Routed,
     facts: &RequestFacts,
+    proxies: &ClientAddressRule,
 ) {
+    let snapshot = &routed.snapshot;
+    let rationale = &routed.explained.rationale;
     let policy = &snapshot.policy;
     let arrival = arrival(facts.is_decrypted_here());
     // A request that no claim matches has still been read, and its host may be that of a tenant.
@@ -34,7 +38,14 @@ pub(super) fn routed(
         Some(tenant) if rationale.tenant.is_some() => AppliedRule::of(tenant, facts.path(), rationale.client),
         _ => AppliedRule::Unmatched,
     };
+    let is_arriving = record.is_arriving();
     record.witness_rule(witness, policy, index, rule, Some(arrival));
+    if is_arriving {
+        record.witness(|| is_proxied(facts, proxies).then_some(Handling::Proxied));
+        // A refusal excuses an arrival in a forbidden region, so no crash or end of a record may come between them.
+        let is_refused = matches!(routed.explained.decision, Decision::Refuse(_)) && !routed.lacks_region();
+        record.witness(|| is_refused.then_some(Handling::Refused));
+    }
 }
 
 /// Follows the admission of a request that another node has relayed.
@@ -107,7 +118,7 @@ pub(super) fn unrouted(gateway: &Gateway, client: &Client, request: Option<&Clie
     );
 }
 
-/// Returns what an attempt at the edge does with a request. Refusals are counted when the request ends.
+/// Returns what an attempt at the edge does with a request. Refusals are counted when it arrives or ends.
 #[inline]
 pub(super) fn of_attempt(decision: Decision) -> Option<Handling> {
     match decision {
@@ -122,6 +133,21 @@ pub(super) fn of_attempt(decision: Decision) -> Option<Handling> {
 fn owner(snapshot: &Snapshot, facts: &RequestFacts) -> Option<TenantIndex> {
     let claims = &snapshot.policy.claims;
     claims.owner_of_host(facts.host()).or_else(|| claims.owner_of_host(facts.tls()?.server_name.as_deref()?))
+}
+
+/// Returns whether a trusted proxy has read the request, unless that says that its client has not used TLS.
+fn is_proxied(facts: &RequestFacts, proxies: &ClientAddressRule) -> bool {
+    let headers = &facts.request.headers;
+    // These headers are rewritten already: what an untrusted peer has sent is gone, and a list ends with the peer.
+    let lists_proxy =
+        |name: &str| facts.client.is_some() && headers.get(name).is_some_and(|list| list.contains(&b','));
+    facts.behind_tls.unwrap_or_else(|| match &proxies.header {
+        _ if proxies.trusted.is_empty() => false,
+        ClientAddressHeader::XForwardedFor => lists_proxy("x-forwarded-for"),
+        ClientAddressHeader::Forwarded => lists_proxy("forwarded"),
+        ClientAddressHeader::Single(name) => headers.contains(name.as_str()),
+        ClientAddressHeader::None => false,
+    })
 }
 
 fn arrival(is_decrypted_here: bool) -> Handling {

@@ -18,13 +18,7 @@ pub(super) async fn route(edge: &mut EdgeRequest) -> Routed {
     let gateway = &edge.gateway;
     gateway.shared.confirmations.enforce(&routed.snapshot, &mut routed.explained, &*gateway.world.clock);
     if let Some(witness) = &gateway.witness {
-        evidence::routed(
-            witness,
-            &mut edge.record,
-            &routed.snapshot,
-            &routed.explained.rationale,
-            &edge.facts,
-        );
+        evidence::routed(witness, &mut edge.record, &routed, &edge.facts, &gateway.settings.client_address);
     }
     routed
 }

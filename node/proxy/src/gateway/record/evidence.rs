@@ -20,6 +20,12 @@ pub(super) struct Witnessed {
 }
 
 impl RequestRecord {
+    /// Returns whether the arrival has yet to be counted. A fetch of the cache has not arrived from anywhere.
+    #[inline]
+    pub(crate) fn is_arriving(&self) -> bool {
+        self.evidence.counters.is_none() && !self.is_for_fetch()
+    }
+
     /// Notes the rule of a decision, under which everything that follows is counted. `arrival` is counted at the first.
     #[inline]
     pub(crate) fn witness_rule(
@@ -36,9 +42,8 @@ impl RequestRecord {
             Some(earlier) if Rc::ptr_eq(earlier, &counters) => return,
             // What happens under other rules has to be judged by those.
             Some(_) => self.evidence.counted = 0,
-            // A fetch of the cache has not arrived from anywhere.
             None => {
-                if let Some(arrival) = arrival.filter(|_| !self.is_for_fetch()) {
+                if let Some(arrival) = arrival.filter(|_| self.is_arriving()) {
                     counters.count(arrival);
                 }
             }
@@ -77,7 +82,7 @@ impl RequestRecord {
 
     #[inline]
     pub(super) fn witness_outcome(&self) {
-        if self.outcome.reason.is_some() {
+        if self.outcome.reason.is_some() && self.evidence.counted & (1 << Handling::Refused as u16) == 0 {
             self.witness_record(Handling::Refused);
         }
     }
