@@ -63,6 +63,38 @@ class Departures(Archived):
         self.forget(self.german)
         self.expect({"missing-node"}, served=1)
 
+    def test_disk_from_a_snapshot_is_named_as_a_fork_and_its_branches_stay_apart(self) -> None:
+        self.fleet.start()
+        self.until_archived(self.german)
+        self.german.kill()
+        shutil.copytree(self.evidence, self.home / "snapshot")
+        self.restart()
+        self.serve(1)
+        folder = self.until_archived(self.german)
+        self.german.stop()
+        dropped = {path.name for path in (folder / "records").iterdir() if not (self.home / "snapshot/records" / path.name).exists()}
+        shutil.rmtree(self.evidence)
+        (self.home / "snapshot").rename(self.evidence)
+        self.restart()
+        self.serve(2)
+        self.until_archived(self.german)
+        self.assertEqual({path.name for path in (folder / "forked/records").iterdir()}, dropped)
+
+        def check() -> bool:
+            report = self.american.get_json("/v1/evidence/report?tenant=acme")
+            self.assertEqual([one["node"] for one in report["missing"]], [f"fork of {self.german.name}"])
+            audit = self.auditor.verify(report)
+            self.assertEqual((audit.verdict, audit.counts(self.german)["served"]), ("incomplete", 2))
+            return True
+
+        eventually("the running node has a fork", check)
+        self.german.stop()
+        self.restart()
+        self.until_archived(self.german)
+        self.german.stop()
+        self.replace(self.german)
+        eventually("its archived chain has the same", check)
+
     def test_node_catches_up_after_an_outage(self) -> None:
         self.fleet.start()
         self.until_archived(self.german)

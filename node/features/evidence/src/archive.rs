@@ -5,6 +5,7 @@
 //! | `evidence/chains/CHAIN` | the [`Summary`] |
 //! | `evidence/CHAIN/tenants/X` | a bundle with the secrets and texts of a sixteenth of the tenants |
 //! | `evidence/CHAIN/records/SEQUENCE-START` | one record, as on disk |
+//! | `evidence/CHAIN/forked/records/SEQUENCE-START` | a record that a disk from a snapshot has dropped from the chain |
 //!
 //! They are written in this order, so that a reader notices an incomplete copy, and deleted in the opposite one.
 
@@ -39,6 +40,9 @@ struct Summary {
     /// The earliest and the latest time of the chain, if it was ever set back.
     #[serde(default)]
     extent: Option<Period>,
+    /// The times of the records that disks from snapshots have dropped.
+    #[serde(default)]
+    forks: Vec<Period>,
 }
 
 /// The objects of one chain.
@@ -54,6 +58,7 @@ struct Listing {
     records: Vec<RecordFile>,
     largest_record_bytes: u64,
     bundles: Vec<String>,
+    forked: Vec<RecordFile>,
 }
 
 impl Summary {
@@ -107,14 +112,20 @@ impl ChainObjects<'_> {
         format!("{}/{}", self.folder(), file.name)
     }
 
+    fn forked_record(self, file: &RecordFile) -> String {
+        format!("{}/forked/{}", self.folder(), file.name)
+    }
+
     async fn list(self) -> Result<Listing, ArchiveError> {
         let mut listing = Listing::default();
         for entry in self.archive.list(&self.folder()).await? {
-            if let Some(file) = entry.name.rsplit('/').next().and_then(RecordFile::parse) {
-                listing.records.push(file);
-                listing.largest_record_bytes = listing.largest_record_bytes.max(entry.bytes);
-            } else {
-                listing.bundles.push(entry.name);
+            match entry.name.rsplit('/').next().and_then(RecordFile::parse) {
+                Some(file) if entry.name == self.forked_record(&file) => listing.forked.push(file),
+                Some(file) => {
+                    listing.records.push(file);
+                    listing.largest_record_bytes = listing.largest_record_bytes.max(entry.bytes);
+                }
+                None => listing.bundles.push(entry.name),
             }
         }
         Ok(listing)
@@ -123,6 +134,15 @@ impl ChainObjects<'_> {
     async fn delete_records(self, files: &[RecordFile]) -> Result<(), ArchiveError> {
         for file in files {
             self.archive.delete(&self.record(file)).await?;
+        }
+        Ok(())
+    }
+
+    async fn expire_forked(self, files: &[RecordFile], before_s: u64) -> Result<(), ArchiveError> {
+        for file in files {
+            if file.start_s < before_s {
+                self.archive.delete(&self.forked_record(file)).await?;
+            }
         }
         Ok(())
     }

@@ -30,9 +30,10 @@ async fn sweep(archive: &Archive, now_s: u64) -> Result<(), ArchiveError> {
             continue;
         }
         let objects = ChainObjects { archive, chain: last.chain_id() };
-        let Listing { records, bundles, .. } = objects.list().await?;
+        let Listing { records, bundles, forked, .. } = objects.list().await?;
         // The node may have returned since its summary was read, or have ended with a clock that was behind.
         let has_ended = last.end < before_s && records.iter().all(|file| file.start_s < before_s);
+        objects.expire_forked(&forked, if has_ended { u64::MAX } else { before_s }).await?;
         if has_ended && records.len() <= EXPIRED_MAX {
             objects.delete_records(&records).await?;
             for name in bundles.into_iter().chain([objects.summary()]) {

@@ -17,6 +17,8 @@ use crate::{Recorder, StoreError};
 pub(crate) struct ArchivedChain {
     pub(crate) chain: ChainId,
     pub(crate) node: String,
+    /// Whether a disk from a snapshot has dropped records of the period.
+    pub(crate) is_forked: bool,
 }
 
 /// Tenants read these messages, so they do not repeat their causes.
@@ -36,7 +38,11 @@ pub(crate) enum ReadError {
 pub(crate) async fn chains_in(archive: &Archive, period: Period) -> Result<Vec<ArchivedChain>, ReadError> {
     let summaries = Summary::read_all(archive).await?.into_iter().filter(|summary| summary.concerns(period));
     Ok(summaries
-        .map(|Summary { last, .. }| ArchivedChain { chain: last.chain_id(), node: last.node })
+        .map(|Summary { last, forks, .. }| ArchivedChain {
+            chain: last.chain_id(),
+            node: last.node,
+            is_forked: forks.iter().any(|fork| fork.from < period.to && period.from < fork.to),
+        })
         .collect())
 }
 
@@ -105,7 +111,7 @@ async fn read_tenant_file(
 }
 
 /// A damaged record is left out, so that it is a gap only for its own time.
-async fn read_record(archive: &Archive, name: String) -> Result<Option<Vec<u8>>, ArchiveError> {
+pub(super) async fn read_record(archive: &Archive, name: String) -> Result<Option<Vec<u8>>, ArchiveError> {
     match archive.get(&name).await {
         Err(ArchiveError::Damaged { name }) => {
             tracing::error!(object = name, "an archived record of evidence is damaged; reports show a gap");

@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use graticule_node_archive::{Archive, ArchiveError, Bundle, DataClass, SaveReason, Section, TenantLife};
 use graticule_node_data::{DataDirectory, StoreKind};
-use graticule_node_evidence_core::Period;
+use graticule_node_evidence_core::{Entry, Period, Record};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::sha256;
 use graticule_node_state::NodeState;
 
+use super::reading::read_record;
 use super::{BUNDLES, ChainObjects, Listing, Summary, expiry, fingerprint, has_inferred_life};
 use crate::StoreError;
 use crate::files::Directory;
@@ -33,6 +34,8 @@ struct Saver {
     retention_s: u64,
     /// The digests of the bundles that this process has written, by name.
     bundles: BTreeMap<String, [u8; 32]>,
+    /// Those of the summary; `None` until this process has compared its disk with the archive.
+    forks: Option<Vec<Period>>,
 }
 
 impl SaveTrigger {
@@ -49,6 +52,7 @@ impl SaveTrigger {
             background: Background::start_urgent("evidence copy", data.threads())?,
             retention_s,
             bundles: BTreeMap::new(),
+            forks: None,
         };
         let trigger = Self { archive: archive.clone(), changes: Arc::default() };
         let changes = Arc::clone(&trigger.changes);
@@ -75,10 +79,15 @@ impl SaveTrigger {
 impl Saver {
     async fn save(&mut self, archive: &Archive) -> Result<(), ArchiveError> {
         // The records are listed first, because the files of tenants are saved before the records that need them.
-        let Some((summary, files)) = self.summarize().await? else { return Ok(()) };
+        let Some((mut summary, files)) = self.summarize().await? else { return Ok(()) };
         let objects = ChainObjects { archive, chain: summary.last.chain_id() };
+        let forks = match self.forks.take() {
+            Some(forks) => forks,
+            None => Box::pin(self.separate_forks(objects, &files)).await?,
+        };
+        summary.forks.clone_from(self.forks.insert(forks));
         archive.put(&objects.summary(), summary.encode()?).await?;
-        let Listing { records, bundles, .. } = objects.list().await?;
+        let Listing { records, bundles, forked, .. } = objects.list().await?;
         self.bundles.retain(|name, _| bundles.contains(name));
         for number in 0..BUNDLES {
             self.save_bundle(objects, number, &bundles).await?;
@@ -90,8 +99,64 @@ impl Saver {
         // A record that has left the disk before its time stays in the archive.
         let now_s = self.shared.time.passed_s();
         let retained_s = now_s.saturating_sub(self.retention_s)..=now_s;
+        objects.expire_forked(&forked, *retained_s.start()).await?;
         let expired = RecordFile::expired(&records, &retained_s, expiry::EXPIRED_MAX);
         objects.delete_records(&expired[..expired.partition_point(|file| Some(file) < files.first())]).await
+    }
+
+    /// Moves the archived records aside that the disk does not continue, because it is from a snapshot. Mixed with the new
+    /// ones, they would look forged. Returns the times of all forks of the chain.
+    async fn separate_forks(
+        &self,
+        objects: ChainObjects<'_>,
+        files: &[RecordFile],
+    ) -> Result<Vec<Period>, ArchiveError> {
+        let archive = objects.archive;
+        let Summary { last, mut forks, .. } = match Summary::read(archive, objects.summary()).await {
+            Ok(Some(summary)) => summary,
+            Ok(None) | Err(ArchiveError::Damaged { .. }) => return Ok(Vec::new()),
+            Err(error) => return Err(error),
+        };
+        if self.continues(files, &last).await? {
+            return Ok(forks);
+        }
+        tracing::error!(
+            "the archive has records of evidence that this disk lacks; reports of their time show a fork"
+        );
+        let mut from = last.since;
+        // The newest first and the summary last, so that the next attempt continues an interrupted one.
+        let Listing { mut records, .. } = objects.list().await?;
+        while let Some(file) = records.pop() {
+            let Some(contents) = read_record(archive, objects.record(&file)).await? else { continue };
+            let decoding = self
+                .read(move |_| Ok((Entry::decode(&contents).map(|entry| entry.record().clone()), contents)));
+            let (record, contents) = decoding.await?;
+            let record = record.map_err(ArchiveError::local)?;
+            if self.continues(files, &record).await? {
+                from = record.end;
+                break;
+            }
+            archive.put(&objects.forked_record(&file), contents).await?;
+            archive.delete(&objects.record(&file)).await?;
+        }
+        let before_s = self.shared.time.passed_s().saturating_sub(self.retention_s);
+        forks.retain(|fork| fork.to >= before_s);
+        forks.push(Period { from: from.min(last.start), to: from.max(last.end).saturating_add(1) });
+        Ok(forks)
+    }
+
+    /// Returns whether the disk has a record, or had it before it expired or was damaged.
+    async fn continues(&self, files: &[RecordFile], record: &Record) -> Result<bool, ArchiveError> {
+        let file = RecordFile::of(record);
+        if let Err(at) = files.binary_search(&file) {
+            return Ok(at == 0);
+        }
+        let record = record.clone();
+        let comparing = self.read(move |directory| match directory.records().read(&file) {
+            Err(StoreError::Damaged(_)) => Ok(true),
+            read => Ok(*read?.record() == record),
+        });
+        comparing.await
     }
 
     async fn summarize(&self) -> Result<Option<(Summary, Vec<RecordFile>)>, ArchiveError> {
@@ -110,7 +175,10 @@ impl Saver {
                 from: starts_s().fold(last.since, u64::min),
                 to: starts_s().fold(last.end, u64::max),
             });
-            Ok(Some((Summary { secret, last, retention_s, inferred_lives, extent }, files)))
+            Ok(Some((
+                Summary { secret, last, retention_s, inferred_lives, extent, forks: Vec::new() },
+                files,
+            )))
         });
         reading.await
     }

@@ -86,10 +86,11 @@ impl Gathering<'_> {
         let mut failure = None;
         for reader in readers.iter().take(READERS_MAX) {
             match self.list_chains(reader, answered).await {
-                Ok(chains) => {
+                Ok((chains, forks)) => {
                     let reads: Vec<_> =
                         chains.into_iter().map(|chain| self.ask_chain(reader, chain)).collect();
-                    return stream::iter(reads).buffered(CONCURRENT_CHAINS_MAX).collect().await;
+                    let parts: Vec<_> = stream::iter(reads).buffered(CONCURRENT_CHAINS_MAX).collect().await;
+                    return parts.into_iter().chain(forks.into_iter().map(Err)).collect();
                 }
                 Err(error) => failure = Some(gap(format!("archive of {region}"), &error)),
             }
@@ -97,18 +98,23 @@ impl Gathering<'_> {
         failure.into_iter().map(Err).collect()
     }
 
+    /// Returns the chains that have to be read, and a gap for each chain that has forked in the period.
     async fn list_chains(
         &self,
         reader: &NodeName,
         answered: &Answered,
-    ) -> Result<Vec<ArchivedChain>, CallError> {
+    ) -> Result<(Vec<ArchivedChain>, Vec<Missing>), CallError> {
         let mut chains: Vec<ArchivedChain> =
             self.collection.require(reader, self.inquiry(Question::ArchivedChains)).await?;
+        let forked = chains.iter().filter(|one| one.is_forked).take(CHAINS_MAX);
+        let forks = forked
+            .map(|one| Missing { node: format!("fork of {}", one.node), reason: FORKED.to_owned() })
+            .collect();
         chains.retain(|one| !answered.chains.contains(&one.chain) && !answered.failed.contains(&one.node));
         if chains.len() > CHAINS_MAX {
             return Err(CallError::Unable(format!("it has more than {CHAINS_MAX} chains of this period")));
         }
-        Ok(chains)
+        Ok((chains, forks))
     }
 
     async fn ask_chain(&self, reader: &NodeName, archived: ArchivedChain) -> Result<Part, Missing> {
@@ -152,6 +158,8 @@ fn is_absence(error: &CallError) -> bool {
     matches!(error, CallError::Dead | CallError::Left)
 }
 
+const FORKED: &str =
+    "its disk was restored from a snapshot, and lacks records that it had signed for this period";
 /// An archive that hangs takes 15 s to fail at each node that is tried.
 const READERS_MAX: usize = 2;
 const CONCURRENT_CHAINS_MAX: usize = 4;
