@@ -37,9 +37,9 @@ struct Summary {
     retention_s: u64,
     /// The lives that the node has named itself, by the [`fingerprint`] of the id.
     inferred_lives: BTreeMap<u64, String>,
-    /// The earliest and the latest time of the chain, if it was ever set back.
+    /// The latest start of any record, which is after `last` if the chain was set back.
     #[serde(default)]
-    extent: Option<Period>,
+    latest_s: u64,
     /// The times of the records that disks from snapshots have dropped.
     #[serde(default)]
     forks: Vec<Period>,
@@ -84,18 +84,15 @@ impl Summary {
         Ok(contents)
     }
 
-    fn extent(&self) -> Period {
-        self.extent.unwrap_or(Period { from: self.last.since, to: self.last.end })
-    }
-
     /// Returns whether a report of the period needs this chain.
     ///
     /// A chain that breaks off would be a gap in every later month. If its node did run on, the records of the nodes that
     /// have seen it show that gap.
     fn concerns(&self, period: Period) -> bool {
-        let Period { from, to } = self.extent();
-        let margin_s = if self.last.ending == Ending::Stop { SIGHTING_MARGIN_S } else { 0 };
-        from.saturating_sub(SIGHTING_MARGIN_S) < period.to && to.saturating_add(margin_s) >= period.from
+        let Record { since, end, ending, .. } = self.last;
+        let margin_s = if ending == Ending::Stop { SIGHTING_MARGIN_S } else { 0 };
+        since.saturating_sub(SIGHTING_MARGIN_S) < period.to
+            && end.max(self.latest_s).saturating_add(margin_s) >= period.from
     }
 }
 

@@ -212,7 +212,8 @@ async fn assemble(evidence: &Evidence, wanted: Wanted<'_>) -> Result<Vec<u8>, Pr
     let period = whole.until(horizon_s);
     let period = period.ok_or_else(|| bad_query("this month has no records yet; ask for an earlier one"))?;
     let topic = Topic { tenant: tenant.clone(), life: life.clone(), from_s: period.from, to_s: period.to };
-    let (parts, missing) = parts::gather(&Collection::begin(evidence, token), &topic).await;
+    let (parts, mut missing) = parts::gather(&Collection::begin(evidence, token), &topic).await;
+    missing.extend(parts::chains_ahead(&parts, recorder.now_s()));
     let subject = Subject::new(tenant, life);
     let is_trimmed = month.is_none();
     let encoding = recorder.in_background(move || {

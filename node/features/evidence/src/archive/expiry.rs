@@ -23,10 +23,9 @@ pub(super) fn start(archive: &Archive, shared: Arc<NodeState>) {
 }
 
 async fn sweep(archive: &Archive, now_s: u64) -> Result<(), ArchiveError> {
-    for summary in Summary::read_all(archive).await? {
-        let last = &summary.last;
-        let before_s = now_s.saturating_sub(summary.retention_s);
-        if summary.extent().from >= before_s || now_s.saturating_sub(last.end) < DAY_S {
+    for Summary { last, retention_s, .. } in Summary::read_all(archive).await? {
+        let before_s = now_s.saturating_sub(retention_s);
+        if last.since >= before_s || now_s.saturating_sub(last.end) < DAY_S {
             continue;
         }
         let objects = ChainObjects { archive, chain: last.chain_id() };

@@ -170,13 +170,9 @@ impl Saver {
             let inferred = policy.tenants.iter().filter(|tenant| has_inferred_life(tenant));
             let inferred_lives =
                 inferred.map(|tenant| (fingerprint(&secret, &tenant.id), tenant.life.to_string())).collect();
-            let starts_s = || files.iter().map(|file| file.start_s);
-            let extent = (last.epoch() > 0).then(|| Period {
-                from: starts_s().fold(last.since, u64::min),
-                to: starts_s().fold(last.end, u64::max),
-            });
+            let latest_s = files.iter().map(|file| file.start_s).max().unwrap_or(0);
             Ok(Some((
-                Summary { secret, last, retention_s, inferred_lives, extent, forks: Vec::new() },
+                Summary { secret, last, retention_s, inferred_lives, latest_s, forks: Vec::new() },
                 files,
             )))
         });

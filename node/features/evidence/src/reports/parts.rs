@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_control::peer_calls::{Answers, CallError};
-use graticule_node_evidence_core::{ChainId, Missing, Part, Period, Record};
+use graticule_node_evidence_core::{CLOCK_TOLERANCE_S, ChainId, Missing, Part, Period, Record};
 
 use super::collection::{Collection, gap};
 use super::inquiry::{Inquiry, Question, Topic};
@@ -60,6 +60,13 @@ pub(super) async fn gather(collection: &Collection<'_>, topic: &Topic) -> (Vec<P
     missing.retain(|(node, error)| !(is_absence(error) && excused.contains(node)));
     gaps.extend(missing.iter().map(|(node, error)| gap(node.to_string(), error)));
     (parts, gaps)
+}
+
+/// Returns a gap for each chain that ends in the future. It may have dated requests of the period outside of it.
+pub(super) fn chains_ahead(parts: &[Part], now_s: u64) -> impl Iterator<Item = Missing> {
+    let ahead =
+        parts.iter().filter_map(Part::last).filter(move |last| last.end > now_s + 2 * CLOCK_TOLERANCE_S);
+    ahead.map(|last| Missing { node: last.node.clone(), reason: AHEAD.to_owned() })
 }
 
 impl Gathering<'_> {
@@ -158,6 +165,7 @@ fn is_absence(error: &CallError) -> bool {
     matches!(error, CallError::Dead | CallError::Left)
 }
 
+const AHEAD: &str = "its records are dated in the future; correct its clock, and upgrade it if it runs 0.4.0";
 const FORKED: &str =
     "its disk was restored from a snapshot, and lacks records that it had signed for this period";
 /// An archive that hangs takes 15 s to fail at each node that is tried.
