@@ -1,6 +1,5 @@
 //! Tests recorders with real files and a clock that the tests set, and verifies what they have signed.
 
-use graticule_node_consensus::fleet_clock::FleetClock;
 use graticule_node_evidence_core::{Audit, Event, FindingKind, KeyChange, Verdict};
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_state::TallyBatch;
@@ -8,7 +7,9 @@ use graticule_node_state::TallyBatch;
 use super::*;
 use crate::period::HOUR_S;
 
+mod clocks;
 mod machine;
+mod rules;
 
 use machine::{EU_ONLY, Machine, start_s};
 
@@ -149,11 +150,11 @@ async fn counts_that_a_worker_has_discarded_are_a_gap() {
 }
 
 #[tokio::test]
-async fn records_go_on_after_the_clock_has_stepped_back_also_across_a_restart() {
+async fn records_go_on_after_the_clock_has_stepped_back_a_little_also_across_a_restart() {
     let mut machine = Machine::new("de");
     let process = machine.start().await;
     process.wait(3_000).await;
-    machine.clock.behind_s.store(2_000, Ordering::Relaxed);
+    machine.clock.behind_s.store(50, Ordering::Relaxed);
     process.serve(1, 0);
     process.sign().await;
     process.recorder.finish().await;
@@ -212,12 +213,7 @@ async fn first_record_has_the_time_of_the_fleet() {
     machine.expects_peers = true;
     machine.clock.elapsed_s.store(30 * DAY_S, Ordering::Relaxed);
     let process = machine.start().await;
-    let now = machine.clock.now();
-    let [mut own, peer] =
-        [machine.clock.wall_s(), start_s()].map(|wall_s| FleetClock::new(Duration::from_secs(wall_s), now));
-    own.observe_peer(&"node-2".parse().unwrap(), peer.reading(now), now..now);
-    own.decide(now);
-    process.recorder.shared.time.publish(&own);
+    process.meet_peer(start_s());
     assert!(process.wait(1).await);
     assert_eq!(process.recorder.signed_s.load(Ordering::Relaxed), start_s());
 }
@@ -230,10 +226,14 @@ async fn active_tenant_takes_at_most_100_bytes_an_hour_and_an_idle_one_none() {
     machine.policy = loaded(&tenants).policy;
     let process = machine.start().await;
     process.wait(HOUR_S).await;
+    process.wait(HOUR_S).await;
     process.serve(1_000_000, 0);
     process.wait(HOUR_S).await;
-    let [first, idle, active] = machine.record_bytes()[..] else { panic!("{:?}", machine.record_bytes()) };
+    let [first, listing, idle, active] = machine.record_bytes()[..] else {
+        panic!("{:?}", machine.record_bytes())
+    };
     assert!(idle.abs_diff(first) < TENANTS, "{first} {idle}");
+    assert!(listing - idle <= 100 * TENANTS, "{idle} {listing}");
     assert!(active - idle <= 100 * TENANTS, "{idle} {active}");
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicI64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use graticule_node_consensus::fleet_clock::FleetClock;
 use graticule_node_evidence_core::{Audit, Authorities, Demand, Report, verify};
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_policy::policy::{Life, Policy};
@@ -154,6 +155,16 @@ impl Process {
         self.recorder.queue.answer(0, 0, TallyBatch { tallies: tallies.collect(), has_loss: false });
     }
 
+    /// Compares the clock with that of a peer.
+    pub(super) fn meet_peer(&self, peer_s: u64) {
+        let now = self.clock.now();
+        let [mut own, peer] =
+            [self.clock.wall_s(), peer_s].map(|wall_s| FleetClock::new(Duration::from_secs(wall_s), now));
+        own.observe_peer(&"node-2".parse().unwrap(), peer.reading(now), now..now);
+        own.decide(now);
+        self.recorder.shared.time.publish(&own);
+    }
+
     /// Lets time pass, and saves. Returns whether that has succeeded.
     pub(super) async fn wait(&self, seconds: u64) -> bool {
         self.clock.elapsed_s.fetch_add(seconds, Ordering::Relaxed);
@@ -174,6 +185,7 @@ pub(super) struct SetClock {
     pub(super) elapsed_s: AtomicU64,
     /// How far the wall clock has stepped back.
     pub(super) behind_s: AtomicU64,
+    pub(super) ahead_s: AtomicU64,
 }
 
 impl Clock for SetClock {
@@ -182,9 +194,9 @@ impl Clock for SetClock {
     }
 
     fn wall(&self) -> SystemTime {
-        let [elapsed_s, behind_s] =
-            [&self.elapsed_s, &self.behind_s].map(|seconds| seconds.load(Ordering::Relaxed));
-        today() + Duration::from_secs(elapsed_s) - Duration::from_secs(behind_s)
+        let [elapsed_s, behind_s, ahead_s] =
+            [&self.elapsed_s, &self.behind_s, &self.ahead_s].map(|seconds| seconds.load(Ordering::Relaxed));
+        today() + Duration::from_secs(elapsed_s + ahead_s) - Duration::from_secs(behind_s)
     }
 
     fn cpu_time(&self) -> Duration {
