@@ -287,10 +287,6 @@ impl Recorder {
         let is_complete = timeout(WORKER_TIMEOUT, self.queue.collect()).await.is_ok();
         let mut round = Round { complete: is_complete.then_some(asked), ..Round::default() };
         let view = self.view.get().map(|view| Arc::clone(&view.borrow()));
-        round.allows_version_2 = view.as_ref().is_some_and(|view| {
-            let knows_members = view.members.len() > 1 || self.shared.time.passed_s() > 0;
-            knows_members && !view.members.values().any(needs_version_1)
-        });
         for member in view.iter().flat_map(|view| view.live()) {
             if member.node == self.node {
                 round.run = Some(member.generation.0);
@@ -298,6 +294,10 @@ impl Recorder {
                 round.seen.push(Sighting { node: member.node.to_string(), run: member.generation.0 });
             }
         }
+        // Members that the node only remembers have no release, until a peer tells about them.
+        let knows_members = !round.seen.is_empty() || self.shared.time.passed_s() > 0;
+        round.allows_version_2 =
+            knows_members && view.is_some_and(|view| !view.members.values().any(needs_version_1));
         self.with_writer(move |writer| writer.step(&round, order)).await
     }
 
