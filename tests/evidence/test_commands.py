@@ -34,7 +34,7 @@ class Commands(TwoNodes):
         path = self.auditor.write("later.json", json.dumps(self.auditor.report("acme")).encode())
         done = self.verify(path, "--tenant", "acme", "--checkpoints", checkpoints, "--html", page)
         for text in (
-            "tenant acme (life first)",
+            "tenant acme period",
             "verdict consistent",
             "Checkpoints confirm all records",
             "us-east US no saw nothing",
@@ -46,7 +46,7 @@ class Commands(TwoNodes):
         self.expect_output(self.verify(path, "--month", month), 2, "no records of any node for this time")
         self.expect_output(self.verify(path, "--month", "2020-01"), 1, "is not about 2020-01-01")
         self.expect_output(self.verify(path, "--tenant", "globex"), 1, "is about the tenant acme, and not about globex")
-        self.expect_output(self.verify(path, "--tenant", "acme", "--life", "2"), 1, "and not about the life 2")
+        self.expect_output(self.verify(path, "--tenant", "acme", "--life", "2"), 1, "and not about the registration 2")
 
     def test_reformatted_report_is_accepted_and_a_damaged_one_is_refused(self) -> None:
         windows = json.dumps(self.report, indent=4, sort_keys=True).replace("\n", "\r\n").encode("utf-8-sig")

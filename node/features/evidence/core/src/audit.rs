@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::event::Event;
-use crate::period::{Period, Time};
+use crate::period::Period;
 use crate::record::Subject;
 use crate::stamp::Interval;
 
 mod html;
+mod summary;
 mod table;
 mod text;
+mod timeline;
+mod words;
 
 /// The verdict about a report, and what its authentic records say. It is displayed as text for a terminal.
 #[derive(Debug, Clone, Serialize)]
@@ -194,59 +197,6 @@ pub struct NodeSummary {
     pub checkpointed_until: Option<u64>,
 }
 
-impl Audit {
-    pub(crate) const LIMITS: &[&str] = &[
-        "It does not prove where a machine stands. The region is what the fleet's CA has written into the node's certificate.",
-        "It does not prove that the nodes ran an unmodified program, or that their clocks were right.",
-        "It does not prove that no undisclosed node exists. A node is missed only if another node or a checkpoint names it.",
-        "It does not show what backends, model providers, collectors, or proxies in front of the nodes did with the data.",
-        "It does not prove that the rules are those that you agreed on. Compare them with your contract.",
-        "It covers one id and life, and does not prove that your hosts belonged to them throughout. Requests that were counted for another are not in it.",
-        "Without checkpoints, the operator can rewrite everything. Only records before a checkpoint that you keep are protected.",
-    ];
-
-    /// Returns a sentence that says what the verdict means.
-    fn explanation(&self) -> &'static str {
-        match self.verdict {
-            Verdict::Consistent if self.regions.iter().all(|region| region.saw_nothing) => {
-                "The records are authentic and complete, and no node has handled anything of this tenant. If that \
-                 surprises you, check its id and life."
-            }
-            Verdict::Consistent => {
-                "The records are authentic and complete, and all that they count is permitted by the rules."
-            }
-            Verdict::Incomplete => "The records are authentic and show no violation, but they have gaps.",
-            Verdict::Violated => "Nodes have recorded something that the tenant's rules do not permit.",
-            Verdict::Altered => {
-                "The report is not what the nodes have signed, or not what you asked for. Do not rely on it."
-            }
-        }
-    }
-
-    /// Returns a sentence that says how far checkpoints protect the records.
-    fn protection(&self) -> String {
-        let with_records = || self.nodes.iter().filter(|node| node.records > 0);
-        let unprotected = with_records().filter(|node| node.checkpointed_until < Some(node.period.to));
-        let since = unprotected.map(|node| node.checkpointed_until.unwrap_or(node.period.from)).min();
-        match since {
-            _ if self.verdict == Verdict::Altered => {
-                "Nothing in it counts as confirmed by a checkpoint.".to_owned()
-            }
-            _ if with_records().all(|node| node.checkpointed_until.is_none()) => {
-                "No checkpoint confirms these records, so the operator could have rewritten them.".to_owned()
-            }
-            Some(since) => format!(
-                "Checkpoints confirm all records until {} UTC. The operator could have rewritten later ones.",
-                Time(since)
-            ),
-            None if self.findings.iter().any(|finding| finding.kind != FindingKind::Violation) => {
-                "Checkpoints confirm the records that the report has of the period.".to_owned()
-            }
-            None => "Checkpoints confirm all records of the period.".to_owned(),
-        }
-    }
-}
-
 impl Verdict {
     pub fn name(self) -> &'static str {
         match self {
@@ -282,26 +232,6 @@ impl FindingKind {
             | Self::Withheld
             | Self::Uncovered
             | Self::UnknownTenant => Verdict::Incomplete,
-        }
-    }
-
-    fn title(self) -> &'static str {
-        match self {
-            Self::OtherSubject => "wrong report",
-            Self::Altered => "altered",
-            Self::Fork => "fork",
-            Self::Violation => "violation",
-            Self::OutdatedRules => "gap: outdated rules",
-            Self::Proxy => "gap: proxy",
-            Self::MissingNode => "gap: missing node",
-            Self::MissingRecords => "gap: missing records",
-            Self::Crash => "gap: crash",
-            Self::LostCounts => "gap: lost counts",
-            Self::Clock => "gap: clock",
-            Self::Certificate => "gap: certificate",
-            Self::Withheld => "gap: withheld",
-            Self::Uncovered => "gap: no records",
-            Self::UnknownTenant => "gap: unknown tenant",
         }
     }
 }
@@ -353,13 +283,5 @@ impl Finding {
 impl RulesInForce {
     pub(crate) fn versions(first: u64, last: u64) -> String {
         if first == last { format!("version {first}") } else { format!("versions {first} to {last}") }
-    }
-
-    fn title(&self) -> String {
-        format!(
-            "Document {}, as applied in the records from {}",
-            Self::versions(self.first_version, self.last_version),
-            self.period
-        )
     }
 }

@@ -151,10 +151,12 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Decrypted | Self::Relayed | Self::Served | Self::Answered | Self::Refused => {
+            Self::Decrypted | Self::Served | Self::Refused => {
                 write!(f, "requests {}", self.name())
             }
-            Self::Cleartext => f.write_str("requests read in cleartext"),
+            Self::Relayed => f.write_str("requests sent to other nodes"),
+            Self::Answered => f.write_str("redirects and fixed responses"),
+            Self::Cleartext => f.write_str("unencrypted requests read"),
             Self::Received => f.write_str("requests received from other nodes"),
             Self::Proxied => f.write_str("requests that a proxy read first"),
             Self::Applied(_) => f.write_str("rules applied"),
@@ -168,7 +170,7 @@ impl fmt::Display for Event {
                 write!(f, "calls of the model {model} of the provider {name} in {countries}")
             }
             Self::Logged(destination) => write!(f, "log lines {destination}"),
-            Self::Traced(destination) => write!(f, "spans {destination}"),
+            Self::Traced(destination) => write!(f, "trace entries {destination}"),
             Self::Key(Key { change, host, shared }) => {
                 let owner = if *shared { "the platform's wildcard key" } else { "the private key" };
                 let change = match change {

@@ -106,8 +106,8 @@ fn mismatches(report: &Report, demand: &Demand) -> Vec<Finding> {
         texts.push(format!("The report is about the tenant {}, and not about {id}.", tenant.id));
     } else if let Some(life) = demand.life.as_ref().filter(|life| **life != tenant.life) {
         texts.push(format!(
-            "The report is about the life {} of this id, and not about the life {life}. If several tenants have had \
-             the id, name the life that you mean.",
+            "The report is about the registration {} of this id, and not about the registration {life}. Each customer \
+             that has had the id has its own.",
             tenant.life
         ));
     }

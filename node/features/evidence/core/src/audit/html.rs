@@ -2,7 +2,9 @@
 
 use askama::Template;
 
-use super::table::{Column, grouped};
+use super::summary::{REFUSALS_NOTE, TERMS};
+use super::table::Column;
+use super::words::{escaped, grouped};
 use super::{Audit, NodeSummary, Recipient};
 use crate::period::Time;
 
@@ -11,11 +13,15 @@ use crate::period::Time;
 struct Page<'a> {
     audit: &'a Audit,
     columns: Vec<&'static Column>,
+    refusals_note: &'static str,
+    terms: &'static [(&'static str, &'static str)],
 }
 
 impl Audit {
     pub fn html(&self) -> String {
-        Page { audit: self, columns: self.columns() }.to_string()
+        let page = Page { audit: self, columns: self.columns(), refusals_note: REFUSALS_NOTE, terms: &TERMS };
+        // The template escapes markup, but not the characters that reverse text.
+        page.to_string().lines().map(|line| escaped(line) + "\n").collect()
     }
 }
 

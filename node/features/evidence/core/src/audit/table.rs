@@ -1,13 +1,14 @@
 //! The table by region, which the text and the page share.
 
-use super::{Audit, FindingKind, RegionSummary};
+use super::words::grouped;
+use super::{Audit, FindingKind, RegionSummary, Verdict};
 
 /// A column of counts.
 pub(super) struct Column {
     /// The name of its event.
     event: &'static str,
     pub(super) title: &'static str,
-    pub(super) meaning: &'static str,
+    meaning: &'static str,
 }
 
 /// A count in a column.
@@ -26,6 +27,12 @@ impl Audit {
         COLUMNS.iter().filter(is_shown).collect()
     }
 
+    /// Returns the words in the table, with their meanings.
+    pub(super) fn legend(&self) -> Vec<(&'static str, &'static str)> {
+        let columns = self.columns().into_iter().map(|column| (column.title, column.meaning));
+        LEGEND.into_iter().chain(columns).collect()
+    }
+
     /// Sums up a region. It has provably seen nothing only if no gap can be one of its nodes.
     pub(super) fn result_of(&self, region: &RegionSummary) -> &'static str {
         let is_elsewhere = |node: &String| {
@@ -37,9 +44,10 @@ impl Audit {
         match (region.saw_nothing, is_complete) {
             _ if !region.violated.is_empty() => "violated",
             _ if region.nodes.is_empty() => "no records",
+            (_, false) if self.verdict == Verdict::Altered => "not proven",
             (true, true) => "saw nothing",
             (false, true) => "within the rules",
-            (_, false) => "not proven",
+            (_, false) => "no violation, with gaps",
         }
     }
 }
@@ -47,8 +55,10 @@ impl Audit {
 impl RegionSummary {
     pub(super) fn cell(&self, column: &Column) -> Cell {
         let count = self.counts.get(column.event).copied().unwrap_or(0);
-        let text = if self.nodes.is_empty() { "-".to_owned() } else { grouped(count) };
-        Cell { text, is_violation: self.violated.contains(column.event) }
+        let is_violation = self.violated.contains(column.event);
+        let note = if is_violation { " (see violations)" } else { "" };
+        let text = if self.nodes.is_empty() { "-".to_owned() } else { grouped(count) + note };
+        Cell { text, is_violation }
     }
 
     pub(super) fn may_serve(&self) -> &'static str {
@@ -60,45 +70,53 @@ impl RegionSummary {
     }
 }
 
-/// Writes a number with commas between groups of three digits.
-pub(super) fn grouped(number: u64) -> String {
-    if number < 1_000 {
-        number.to_string()
-    } else {
-        format!("{},{:03}", grouped(number / 1_000), number % 1_000)
-    }
-}
-
 const fn column(event: &'static str, title: &'static str, meaning: &'static str) -> Column {
     Column { event, title, meaning }
 }
 
-static COLUMNS: [Column; 11] = [
-    column(
-        "decrypted",
-        "decrypted",
-        "Requests of clients that a node decrypted, even if it then refused them.",
+const LEGEND: [(&str, &str); 2] = [
+    (
+        "may serve",
+        "Whether any rule permitted the region at some time. The result goes by the rules of each moment.",
     ),
+    ("result", "What the region's own nodes did. It does not speak for proxies in front of them."),
+];
+
+static COLUMNS: [Column; 12] = [
+    column(
+        "proxied",
+        "through a proxy",
+        "Requests that a proxy had already read, at a place that the evidence does not show.",
+    ),
+    column("decrypted", "decrypted", "Requests that a node decrypted, even if it then refused them."),
     column(
         "cleartext",
-        "cleartext",
-        "Requests that clients sent without encryption, which no node can prevent.",
+        "unencrypted",
+        "Requests that reached a node without encryption, which no node can prevent.",
     ),
-    column("relayed", "relayed", "Requests that a node sent on to another, through an encrypted tunnel."),
-    column("received", "received", "Requests that a node got from another."),
-    column("served", "served", "Requests that a node gave to a backend, a model or its cache."),
-    column("cache_hit", "cache hits", "Responses that came from a node's cache."),
-    column("answered", "answered", "Redirects and fixed responses, which need no backend."),
-    column("refused", "refused", "Requests that a node refused."),
+    column(
+        "relayed",
+        "to other nodes",
+        "Requests that a node sent on to another, through an encrypted tunnel.",
+    ),
+    column("received", "from other nodes", "Requests that a node got from another."),
+    column("served", "served", "Requests that a node gave to an application, a model or its cache."),
+    column("cache_hit", "from the cache", "Responses that came from a node's cache."),
+    column("answered", "fixed responses", "Redirects and fixed responses, which need no application."),
+    column(
+        "refused",
+        "refused",
+        "Requests that a node refused for any reason, such as a wrong key or a limit.",
+    ),
     column(
         "connection_forwarded",
-        "forwarded connections",
+        "passed on unread",
         "Connections that a node passed on without reading them.",
     ),
     column(
         "connection_served",
         "served connections",
-        "Connections of a TCP or TLS service that a node gave to a backend.",
+        "Connections of a TCP or TLS service that a node gave to an application.",
     ),
     column(
         "continued",

@@ -2,46 +2,48 @@
 
 use std::fmt;
 
-use super::Audit;
-use super::table::grouped;
+use super::summary::{REFUSALS_NOTE, TERMS};
+use super::words::{escaped, grouped};
+use super::{Audit, Refusal};
 
 impl fmt::Display for Audit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "tenant   {}", self.tenant)?;
+        writeln!(f, "tenant   {}", escaped(&self.tenant_text()))?;
         writeln!(f, "period   {}", self.period)?;
-        writeln!(f, "mesh     {}", escaped(self.mesh.as_deref().unwrap_or("unknown")))?;
-        writeln!(f, "verdict  {}\n\n{}\n{}", self.verdict.name(), self.explanation(), self.protection())?;
+        writeln!(f, "fleet    {}", escaped(self.mesh.as_deref().unwrap_or("unknown")))?;
+        writeln!(f, "verdict  {}", self.verdict.name())?;
+        writeln!(f, "summary  {}\n", escaped(&self.headline()))?;
+        for paragraph in self.explanations() {
+            writeln!(f, "{}", escaped(&paragraph))?;
+        }
         for finding in &self.findings {
-            let node =
-                finding.node.as_ref().map(|node| format!(", node {}", escaped(node))).unwrap_or_default();
-            writeln!(
-                f,
-                "\n{}{node}, {}\n  {}",
-                finding.kind.title(),
-                finding.period(),
-                escaped(&finding.text)
-            )?;
+            let node = finding.node.as_ref().map(|node| format!(", node {node}")).unwrap_or_default();
+            section(f, &format!("{}{node}, {}", finding.kind.title(), finding.time_text()), [&finding.text])?;
         }
         if !self.regions.is_empty() {
             writeln!(f)?;
             self.write_table(f)?;
         }
+        if !self.refused.is_empty() {
+            let lines = self.refused.iter().map(Refusal::sentence).chain([REFUSALS_NOTE.to_owned()]);
+            section(f, "Requests refused outside the permitted regions:", lines)?;
+        }
         if !self.recipients.is_empty() {
-            writeln!(f, "\nProviders, logs, traces and keys:")?;
+            let lines = self.recipients.iter().map(|recipient| {
+                let mark = if recipient.permitted { "" } else { ", not permitted" };
+                format!("{}: {} ({}{mark})", recipient.region, recipient.event, grouped(recipient.count))
+            });
+            section(f, "Providers, logs, traces and keys:", lines)?;
         }
-        for recipient in &self.recipients {
-            let (event, count) = (escaped(&recipient.event.to_string()), grouped(recipient.count));
-            let mark = if recipient.permitted { "" } else { ", not permitted" };
-            writeln!(f, "  {}: {event} ({count}{mark})", escaped(&recipient.region))?;
+        if !self.timeline.is_empty() {
+            section(f, "Timeline of the rules:", [self.timeline_note()])?;
         }
-        for rules in &self.rules {
-            writeln!(f, "\n{}:", rules.title())?;
-            for sentence in &rules.sentences {
-                writeln!(f, "  {}", escaped(sentence))?;
-            }
+        for step in self.steps() {
+            section(f, &format!("{}:", step.title), step.rollout.iter().chain(step.sentences))?;
         }
-        writeln!(f, "\nThe evidence shows what nodes with these certificates have recorded.")?;
-        self.limits.iter().try_for_each(|limit| writeln!(f, "  {limit}"))
+        section(f, "The evidence shows what the operator's nodes have recorded.", self.limits)?;
+        let terms = TERMS.into_iter().chain(self.legend());
+        section(f, "Terms:", terms.map(|(term, meaning)| format!("{term}: {meaning}")))
     }
 }
 
@@ -54,9 +56,7 @@ impl Audit {
         let mut lines: Vec<Vec<String>> = vec![titles.map(str::to_uppercase).collect()];
         for region in &self.regions {
             let texts = [region.region.as_str(), &region.country, region.may_serve(), self.result_of(region)];
-            let counts = columns.iter().map(|column| region.cell(column));
-            let counts =
-                counts.map(|cell| if cell.is_violation { format!("!{}", cell.text) } else { cell.text });
+            let counts = columns.iter().map(|column| region.cell(column).text);
             lines.push(
                 texts
                     .into_iter()
@@ -78,10 +78,13 @@ impl Audit {
     }
 }
 
-/// Tenants and the operator choose names, which must neither control the auditor's terminal nor reverse its text.
-fn escaped(text: &str) -> String {
-    let is_directional = |found| matches!(found, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.replace(|found: char| found.is_control() || is_directional(found), "?")
+fn section(
+    f: &mut fmt::Formatter<'_>,
+    title: &str,
+    lines: impl IntoIterator<Item: AsRef<str>>,
+) -> fmt::Result {
+    writeln!(f, "\n{}", escaped(title))?;
+    lines.into_iter().try_for_each(|line| writeln!(f, "  {}", escaped(line.as_ref())))
 }
 
 /// Longer than any name of a region.

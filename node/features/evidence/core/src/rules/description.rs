@@ -8,12 +8,13 @@ impl Rules {
     /// Returns a sentence for each rule and each set.
     pub(crate) fn describe(&self) -> Vec<String> {
         let text = self.text();
-        let sets =
-            text.sets.iter().map(|(name, countries)| format!("set:{name} is {}.", countries.join(", ")));
+        let sets = text.sets.iter().map(|(name, countries)| {
+            format!("The country group {name} consists of {}.", countries.join(", "))
+        });
         text.tables.iter().flat_map(|table| sentences(text, table)).chain(sets).collect()
     }
 
-    /// Returns the requests that a rule is for, such as `requests below /eu from set:EU`.
+    /// Returns the requests that a rule is for, such as `requests below /eu from the country group EU`.
     pub(crate) fn name_of(&self, rule: Rule) -> String {
         let table = self.text().tables.get(usize::from(rule.table));
         table.map_or_else(|| "a route that does not exist".to_owned(), |table| requests(table, rule.clients))
@@ -27,7 +28,8 @@ fn sentences(text: &RulesText, table: &Table) -> Vec<String> {
         if regions.is_empty() {
             format!("All {requests} are refused.")
         } else {
-            format!("All {requests} may be served only in {} ({places}).", regions.join(", "))
+            let noun = if regions.len() == 1 { "region" } else { "regions" };
+            format!("All {requests} may be served only in the {noun} {} ({places}).", regions.join(", "))
         }
     };
     let by_client = (0..=u8::MAX).zip(&table.clients);
@@ -39,7 +41,7 @@ fn sentences(text: &RulesText, table: &Table) -> Vec<String> {
     }
     let receive = match table.receive {
         Receive::Any => {
-            "Nodes in any region may decrypt these requests and relay them, without storing them."
+            "Nodes in any region may decrypt these requests and pass them on, without storing them."
         }
         Receive::Allowed => "Only nodes in these regions may decrypt these requests.",
     };
@@ -50,7 +52,7 @@ fn sentences(text: &RulesText, table: &Table) -> Vec<String> {
 fn requests(table: &Table, clients: Clients) -> String {
     let path = if table.path.is_empty() { String::new() } else { format!(" below {}", table.path) };
     let clients = match clients {
-        Clients::Rule(index) => table.clients.get(usize::from(index)).map(|rule| rule.when.join(", ")),
+        Clients::Rule(index) => table.clients.get(usize::from(index)).map(|rule| names(&rule.when)),
         _ if table.clients.is_empty() => None,
         Clients::Any => None,
         Clients::Other => Some("other countries".to_owned()),
@@ -61,14 +63,22 @@ fn requests(table: &Table, clients: Clients) -> String {
 
 fn places(permission: &Permission) -> String {
     let tiers = std::iter::once(&permission.allow).chain(&permission.fallback);
-    let tiers: Vec<String> = tiers
-        .filter(|tier| !tier.is_empty())
-        .map(|tier| if *tier == [ANY] { "anywhere".to_owned() } else { tier.join(", ") })
-        .collect();
+    let tiers: Vec<String> = tiers.filter(|tier| !tier.is_empty()).map(|tier| names(tier)).collect();
     let allowed = tiers.join(", or else ");
     if permission.deny.is_empty() {
         allowed
     } else {
-        format!("{allowed}, but never {}", permission.deny.join(", "))
+        format!("{allowed}, but never {}", names(&permission.deny))
     }
+}
+
+fn names(places: &[String]) -> String {
+    let name = |place: &String| match place.split_once(':') {
+        Some(("country", code)) => format!("the country {code}"),
+        Some(("set", name)) => format!("the country group {name}"),
+        Some(("label", name)) => format!("locations marked as {name}"),
+        _ if place == ANY => "anywhere".to_owned(),
+        _ => place.clone(),
+    };
+    places.iter().map(name).collect::<Vec<_>>().join(" or ")
 }

@@ -155,13 +155,13 @@ fn only_sets_and_labels_that_the_rules_name_are_included() {
 fn rules_are_described_with_their_regions() {
     let sentences = rules(BY_CLIENT).describe();
     let expected = [
-        "All requests from set:EU may be served only in ch, de, fr (set:EU, or else set:NEAR).",
-        "All requests from country:RU are refused.",
-        "All requests from other countries may be served only in ch, de, fr, us (anywhere, but never country:GB).",
-        "All requests from an unknown country may be served only in de (the home region).",
+        "All requests from the country group EU may be served only in the regions ch, de, fr (the country group EU, or else the country group NEAR).",
+        "All requests from the country RU are refused.",
+        "All requests from other countries may be served only in the regions ch, de, fr, us (anywhere, but never the country GB).",
+        "All requests from an unknown country may be served only in the region de (the home region).",
         "Only nodes in these regions may decrypt these requests.",
-        "set:EU is DE, FR.",
-        "set:NEAR is CH, GB.",
+        "The country group EU consists of DE, FR.",
+        "The country group NEAR consists of CH, GB.",
     ];
     assert_eq!(sentences, expected);
 }

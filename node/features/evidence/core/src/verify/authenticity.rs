@@ -65,25 +65,25 @@ pub(super) enum Fault {
     Lacks(&'static str),
     #[error("has a certificate that {0}")]
     Certificate(CertificateError),
-    #[error("has the certificate of another node or another mesh")]
+    #[error("has the certificate of another node or another fleet")]
     OtherName,
     #[error("was changed, or not signed with the key of its certificate")]
     Signature,
-    #[error("is out of order, repeated, or of another chain")]
+    #[error("is out of order, repeated, or from another node's disk")]
     Order,
-    #[error("does not continue the record before it, so the chain has forked")]
+    #[error("does not continue the record before it, so the records exist in two versions")]
     Fork,
     #[error(
-        "has no valid proof of this tenant's position; the report may have been made for another tenant or period"
+        "has no valid proof about this tenant; the report may have been made for another tenant or period"
     )]
     Position,
-    #[error("has a proof that does not lead to its root")]
+    #[error("has a proof that does not match what the node has signed")]
     Inclusion,
-    #[error("has a proof that shows neither the tenant's leaf nor that there is none")]
+    #[error("has a proof that shows neither the tenant's counts nor that there are none")]
     Neighbours,
-    #[error("commits to other counts than those in the report")]
+    #[error("was signed with other counts than those in the report")]
     Opening,
-    #[error("has a row whose time is malformed")]
+    #[error("has a count whose time is malformed")]
     Time,
 }
 
@@ -200,8 +200,14 @@ impl<'a> Authenticator<'a> {
         }
         clocks::date(&mut records, period.to);
         let Some((first, last)) = records.first().zip(records.last()) else {
-            let empty =
-                || Finding::new(FindingKind::Altered, None, period, "A part has no records.".to_owned());
+            let empty = || {
+                Finding::new(
+                    FindingKind::Altered,
+                    None,
+                    period,
+                    "A part of the report has no records.".to_owned(),
+                )
+            };
             return Err(omissions.pop().unwrap_or_else(empty));
         };
         Ok(AuthenticChain { first: first.record, last: last.record, records, omissions })

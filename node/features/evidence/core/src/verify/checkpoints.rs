@@ -74,7 +74,7 @@ pub(super) fn fork(chain: &AuthenticChain<'_>, heads: &Heads<'_>, period: Period
         contradicted.iter().all(follows)
     });
     let text = format!(
-        "The chain has forked: a checkpoint has a record {} that does not fit the records in the report. The node \
+        "A checkpoint has a record {} that does not fit the records in the report. The node \
          was restored from a backup or a snapshot, or its records were rewritten.",
         head.sequence
     );

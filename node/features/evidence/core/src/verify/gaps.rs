@@ -177,7 +177,7 @@ impl Gaps {
             );
         }
         if matches!(authentic.contents, Some(Contents::Withheld)) {
-            let text = "The node has handled the tenant's data, but the report does not say how. The tenant was erased, or \
+            let text = "The node has an entry about the tenant, which the report does not disclose. The tenant was erased, or \
                         the counts were left out.";
             add(FindingKind::Withheld, text);
         }
@@ -197,7 +197,7 @@ impl Gaps {
         let lacking = heads.iter().filter(|(key, _)| chains.iter().all(|chain| chain.first.chain != **key));
         for head in lacking.flat_map(|(_, heads)| heads).map(|head| head.record) {
             if head.since < self.period.to {
-                let text = "A checkpoint has a chain of this node that is not in the report. The node is down, has lost its \
+                let text = "A checkpoint has records of this node that are not in the report. The node is down, has lost its \
                             disk, or was left out.";
                 self.add(FindingKind::MissingNode, &head.node, head.since, head.end, text);
             }
@@ -206,8 +206,8 @@ impl Gaps {
 
     fn check_sightings(&mut self, chains: &[AuthenticChain<'_>]) {
         for (sighting, span) in sightings::unaccounted(chains, self.period) {
-            let text = "Other nodes have seen this node running, but the report has no records of that run at that time. It \
-                        keeps no evidence, has lost records, had a wrong clock, or was left out.";
+            let text = "Other nodes have seen this node running, but the report has no records of that. It \
+                        keeps no evidence, has lost records, was restored from a snapshot, had a wrong clock, or was left out.";
             self.add(FindingKind::MissingNode, &sighting.node, span.from, span.to, text);
         }
     }
@@ -243,7 +243,7 @@ impl Gaps {
         let mut contents =
             chains.iter().flat_map(|chain| &chain.records).filter_map(|own| own.contents.as_ref());
         if contents.all(|contents| matches!(contents, Contents::Absent)) {
-            let text = "No node has handled anything of this tenant, which would also be true of a wrong id or life. If both \
+            let text = "No node has handled anything of this tenant, which would also be true of a wrong id or registration. If both \
                         are right, verify again with --tenant and --life.";
             self.findings.push(Finding::new(FindingKind::UnknownTenant, None, self.period, text.to_owned()));
         }

@@ -11,6 +11,7 @@ mod changes;
 mod clocks;
 mod forgeries;
 mod inputs;
+mod page;
 mod pitfalls;
 mod privacy;
 
@@ -134,7 +135,7 @@ fn complete_report_has_the_counts_of_its_period_and_proves_that_others_saw_nothi
     let text = audit.to_string();
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
-        "tenant acme (life first) period 2027-01-01 22:00:00 to 2027-01-02 01:00:00 UTC mesh test verdict consistent",
+        "tenant acme period 2027-01-01 22:00:00 to 2027-01-02 01:00:00 UTC fleet test verdict consistent",
         "Checkpoints confirm all records of the period.",
         "de DE yes within the rules 1 30 30 0 fr FR yes no records 0 - - -",
         "us US no saw nothing 1 0 0 0",
@@ -205,9 +206,13 @@ fn page_has_every_section_and_escapes_what_others_wrote() {
     report.missing.push(crate::Missing { node: "<img>".to_owned(), reason: "\u{1b}[2J<script>".to_owned() });
     let audit = fleet.verify(&report);
     let page = audit.html();
-    for expected in
-        ["<h2>violated</h2>", "gap: missing records", "1,234", "only in de, fr (set:EU)", "does not prove"]
-    {
+    for expected in [
+        "<h2>violated</h2>",
+        "gap: missing records",
+        "1,234",
+        "only in the regions de, fr (the country group EU)",
+        "does not prove",
+    ] {
         assert!(page.contains(expected), "{expected}\n{page}");
     }
     assert!(["<script", "<img", "href=", "src="].iter().all(|markup| !page.contains(markup)), "{page}");
