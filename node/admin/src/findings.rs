@@ -8,7 +8,10 @@ use graticule_node_api::{Budget, Finding};
 use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_data::StoreFault;
 use graticule_node_diagnosis::local::{self, Certificate, FailingStore, KeyOutside};
-use graticule_node_diagnosis::{SkewedClock, SpilledTenant, degraded_region, dialled_region};
+use graticule_node_diagnosis::{
+    SkewedClock, SpilledTenant, Violation, degraded_region, dialled_region, shifted_chain, violated_residency,
+};
+use graticule_node_evidence::Incident;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
@@ -74,6 +77,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     if evidence.is_some_and(|queue| queue.is_failing.load(Ordering::Relaxed)) {
         findings.push(local::evidence(state.peers.node.as_str(), state.peers.region.as_str()));
     }
+    findings.extend(incidents(state));
     let stores = state.data.faults().map(|(kind, fault)| FailingStore {
         path: kind.path(),
         cause: fault.to_string(),
@@ -99,6 +103,25 @@ fn degraded_regions(snapshot: &Snapshot) -> impl Iterator<Item = Finding> {
     by_region
         .into_iter()
         .filter_map(|(region, spilled)| degraded_region(fleet.region(region)?.name.as_str(), &spilled))
+}
+
+fn incidents(state: &AdminState) -> Vec<Finding> {
+    let Ok(recorder) = state.evidence.recorder() else { return Vec::new() };
+    let (node, region) = (state.peers.node.as_str(), state.peers.region.as_str());
+    let mut findings = Vec::new();
+    let mut violations = Vec::new();
+    let now_s = state.shared.time.now_s(&*state.clock);
+    for (incident, noticed_s) in recorder.incidents().current(&state.shared, now_s) {
+        let is_by_outdated_rules = matches!(incident, Incident::OutdatedRules(_));
+        match incident {
+            Incident::Shift => findings.push(shifted_chain(node, region, noticed_s)),
+            Incident::Violation(tenant) | Incident::OutdatedRules(tenant) => {
+                violations.push(Violation { tenant: tenant.id, is_by_outdated_rules, noticed_s });
+            }
+        }
+    }
+    findings.extend(violated_residency(node, region, &violations));
+    findings
 }
 
 fn archive(state: &AdminState) -> Option<Finding> {

@@ -18,6 +18,7 @@ use graticule_node_control::problems::problem;
 use graticule_node_control::service::supervise;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_data::DataDirectory;
+use graticule_node_evidence::Incidents;
 use graticule_node_evidence::reports::Evidence;
 use graticule_node_export::ProblemMetrics;
 use graticule_node_portal::PortalServer;
@@ -148,6 +149,8 @@ struct Observer {
     world: World,
     background: Arc<Background>,
     own_lists: Arc<OwnLists>,
+    /// `None` unless the node records evidence.
+    incidents: Option<Arc<Incidents>>,
 }
 
 impl AdminState {
@@ -157,6 +160,7 @@ impl AdminState {
             world: self.world.clone(),
             background: Arc::clone(&self.background),
             own_lists: Arc::clone(&self.own_lists),
+            incidents: self.evidence.recorder().ok().map(|recorder| Arc::clone(recorder.incidents())),
         })
     }
 }

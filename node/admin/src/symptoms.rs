@@ -1,5 +1,5 @@
-//! Carries over a restart what only requests have shown: the usual figures of tenants, and the backends and models that fail.
-//! Otherwise a restart would end problems whose causes last.
+//! Carries over a restart what only requests have shown: the usual figures of tenants, the backends and models that fail,
+//! and the incidents of evidence. Otherwise a restart would end problems whose causes last.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use graticule_node_api::UsualTraffic;
 use graticule_node_data::{DataDirectory, ErasureOrder, StoreKind};
+use graticule_node_evidence::Incident;
 use graticule_node_policy::policy::ModelTarget;
 use graticule_node_routing::pool::Member;
 use graticule_node_shared::Streak;
@@ -24,6 +25,9 @@ struct Symptoms {
     tenants: Vec<Baseline>,
     backends: Vec<FailingBackend>,
     models: Vec<FailingModel>,
+    /// Each with its time in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    incidents: Vec<(Incident, u64)>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -94,6 +98,10 @@ pub(super) async fn keep(observer: &Arc<Observer>, data: &DataDirectory) {
 
 /// Returns the backends that remain to be restored.
 fn restore(observer: &Observer, symptoms: Symptoms) -> Vec<FailingBackend> {
+    // These expire by their own time.
+    if let Some(incidents) = &observer.incidents {
+        incidents.restore(&symptoms.incidents);
+    }
     if symptoms.is_outdated(observer) {
         return Vec::new();
     }
@@ -184,6 +192,9 @@ impl Symptoms {
             },
         );
         failing_models.truncate(ENTRIES_MAX);
+        let now_s = observer.shared.time.now_s(&*observer.world.clock);
+        let incidents =
+            observer.incidents.as_ref().map(|incidents| incidents.current(&observer.shared, now_s));
         Self {
             format: FORMAT,
             saved_h: now_h(observer),
@@ -193,6 +204,7 @@ impl Symptoms {
                 .take(ENTRIES_MAX)
                 .collect(),
             models: failing_models,
+            incidents: incidents.unwrap_or_default(),
         }
     }
 
@@ -201,7 +213,7 @@ impl Symptoms {
     }
 
     fn len(&self) -> usize {
-        self.tenants.len() + self.backends.len() + self.models.len()
+        self.tenants.len() + self.backends.len() + self.models.len() + self.incidents.len()
     }
 
     /// An idle node writes nothing.

@@ -99,6 +99,8 @@ kinds! {
         "Start or replace these backends; the others have their requests.";
     KeyOutsideRegions: "key-outside-regions", "key-outside-its-regions",
         "Remove the certificate from these nodes and replace its key, or give the tenant another host.";
+    ResidencyViolated: "residency-violated", "residency-violated",
+        "Run `graticule evidence report TENANT`, verify it to see what has happened, and tell the tenant.";
     SecretFilesWithheld: "secret-files-withheld", "secret-files-withheld",
         "Delete the directory on these nodes, or confirm that its files belong to the present tenant.";
     PortalFailing: "portal-failing", "portal-fails",
@@ -111,6 +113,10 @@ kinds! {
         "Read the node's log, and make room on its disk; after an hour, reports have a gap.";
     ClockSkew: "clock-skew", "clock-skew",
         "Set the node's clock, and repair its time service; no restart is needed.";
+    EvidenceShifted: "evidence-shifted", "evidence-shifted",
+        "Repair the node's time service, and let the node start only once its clock is set.";
+    EvidenceMissing: "evidence-missing", "evidence-missing",
+        "Add `[evidence]` to the node.toml of these nodes, and restart them one at a time.";
     KeyLost: "key-lost", "uploaded-key-lost",
         "Start a node that has the key, upload the certificate again, or remove the upload.";
     CertificateExpires: "certificate-expires", "certificate-expires",

@@ -3,6 +3,7 @@
 
 mod clocks;
 mod departure;
+mod evidence;
 mod fleet;
 mod kind;
 mod links;
@@ -18,6 +19,7 @@ pub mod traffic;
 mod words;
 
 pub use clocks::SkewedClock;
+pub use evidence::{Violation, shifted_chain, violated_residency};
 pub use fleet::diagnose;
 pub use moved_traffic::{SpilledTenant, degraded_region, dialled_region};
 pub use reports::Reports;

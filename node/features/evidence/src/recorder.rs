@@ -21,9 +21,9 @@ use crate::allowance::{Allowance, Asker};
 use crate::archive::SaveTrigger;
 use crate::files::Directory;
 use crate::period::{Heading, OpenPeriod};
-use crate::steady_time::{Reading, Shift, SteadyTime};
+use crate::steady_time::{Reading, SteadyTime};
 use crate::writer::{Ledger, Memory, Order, Round, Writer};
-use crate::{KeySource, StoreError, activity};
+use crate::{Incidents, KeySource, StoreError, activity};
 
 /// What a node needs to record evidence.
 pub struct RecorderSetup<'a> {
@@ -61,7 +61,7 @@ pub struct Recorder {
     view: OnceLock<watch::Receiver<Arc<View>>>,
     time: Mutex<SteadyTime>,
     expects_peers: bool,
-    last_shift: Arc<Mutex<Option<Shift>>>,
+    incidents: Arc<Incidents>,
     allowance: Mutex<Allowance>,
     /// The end of the last record on disk.
     signed_s: Arc<AtomicU64>,
@@ -93,6 +93,7 @@ impl Recorder {
         let node = identity.own().node;
         let retention_s = setup.config.retention.as_secs();
         let previous_run = setup.previous_generation.0;
+        let incidents = Arc::<Incidents>::default();
         let writer = Writer {
             shared: Arc::clone(shared),
             clock: Arc::clone(&world.clock),
@@ -110,6 +111,7 @@ impl Recorder {
             key_source: setup.keys,
             period: OpenPeriod { heading, ..OpenPeriod::default() },
             complete_at: started_at,
+            incidents: Arc::clone(&incidents),
             memory: Memory::default(),
         };
         let recorder = Arc::new(Self {
@@ -126,7 +128,7 @@ impl Recorder {
             view: OnceLock::new(),
             time: Mutex::default(),
             expects_peers: setup.expects_peers,
-            last_shift: Arc::default(),
+            incidents,
             allowance: Mutex::default(),
             signed_s: Arc::default(),
             started_s: started_s.into(),
@@ -198,9 +200,9 @@ impl Recorder {
         self.read_time().time_ms / 1_000
     }
 
-    /// Returns when this process has last set the time of its chain back.
-    pub fn last_shift(&self) -> Option<Shift> {
-        *lock(&self.last_shift)
+    /// Returns what the operator should know of.
+    pub fn incidents(&self) -> &Arc<Incidents> {
+        &self.incidents
     }
 
     /// Returns when this process began to record.
@@ -307,7 +309,6 @@ impl Recorder {
     ) -> Result<T, StoreError> {
         let writer = Arc::clone(&self.writer);
         let signed_s = Arc::clone(&self.signed_s);
-        let last_shift = Arc::clone(&self.last_shift);
         let save_trigger = self.save_trigger.clone();
         let running = self.writing.run(move || {
             let mut guard = writer.lock().unwrap_or_else(|poisoned| {
@@ -327,7 +328,6 @@ impl Recorder {
             if let Some(end_s) = guard.ledger.end_s() {
                 signed_s.store(end_s, Ordering::Relaxed);
             }
-            *lock(&last_shift) = guard.memory.last_shift;
             result
         });
         running.await.ok_or(StoreError::Panicked)?

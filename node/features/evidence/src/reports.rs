@@ -205,8 +205,8 @@ async fn assemble(evidence: &Evidence, wanted: Wanted<'_>) -> Result<Vec<u8>, Pr
     refuse_erased(evidence, tenant, life)?;
     let _turn = evidence.turns.take(asker, tenant).await?;
     // A final report must reach the removal, even if tenants have used up their share of extra records.
-    let horizons = [asker, Asker::Operator].map(|asker| recorder.horizon_s(asker));
-    let horizon_s = horizons.into_iter().find(|horizon_s| Some(*horizon_s) > removed_s);
+    let candidates = [asker, Asker::Operator].map(|asker| recorder.horizon_s(asker));
+    let horizon_s = candidates.into_iter().find(|horizon_s| Some(*horizon_s) > removed_s);
     let horizon_s =
         horizon_s.ok_or_else(|| busy("the records do not reach the removal yet; try again later"))?;
     let period = whole.until(horizon_s);

@@ -20,14 +20,6 @@ pub(crate) struct Reading {
     pub(crate) is_trusted: bool,
 }
 
-/// A step back of a chain's time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Shift {
-    /// The time after it, in seconds since 1970.
-    pub at_s: u64,
-    pub by_s: u64,
-}
-
 impl SteadyTime {
     /// Returns the time of records. It is at least `signed_ms`, unless a trusted clock is far behind that.
     pub(crate) fn follow(&mut self, clock: Reading, signed_ms: u64) -> Reading {

@@ -11,9 +11,10 @@ use graticule_node_state::{EvidenceQueue, NodeState, Tally};
 use crate::StoreError;
 use crate::activity::{self, RuleTexts};
 use crate::applied_rules::RuleWatch;
+use crate::incidents::{Incident, Incidents};
 use crate::keys::{KeySource, KeyWatch};
 use crate::period::{HOUR_S, Heading, OpenPeriod, TenantLife};
-use crate::steady_time::{Reading, Shift};
+use crate::steady_time::Reading;
 
 mod ledger;
 
@@ -30,6 +31,7 @@ pub(crate) struct Writer {
     pub(crate) period: OpenPeriod,
     /// The moment up to which the period is complete.
     pub(crate) complete_at: Moment,
+    pub(crate) incidents: Arc<Incidents>,
     pub(crate) memory: Memory,
 }
 
@@ -45,7 +47,6 @@ pub(crate) struct Memory {
     listed_tenants: usize,
     /// When open requests were last noted.
     continued_s: u64,
-    pub(crate) last_shift: Option<Shift>,
     /// When the disk began to fail, or counts were last discarded because of that.
     failing_since_s: Option<u64>,
     /// Whether the open period names an erased tenant.
@@ -155,9 +156,8 @@ impl Writer {
             is_back = rewinds,
             "the time of evidence has stepped; reports show a gap"
         );
-        if rewinds {
-            self.memory.last_shift = Some(Shift { at_s: heading.start_s, by_s });
-        } else {
+        self.incidents.note(Incident::Shift, heading.start_s);
+        if !rewinds {
             self.queue.gaps.fetch_add(1, Ordering::Relaxed);
         }
         self.memory.has_signed = false;
@@ -190,6 +190,7 @@ impl Writer {
             self.scan_rules();
         }
         self.scan_keys(order != Order::Save || self.period.passed_hour_s().is_some());
+        self.incidents.inspect(&self.period, self.shared.time.now_s(&*self.clock));
         // The last counts of a tenant can follow its erasure.
         let erased = self.shared.erased_lives();
         let named = if order == Order::Erase { &self.period.tenants } else { &self.period.unsaved };

@@ -15,6 +15,7 @@ use graticule_node_control::own_certificates::OwnCertificates;
 use graticule_node_control::service::supervise;
 use graticule_node_control::snapshots;
 use graticule_node_evidence::reports::{Evidence, start_checkpoints};
+use graticule_node_evidence::watch_late_rules;
 use graticule_node_portal::secrets::PortalSecrets;
 use graticule_node_portal::{Applications, NameStore, PortalServer};
 use graticule_node_runtime::task::{Background, Task};
@@ -120,6 +121,9 @@ impl Services {
         tasks.extend(archive.clone().map(|keeper| keeper.start(Arc::clone(&self.background))));
         if let Some(history) = &fleet.history {
             tasks.extend(snapshots::start(&fleet.peers, history, world, config.archive.as_deref()));
+            tasks.extend(
+                setup.evidence.as_ref().map(|recorder| watch_late_rules(recorder, &fleet.peers, history)),
+            );
             let rules = RuleConfirmer {
                 shared: Arc::clone(shared),
                 world: world.clone(),

@@ -282,6 +282,17 @@ fn node_keeps_restarting_also_while_it_is_down() {
 }
 
 #[test]
+fn node_without_evidence_is_a_problem_only_if_another_has_it() {
+    let mut reports = healthy();
+    reports.status[1].item.records_evidence = Some(false);
+    assert_eq!(diagnose(&reports), []);
+    reports.status[0].item.records_evidence = Some(true);
+    let findings = diagnose(&reports);
+    assert_eq!(keys(&findings), ["evidence-missing/fleet"]);
+    assert_eq!(findings[0].nodes, ["eu-1"], "earlier releases do not say");
+}
+
+#[test]
 fn series_name_what_is_affected_but_not_who_has_noticed() {
     let mut reports = healthy();
     lose(&mut reports, "us-1");

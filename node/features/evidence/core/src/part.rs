@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::activity::Opening;
+use crate::activity::{Activity, Opening};
 use crate::bytes::{Blob, Bytes, Digest};
 use crate::chain::ChainKey;
 use crate::entry::{Entry, Header, StoredLeaf, tree_of};
@@ -71,6 +71,13 @@ impl Part {
     /// Returns whether both have records of one chain.
     pub fn is_same_chain(&self, other: &Self) -> bool {
         self.first().zip(other.first()).is_some_and(|(own, other)| own.chain == other.chain)
+    }
+
+    /// Returns the sum of its counts, without verifying them.
+    pub fn activity(&self) -> Activity {
+        let openings = self.records.iter().filter_map(|signed| signed.proof.as_ref()?.opening.as_ref());
+        let rows = openings.flat_map(|opening| &opening.rows).cloned();
+        Activity::from_rows(self.rules.iter().cloned(), rows.collect())
     }
 
     pub(crate) fn first(&self) -> Option<&Record> {

@@ -28,7 +28,9 @@ async fn chain_follows_a_clock_that_jumps_ahead_and_back_whenever_the_disk_fails
         process.wait(10).await;
         machine.disk.changes_left.store(i64::MAX, Ordering::Relaxed);
         assert!(process.wait(1).await);
-        assert_eq!(process.recorder.last_shift().map(|shift| shift.by_s), Some(40 * DAY_S));
+        let recorder = &process.recorder;
+        let incidents = recorder.incidents().current(&recorder.shared, recorder.now_s());
+        assert!(matches!(incidents[..], [(crate::Incident::Shift, _)]), "{incidents:?}");
         assert_recovered(&machine, &process).await;
     }
 }
