@@ -14,6 +14,7 @@ impl Audit {
         "It does not prove that the nodes ran an unmodified program, or that their clocks were right.",
         "It does not prove that no undisclosed node exists. A node is missed only if another node or a checkpoint names it.",
         "It does not show what applications, model providers, log collectors, or proxies in front of the nodes did with the data.",
+        "It does not prove that a node was the first to decrypt a request. Nodes cannot notice every proxy in front of them.",
         "It does not prove that the rules are those that you agreed on. Compare them with your contract.",
         "It does not prove that your host names belonged to this tenant throughout. Requests that were counted for another are not in it.",
         "Without checkpoints, the operator can rewrite everything. Only records before a checkpoint that you keep are protected.",
@@ -66,6 +67,13 @@ impl Audit {
             paragraphs.push(format!(
                 "A proxy in front of the nodes has read {} first. The evidence does not show where that happened.",
                 counted(self.proxied, "request")
+            ));
+        }
+        let cleartext = self.regions.iter().filter_map(|region| region.counts.get("cleartext").copied());
+        if let Some(count) = cleartext.reduce(u64::saturating_add) {
+            paragraphs.push(format!(
+                "The nodes got {} without encryption. The evidence does not show whether a proxy had removed it, or where.",
+                counted(count, "request")
             ));
         }
         paragraphs.push(self.protection());

@@ -92,7 +92,7 @@ static COLUMNS: [Column; 12] = [
     column(
         "cleartext",
         "unencrypted",
-        "Requests that reached a node without encryption, which no node can prevent.",
+        "Requests that reached a node without encryption, from a client or from a proxy that had decrypted them.",
     ),
     column(
         "relayed",
