@@ -12,7 +12,7 @@ from visits import send, visit
 SETTINGS = """evidence = {}
 ingress.certificates = "certificates"
 ingress.tcp = ["{address}:5432"]
-ingress.trusted = ["127.0.0.0/8"]
+ingress.trusted = ["127.0.0.9"]
 geo.overrides = { "198.51.100.0/24" = "IE" }
 otlp = { endpoint = "http://127.0.0.1:3001", signals = ["traces", "logs"], country = "DE", traces_percent = 100 }
 """
@@ -117,7 +117,7 @@ class Counts(Case):
 
     def test_each_request_is_judged_by_the_rule_of_its_path_and_client(self) -> None:
         from_ireland = b"GET / HTTP/1.1\r\nhost: rules.test\r\nx-forwarded-for: 198.51.100.7\r\nconnection: close\r\n\r\n"
-        self.assertEqual(send(self.american, from_ireland, None, ""), 200)
+        self.assertEqual(send(self.american, from_ireland, None, "", source="127.0.0.9"), 200)
         self.assertEqual([visit(self.american, "rules.test", path) for path in ("/", "/irish")], [200, 200])
         audit = self.auditor.audit("rules")
         served = [audit.counts(node)["served"] for node in (self.german, self.irish)]

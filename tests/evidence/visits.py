@@ -14,9 +14,9 @@ def visit(node: Node, host: str, path: str = "/", roots: Path | None = None, ser
     return send(node, head.encode(), roots, server_name or host)
 
 
-def send(node: Node, request: bytes, roots: Path | None, server_name: str) -> int:
+def send(node: Node, request: bytes, roots: Path | None, server_name: str, source: str = "127.0.0.1") -> int:
     """Returns the status when the node has closed the connection, and so has ended the request."""
-    stream = socket.create_connection((node.address, 443 if roots else 80), TIMEOUT_S)
+    stream = socket.create_connection((node.address, 443 if roots else 80), TIMEOUT_S, (source, 0))
     if roots:
         stream = ssl.create_default_context(cafile=roots).wrap_socket(stream, server_hostname=server_name)
     with stream, stream.makefile("rb") as response:

@@ -116,6 +116,8 @@ pub struct TlsInfo {
     pub certificate: Option<Box<ClientCertificate>>,
     /// Whether the client is connected to another node, which has forwarded the connection.
     pub is_forwarded: bool,
+    /// Whether the PROXY header says that the load balancer has ended the client's TLS.
+    pub is_reencrypted: bool,
 }
 
 /// A listener for clients, and the protocols that its connections begin with.

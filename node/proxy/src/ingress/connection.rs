@@ -94,12 +94,16 @@ impl<H: Handler> Server<H> {
         let NewConnection { mut addresses, port, close_mode, origin, protocol, accepted_at } = new;
         let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, self.shutdown.clone());
         monitor.count_first_deadline_from(accepted_at);
+        let mut is_reencrypted = false;
         if let Origin::LoadBalancer = origin {
             match self.read_proxy_header(&mut stream, &monitor).await? {
-                Announcement::Client(Some(announced)) => addresses = announced,
+                Announcement::Client { addresses: Some(announced), has_ended_tls } => {
+                    addresses = announced;
+                    is_reencrypted = has_ended_tls;
+                }
                 // The health check of a load balancer is no client of a TCP service.
-                Announcement::Client(None) if matches!(protocol, ListenerProtocol::Tcp) => return None,
-                Announcement::Client(None) => {}
+                Announcement::Client { .. } if matches!(protocol, ListenerProtocol::Tcp) => return None,
+                Announcement::Client { .. } => {}
                 Announcement::Check { is_head, path, query } => {
                     match self.handler.readiness(&path, query.as_deref()) {
                         Some(is_ready) if matches!(protocol, ListenerProtocol::Http) => {
@@ -127,7 +131,9 @@ impl<H: Handler> Server<H> {
             shutdown: self.shutdown.clone(),
         };
         Some(if let ListenerProtocol::Tls(configs) = protocol {
-            Stage::active(|| async move { self.serve_tls(connection, origin, &configs, monitor).await })
+            Stage::active(|| async move {
+                self.serve_tls(connection, origin, is_reencrypted, &configs, monitor).await
+            })
         } else {
             Stage::active(|| async move {
                 self.handler.pass_through(connection).await;

@@ -143,7 +143,7 @@ pub(super) async fn make(
     let (_, connection) = stream.get_ref();
     let certificate = connection.peer_certificates().map(|chain| Box::new(ClientCertificate::new(chain)));
     let is_http2 = connection.alpn_protocol() == Some(b"h2");
-    let secured = TlsInfo { server_name, certificate, is_forwarded: false };
+    let secured = TlsInfo { server_name, certificate, is_forwarded: false, is_reencrypted: false };
     Ok(TlsConnection { secured, is_http2, stream: Box::new(stream) })
 }
 

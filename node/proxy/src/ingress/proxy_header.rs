@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 /// What a connection of a load balancer begins with.
 pub(super) enum Announcement {
     /// A PROXY header with the client's address, or without one if the load balancer itself is the client.
-    Client(Option<ConnectionAddresses>),
+    Client { addresses: Option<ConnectionAddresses>, has_ended_tls: bool },
     /// A request line without a PROXY header, as in the health checks of some load balancers.
     Check { is_head: bool, path: String, query: Option<String> },
 }
@@ -25,7 +25,8 @@ pub(super) async fn read(stream: &mut Stream) -> io::Result<Announcement> {
         let from = header.len();
         let to = match next_read(&header) {
             Ok(NextRead::Nothing) => {
-                return addresses(&header).map(Announcement::Client).map_err(io::Error::other);
+                let addresses = addresses(&header).map_err(io::Error::other)?;
+                return Ok(Announcement::Client { addresses, has_ended_tls: has_ended_tls(&header) });
             }
             Ok(NextRead::Bytes(all)) => all,
             Ok(NextRead::Line) => from + 1,
@@ -35,6 +36,23 @@ pub(super) async fn read(stream: &mut Stream) -> io::Result<Announcement> {
         header.resize(to, 0);
         stream.read_exact(&mut header[from..]).await?;
     }
+}
+
+/// Returns whether a valid header has the extension of version 2 which says that the client has used TLS.
+fn has_ended_tls(header: &[u8]) -> bool {
+    // Extensions follow 16 fixed bytes, and the addresses of TCP over IPv4 or IPv6.
+    let mut rest = match header.get(12..14) {
+        Some([0x21, 0x11]) => header.get(16 + 12..),
+        Some([0x21, 0x21]) => header.get(16 + 36..),
+        _ => None,
+    };
+    while let Some([kind, high, low, value @ ..]) = rest {
+        if *kind == PP2_TYPE_SSL {
+            return value.first().is_some_and(|client| client & PP2_CLIENT_SSL != 0);
+        }
+        rest = value.get(usize::from(u16::from_be_bytes([*high, *low]))..);
+    }
+    false
 }
 
 fn may_continue_as_check(line: &[u8]) -> bool {
@@ -68,6 +86,8 @@ pub(super) fn rejection(error: &io::Error) -> Option<Rejection> {
     }
 }
 
+const PP2_TYPE_SSL: u8 = 0x20;
+const PP2_CLIENT_SSL: u8 = 0x01;
 /// Long enough for most headers.
 const HEADER_BYTES_EXPECTED: usize = 128;
 /// Long enough for the longest `ingress.ready_path` with a query.

@@ -135,19 +135,16 @@ fn owner(snapshot: &Snapshot, facts: &RequestFacts) -> Option<TenantIndex> {
     claims.owner_of_host(facts.host()).or_else(|| claims.owner_of_host(facts.tls()?.server_name.as_deref()?))
 }
 
-/// Returns whether a trusted proxy has read the request, unless that says that its client has not used TLS.
+/// Returns whether a proxy has read the request. The scheme that it reports proves nothing: behind a CDN that has ended
+/// TLS, a load balancer reports `http`.
 fn is_proxied(facts: &RequestFacts, proxies: &ClientAddressRule) -> bool {
-    let headers = &facts.request.headers;
-    // These headers are rewritten already: what an untrusted peer has sent is gone, and a list ends with the peer.
-    let lists_proxy =
-        |name: &str| facts.client.is_some() && headers.get(name).is_some_and(|list| list.contains(&b','));
-    facts.behind_tls.unwrap_or_else(|| match &proxies.header {
-        _ if proxies.trusted.is_empty() => false,
-        ClientAddressHeader::XForwardedFor => lists_proxy("x-forwarded-for"),
-        ClientAddressHeader::Forwarded => lists_proxy("forwarded"),
-        ClientAddressHeader::Single(name) => headers.contains(name.as_str()),
-        ClientAddressHeader::None => false,
-    })
+    let is_from_trusted = || match proxies.header {
+        // The rewritten header looks the same for a client that connects directly.
+        ClientAddressHeader::Single(_) => true,
+        _ => headers::forwarded_peer_address(&facts.request.headers, proxies)
+            .is_none_or(|peer| proxies.trusts(peer)),
+    };
+    facts.tls().is_some_and(|tls| tls.is_reencrypted) || !proxies.trusted.is_empty() && is_from_trusted()
 }
 
 fn arrival(is_decrypted_here: bool) -> Handling {

@@ -44,7 +44,7 @@ pub(super) struct RequestFacts {
     /// The results of the TLS handshake, if the connection uses TLS.
     tls: Option<Rc<TlsInfo>>,
     /// Whether the client of a trusted proxy used TLS, if the proxy reports it.
-    pub(super) behind_tls: Option<bool>,
+    behind_tls: Option<bool>,
     /// How the client has connected, if the request stands for a whole connection.
     opaque: Option<OpaqueTransport>,
     /// The client's address, if it is known.

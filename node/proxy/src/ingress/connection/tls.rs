@@ -22,13 +22,15 @@ impl<H: Handler> Server<H> {
         self: Rc<Self>,
         connection: OpaqueConnection,
         origin: Origin,
+        is_reencrypted: bool,
         configs: &ServerConfigs,
         monitor: Rc<ConnectionMonitor>,
     ) -> Option<Stage> {
         let address = connection.addresses.source.ip();
         let close_mode = connection.close_mode.clone();
-        let TlsConnection { stream, secured, is_http2 } =
+        let TlsConnection { stream, mut secured, is_http2 } =
             self.secure(connection, &origin, configs, monitor).await?;
+        secured.is_reencrypted = is_reencrypted;
         let client = Client { address, secured: Some(Rc::new(secured)), informational: None };
         let closing = if let Origin::Tunnel(closing) = origin { closing } else { ShutdownSignal::default() };
         if self.shutdown.has_started() {

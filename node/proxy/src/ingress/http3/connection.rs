@@ -82,7 +82,12 @@ fn poll_handshake<H: Handler>(
             Event::Connected => {
                 server.handler.secured(Transport::Quic);
                 let server_name = server_name(driver);
-                return Poll::Ready(Some(TlsInfo { server_name, certificate: None, is_forwarded: false }));
+                return Poll::Ready(Some(TlsInfo {
+                    server_name,
+                    certificate: None,
+                    is_forwarded: false,
+                    is_reencrypted: false,
+                }));
             }
             Event::ConnectionLost { reason } => {
                 report_failed_handshake(shared, driver.address(), &reason);
