@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
 use super::machine::{Documents, Machine, TrueTime, new_authority};
-use super::truth::{Outcome, Request, Truth};
+use super::truth::{Outcome, Request, Truth, UNTIL_HEALED};
 use super::{DAY_S, HOUR_S, Pace, TENANT};
 
 pub(super) struct Fleet {
@@ -123,6 +123,9 @@ impl Fleet {
     pub(super) async fn heal(&mut self) {
         self.cut_off = None;
         self.tick().await;
+        for (_, time) in self.truth.faults.iter_mut().filter(|(_, time)| time.end == UNTIL_HEALED) {
+            time.end = self.time.now_s();
+        }
     }
 
     /// Sends a request to a machine, which handles it by the rules that it has.

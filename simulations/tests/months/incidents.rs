@@ -9,7 +9,7 @@ use rand::seq::IndexedRandom;
 use super::HOUR_S;
 use super::fleet::{Fleet, REGIONS};
 use super::machine::{Machine, new_authority};
-use super::truth::{Fault, Outcome};
+use super::truth::{Fault, Outcome, UNTIL_HEALED};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Incident {
@@ -65,7 +65,8 @@ impl Fleet {
                 self.run(seconds).await;
                 self.heal().await;
             }
-            Incident::Partition => self.cut_off = self.cut_off.is_none().then_some(at),
+            Incident::Partition if self.cut_off.is_some() => self.heal().await,
+            Incident::Partition => self.cut_off = Some(at),
             Incident::Restart => self.restart(at, seconds).await,
             Incident::Replacement => {
                 self.heal().await;
@@ -180,9 +181,9 @@ impl Fleet {
             self.start_stopped().await;
             self.run(lasting_s).await;
         }
-        // Two peers outvote a wrong clock, so that is no excuse for a gap.
+        // Two peers outvote a wrong clock, so that is no excuse for a gap. Alone, a node cannot tell which time was right.
         if self.cut_off.is_some() {
-            self.truth.faults.push((Fault::WrongClock, from_s..self.time.now_s()));
+            self.truth.faults.push((Fault::WrongClock, from_s..UNTIL_HEALED));
         }
     }
 }

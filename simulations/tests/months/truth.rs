@@ -122,5 +122,7 @@ impl Truth {
     }
 }
 
+/// The end of a fault that lasts as long as the current partition.
+pub(super) const UNTIL_HEALED: u64 = u64::MAX;
 /// An idle node notes only every 10 s that it is running.
 const CRASH_MARGIN_S: u64 = 12;
