@@ -123,9 +123,9 @@ impl PartBuilder {
     /// Returns the indexes of the entries that a part needs, given the starts of all entries in the order of the chain.
     pub fn select(starts_s: &[u64], period: Period) -> Range<usize> {
         // A chain that was rewound can enter the period more than once. By a right clock, it does so at its beginning.
-        let start_s = |at: &usize| starts_s.get(*at).copied().unwrap_or(period.from);
-        let enters = |at: &usize| start_s(at) >= period.from && (*at == 0 || starts_s[at - 1] < period.from);
-        let entrance = (0..=starts_s.len()).filter(enters).min_by_key(start_s).unwrap_or(0);
+        let time_at = |at: &usize| starts_s.get(*at).copied().unwrap_or(period.from);
+        let enters = |at: &usize| time_at(at) >= period.from && (*at == 0 || starts_s[at - 1] < period.from);
+        let entrance = (0..=starts_s.len()).filter(enters).min_by_key(time_at).unwrap_or(0);
         let horizon_s = period.to.saturating_add(TRAILING_S);
         let beyond = starts_s.iter().rposition(|start_s| *start_s < horizon_s).map_or(0, |at| at + 1);
         entrance.saturating_sub(1)..starts_s.len().min(beyond + 1)

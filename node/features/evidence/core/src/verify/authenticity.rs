@@ -187,10 +187,10 @@ impl<'a> Authenticator<'a> {
                     continue;
                 }
                 Err(Fault::Certificate(CertificateError::Untrusted)) if is_outside => {
-                    omissions.push(unknown_ca(period))
+                    omissions.push(unknown_ca(period));
                 }
                 Err(Fault::Fork) if at > trailing => {
-                    omissions.push(Fault::Fork.finding("Record", &signed.record))
+                    omissions.push(Fault::Fork.finding("Record", &signed.record));
                 }
                 Err(fault) => return Err(fault.finding("Record", &signed.record)),
             }

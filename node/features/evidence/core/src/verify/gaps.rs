@@ -11,7 +11,7 @@ use crate::part::TRAILING_S;
 use crate::period::Period;
 use crate::record::{DAY_S, Ending, Record};
 use crate::report::{Report, printable};
-use crate::stamp::{Interval, millis};
+use crate::stamp::{Interval, deadline_ms, millis};
 
 pub(super) fn find(
     report: &Report,
@@ -35,7 +35,7 @@ pub(super) fn find(
     gaps.check_heads(chains, heads);
     gaps.check_sightings(chains);
     gaps.check_coverage(chains, demand.period.unwrap_or(report.period));
-    gaps.check_statements(chains);
+    gaps.check_statements(chains, timeline);
     if demand.life.is_none() {
         gaps.check_presence(chains);
         if demand.tenant.is_some() && report.tenant.life != Life::UNNAMED.to_string() {
@@ -250,7 +250,7 @@ impl Gaps {
     }
 
     /// Nodes state their rules at the beginning of a month. The author must not escape that with a period that begins later.
-    fn check_statements(&mut self, chains: &[AuthenticChain<'_>]) {
+    fn check_statements(&mut self, chains: &[AuthenticChain<'_>], timeline: &Timeline<'_>) {
         let from = self.period.from;
         let has_times = |chain: &AuthenticChain<'_>| {
             chain.records.iter().flat_map(AuthenticRecord::rows).any(|(row, _)| row.time.is_some())
@@ -258,10 +258,11 @@ impl Gaps {
         if Period::month_of(from).from == from || !chains.iter().any(has_times) {
             return;
         }
-        for chain in chains
-            .iter()
-            .filter(|chain| chain.first.is_version_2() && chain.first.start < from && !has_times(chain))
-        {
+        for (index, chain) in chains.iter().enumerate() {
+            let has_begun_before = chain.first.is_version_2() && chain.first.start < from;
+            if !has_begun_before || timeline.has_rules_by(index, deadline_ms(millis(from))) {
+                continue;
+            }
             let text =
                 "The report does not show which rules this node had. Ask for one that begins with the month.";
             let node = Some(chain.first.node.as_str());

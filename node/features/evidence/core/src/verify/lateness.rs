@@ -90,8 +90,11 @@ impl<'a, 't> Judge<'a, 't> {
             let (others, ahead) =
                 series.split_at(series.partition_point(|one| !one.revision.is_ahead_of(&revision)));
             found.extend(ahead.first().and_then(|newer| self.against(occurrence, newer)));
-            // A file was changed without a new version, so only the times suggest which rules are newer.
-            if let Some(twin) = others.last().filter(|last| last.revision == revision)
+            // A file was changed without a new version, or versions went back, so only times suggest which rules are newer.
+            let since_reset = timeline
+                .reset_ms
+                .and_then(|reset_ms| others.get(others.partition_point(|one| one.time_ms < reset_ms)));
+            if let Some(twin) = others.last().filter(|last| last.revision == revision).or(since_reset)
                 && occurrence.row.time.is_some()
                 && timeline.published_ms(&revision, occurrence.rules) < Some(twin.time_ms)
                 && let Some(lateness) = self.against(occurrence, twin)
@@ -129,8 +132,13 @@ impl<'a, 't> Judge<'a, 't> {
             let applied_ms = self.timeline.applied_ms(occurrence.chain, newer, self.budget);
             until_ms = until_ms.min(applied_ms.unwrap_or(u64::MAX));
         }
-        let judgement = by_rules.min(occurrence.judge_time(&(from_ms..until_ms)));
+        let mut judgement = by_rules.min(occurrence.judge_time(&(from_ms..until_ms)));
         let Interval { first_ms, last_ms } = occurrence.time;
+        if judgement == Judgement::Forbidden
+            && self.timeline.is_renumbered(occurrence.chain, newer, deadline_ms(first_ms), self.budget)
+        {
+            judgement = Judgement::Undecided;
+        }
         (judgement > Judgement::Permitted).then_some(Lateness {
             judgement,
             published_ms: newer.time_ms,
@@ -148,10 +156,17 @@ impl<'a, 't> Judge<'a, 't> {
             }
             let not_behind =
                 &series[series.partition_point(|one| newer.revision.is_ahead_of(&one.revision))..];
-            let replaces = |one: &&FirstUse<'_>| {
-                one.time_ms > newer.time_ms || one.revision.is_ahead_of(&newer.revision)
-            };
-            if let Some(successor) = not_behind.iter().find(replaces)
+            let (earlier, later) =
+                not_behind.split_at(not_behind.partition_point(|one| one.time_ms < newer.time_ms));
+            // A node that catches up can show a revision after its successor, but so can a fleet that numbers anew.
+            let earlier = earlier.last().filter(|one| {
+                one.revision.is_ahead_of(&newer.revision)
+                    && timeline
+                        .reset_ms
+                        .is_none_or(|reset_ms| !(one.time_ms..=newer.time_ms).contains(&reset_ms))
+                    && !timeline.is_renumbered(occurrence.chain, one, newer.time_ms, self.budget)
+            });
+            if let Some(successor) = earlier.or(later.first())
                 && self.judgement(occurrence, successor.rules) < judgement
             {
                 // Version 1 dates a revision by the end of a record, and it may have been published at its start.

@@ -16,8 +16,18 @@ pub(super) struct Timeline<'a> {
     /// follow each other with the same rules form one series.
     pub(super) series: Vec<Vec<FirstUse<'a>>>,
     published_ms: FirstTimes<'a>,
-    /// The first uses by each chain, in the order of time.
-    by_chain: Vec<Vec<FirstUse<'a>>>,
+    by_chain: Vec<ChainUses<'a>>,
+    /// When the versions of any chain first went back, as they do if the configuration is founded anew or restored.
+    pub(super) reset_ms: Option<u64>,
+}
+
+struct ChainUses<'a> {
+    /// In the order of time.
+    uses: Vec<FirstUse<'a>>,
+    /// When it first applied a revision that is behind the one before.
+    reset_ms: Option<u64>,
+    since_ms: u64,
+    end_ms: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +42,7 @@ type FirstTimes<'a> = BTreeMap<(Revision, &'a Rules), u64>;
 impl<'a> Timeline<'a> {
     pub(super) fn of(chains: &[AuthenticChain<'a>]) -> Self {
         let published_ms = first_times(chains);
+        let by_chain: Vec<_> = chains.iter().map(ChainUses::of).collect();
         let continues = |one: &FirstUse<'_>, next: &FirstUse<'_>| {
             one.rules == next.rules
                 && one.revision.documents.is_some() == next.revision.documents.is_some()
@@ -40,7 +51,8 @@ impl<'a> Timeline<'a> {
         Self {
             series: in_order(&published_ms).chunk_by(continues).map(<[_]>::to_vec).collect(),
             published_ms,
-            by_chain: chains.chunks(1).map(|chain| in_order(&first_times(chain))).collect(),
+            reset_ms: by_chain.iter().filter_map(|chain| chain.reset_ms).min(),
+            by_chain,
         }
     }
 
@@ -53,6 +65,32 @@ impl<'a> Timeline<'a> {
         self.published_ms.get(&(revision.clone(), rules)).copied()
     }
 
+    /// Returns whether the chain with this index shows any revision by a time.
+    pub(super) fn has_rules_by(&self, chain: usize, time_ms: u64) -> bool {
+        self.by_chain[chain].uses.first().is_some_and(|first| first.time_ms <= time_ms)
+    }
+
+    /// Returns whether a chain may number its documents anew since a publication: by `time_ms`, it has gone back or begun,
+    /// and all chains with the publication have gone back or ended.
+    pub(super) fn is_renumbered(
+        &self,
+        chain: usize,
+        publication: &FirstUse<'_>,
+        time_ms: u64,
+        budget: &mut Budget,
+    ) -> bool {
+        let own = &self.by_chain[chain];
+        let is_same =
+            |one: &FirstUse<'_>| one.rules == publication.rules && one.revision == publication.revision;
+        let is_between = |at_ms: u64| publication.time_ms < at_ms && at_ms <= time_ms;
+        (own.reset_ms.is_some_and(is_between) || is_between(own.since_ms))
+            && self.by_chain.iter().all(|other| {
+                other.reset_ms.is_some_and(is_between)
+                    || other.end_ms <= own.reset_ms.unwrap_or(own.since_ms)
+                    || (budget.spend(other.uses.len() as u64) && !other.uses.iter().any(is_same))
+            })
+    }
+
     /// Returns when the chain with this index had the rules of a publication, or newer ones.
     pub(super) fn applied_ms(
         &self,
@@ -60,7 +98,7 @@ impl<'a> Timeline<'a> {
         publication: &FirstUse<'_>,
         budget: &mut Budget,
     ) -> Option<u64> {
-        let uses = &self.by_chain[chain];
+        let uses = &self.by_chain[chain].uses;
         let current = uses.partition_point(|own| own.time_ms <= publication.time_ms).saturating_sub(1);
         let mut later = uses[current..].iter().take_while(|_| budget.spend(1));
         let applied = later
@@ -79,7 +117,11 @@ impl<'a> Timeline<'a> {
         let mut newest: Option<&FirstUse<'_>> = None;
         for publication in self.series.iter().flatten() {
             // A node that starts with outdated documents does not publish them.
-            if newest.is_some_and(|newest| newest.revision.supersedes(&publication.revision)) {
+            if newest.is_some_and(|newest| {
+                newest.revision.supersedes(&publication.revision)
+                    && !(0..chains.len())
+                        .any(|chain| self.is_renumbered(chain, newest, publication.time_ms, budget))
+            }) {
                 continue;
             }
             let previous = newest.replace(publication);
@@ -130,6 +172,21 @@ impl<'a> Timeline<'a> {
             Some(Adoption { node, region: running.region.clone(), applied_ms: applied_ms.or(stopped_ms) })
         };
         chains.iter().enumerate().filter_map(adoption).collect()
+    }
+}
+
+impl<'a> ChainUses<'a> {
+    fn of(chain: &AuthenticChain<'a>) -> Self {
+        let uses = in_order(&first_times(std::slice::from_ref(chain)));
+        // Other rows can be of an old revision because a request has taken long.
+        let dated = chain.records.iter().filter(|own| !own.dating.may_lag && own.dating.lead_s == 0);
+        let steps_back = dated.flat_map(AuthenticRecord::rows).filter_map(|(row, _)| {
+            let Event::Applied(applied) = row.event else { return None };
+            let before = uses[..uses.partition_point(|own| own.time_ms < applied.since_ms)].last()?;
+            before.revision.is_ahead_of(&row.revision()).then_some(applied.since_ms)
+        });
+        let reset_ms = steps_back.min();
+        Self { uses, reset_ms, since_ms: millis(chain.last.since), end_ms: millis(chain.last.end) }
     }
 }
 

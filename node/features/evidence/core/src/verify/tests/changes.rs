@@ -159,7 +159,7 @@ fn node_that_was_down_during_a_move_may_delete_the_key_after_its_start() {
 fn author_cannot_leave_out_a_change() {
     let mut fleet = Fleet::after(0);
     fleet.hour_with(0, &[applied(EU, 2, CHANGE_S)], &[]);
-    fleet.hour_with(1, &[], &[served(at(1))]);
+    fleet.hour_with(1, &[row(EU, 2, at(2) - 1, Event::Served)], &[served(at(1))]);
     let changes: [(fn(&mut Report), _); 6] = [
         (|report| report.parts.reverse(), Verdict::Violated),
         (|report| drop(report.parts.remove(0)), Verdict::Incomplete),
@@ -203,4 +203,19 @@ fn later_tenant_must_be_named_only_in_the_period_in_which_it_got_the_id() {
         fleet.de.seal(precise(fleet.de.hour(0, [])), &[(second.clone(), applied(EU, 1, since_s))]);
         assert_eq!(kinds(&fleet.demand(&fleet.report_of(&second, hours(0..1)), &demand)), expected);
     }
+}
+
+#[test]
+fn versions_that_begin_again_neither_accuse_nor_excuse() {
+    let renumbered =
+        |old, new| vec![applied(old, 9, at(0)), applied(old, 1, at(0) + 60), applied(new, 2, CHANGE_S)];
+    let serving = |rows: &[Activity], version| [rows, &[row(ANY, version, LATE_S, Event::Served)]].concat();
+    let widened = renumbered(EU, ANY);
+    let audit = audit_of(&widened, &serving(&widened, 2));
+    assert_eq!((kinds(&audit), audit.timeline.len()), (vec![FindingKind::OutdatedRules], 2));
+    let narrowed = renumbered(ANY, EU);
+    assert_eq!(kinds(&audit_of(&narrowed, &serving(&narrowed[..2], 1))), [FindingKind::Violation]);
+    assert_eq!(kinds(&audit_of(&narrowed, &serving(&narrowed[..1], 9))), [FindingKind::OutdatedRules]);
+    // One node alone does not renumber the fleet's documents.
+    assert_eq!(kinds(&audit_of(&widened[..1], &serving(&widened, 2))), [FindingKind::Violation]);
 }

@@ -183,7 +183,7 @@ fn gap_of_a_crash_is_measured_in_milliseconds() {
     let mut fleet = Fleet::after(0);
     let precision = Some(Precision { start_ms: 200, end_ms: 400, rewinds: false });
     fleet.hour_of_de(0, |facts| {
-        (facts.end_s, facts.ending, facts.precision) = (at(0) + 9, Ending::Crash, precision)
+        (facts.end_s, facts.ending, facts.precision) = (at(0) + 9, Ending::Crash, precision);
     });
     fleet.hour_of_de(0, |facts| (facts.start_s, facts.precision) = (at(0) + 10, precision));
     fleet.hour_of_us(0, &[]);
