@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use graticule_tests::{
     Connection, EU_CENTRAL, EU_WEST, Fleet, Node, Plan, TestRequest, Tls, US_EAST, ask, eventually, run,
-    run_test,
+    run_test, run_test_alone,
 };
 use http::Method;
 use rustls::{ClientConfig, HandshakeKind};
@@ -71,7 +71,7 @@ fn large_client_hello_may_arrive_byte_by_byte() {
 
 #[test]
 fn sessions_resume_and_survive_nodes_that_are_lost_or_lack_the_key() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let plan = Plan::new([EU_CENTRAL, EU_WEST, US_EAST]).nodes_per_region(2).certificate(&[HOST]);
         let rules = format!("{}\nresidency.fallback = [['set:EU']]", SEALED.replace("set:EU", "country:DE"));
         let fleet = start(plan.tenant("sealed", &rules), &[OUTSIDE, "eu-west-1"]).await;

@@ -4,7 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use graticule_node_api::Forecast;
-use graticule_tests::{AP_SOUTHEAST, EU_CENTRAL, FleetWithHistory, Plan, US_EAST, eventually, run_test};
+use graticule_tests::{
+    AP_SOUTHEAST, EU_CENTRAL, FleetWithHistory, Plan, US_EAST, eventually, run_test, run_test_alone,
+};
 
 const LIMIT: Duration = Duration::from_mins(4);
 const SOON: Duration = Duration::from_mins(1);
@@ -12,7 +14,7 @@ const RULES: &str = "[[match]]\nhost = \"acme.test\"\n[residency]\nallow = [\"an
 
 #[test]
 fn changes_work_while_all_voters_stop_one_after_another() {
-    run_test(LIMIT, async {
+    run_test_alone(LIMIT, async {
         let plan = Plan::new([EU_CENTRAL, US_EAST, AP_SOUTHEAST]).nodes_per_region(2);
         let mut published = FleetWithHistory::start(plan.tenant("acme", RULES)).await;
         for voter in ["us-east-1", "ap-southeast-1"] {
