@@ -12,8 +12,6 @@ from journal import BEGAN_UNIX, STOPS, Journal
 from timeline import PossibleRules
 
 Violations = Iterator[tuple[str, str]]
-# All nodes have the wildcard for the hosts of such a tenant, and may decrypt before they know its rules.
-UNCONFINED_EVENTS = {"key", "decrypted", "received"}
 
 
 def collect_audits(fleet, journal: Journal) -> None:
@@ -32,17 +30,13 @@ def collect_audits(fleet, journal: Journal) -> None:
             journal.audits[life] = json.loads(done.stdout)
 
 
-def evidence_shows_no_violation(journal: Journal, _: PossibleRules) -> Violations:
-    for life, audit in journal.audits.items():
-        violated = {event for region in audit["regions"] for event in region["violated"]}
-        if audit["verdict"] == "altered" or violated - (UNCONFINED_EVENTS if life.is_confined else set()):
-            yield life.tenant, f"the evidence of life {life.number} is {audit['verdict']}: {audit['findings'][0]['text']}"
-
-
 def gaps_of_evidence_are_the_crashes(journal: Journal, _: PossibleRules) -> Violations:
     """A node that is too slow to stop in order also leaves a gap."""
     for life, audit in journal.audits.items():
         gaps = gaps_of(audit)
+        for finding in audit["findings"]:
+            if finding["kind"] in ("clock", "outdated-rules", "proxy"):
+                yield life.tenant, f"the evidence of life {life.number} has a gap that no stop explains: {finding['text']}"
         for fault in journal.faults:
             is_reported = any(overlap(gap, fault.regions[0], fault.began, fault.stopped) for gap in gaps)
             # A report has the month in which it is made.

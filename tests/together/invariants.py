@@ -3,12 +3,13 @@
 from collections import Counter
 from datetime import datetime
 
-from evidence import evidence_equals_what_was_observed, evidence_shows_no_violation, gaps_of_evidence_are_the_crashes
+from evidence import evidence_equals_what_was_observed, gaps_of_evidence_are_the_crashes
 from features import IDEMPOTENCY_KEYS, INVALID_ORDER, UNGRANTED_REQUEST, VALID_ORDER
 from journal import BEGAN_UNIX, STOPS
 from markers import ADMIN, ANONYMOUS, PLATFORM, Marker, Name, Secret
 from places import BUCKET, NAMES, REGIONS, STRANGER
 from timeline import GRACE_S
+from verdicts import violations_are_in_the_evidence, violations_in_evidence_have_happened
 
 # A worker assigns usage to a period late, and a request that was admitted in time may still wait for its backend.
 USAGE_DELAY_S = 3
@@ -188,7 +189,7 @@ def keys_stay_in_permitted_regions(journal, possible):
         region, since = sighting.region, sighting.time - GRACE_S
         rules = possible.at(region, sighting.tenant, since, sighting.time + GRACE_S)
         is_forbidden = all(one.confines_key and not one.is_removed and region not in one.regions for one in rules)
-        if is_forbidden and not was_down(journal, region, since, sighting.time):
+        if is_forbidden and not journal.was_down(region, since, sighting.time):
             yield sighting.tenant, f"the key of its certificate was on the disk of {region} at {sighting.time:.2f}"
 
 
@@ -203,14 +204,9 @@ def uploaded_keys_stay_in_their_store(journal, possible):
         )
         # `archives_follow_the_rules` judges how long an archive keeps it.
         is_on_disk, is_archived = map(sighting.place.startswith, (UPLOADS, f"{BUCKET}receiving/"))
-        is_misplaced = was_never_inside or (is_on_disk and is_outside and not was_down(journal, region, since, sighting.time))
+        is_misplaced = was_never_inside or (is_on_disk and is_outside and not journal.was_down(region, since, sighting.time))
         if not (is_on_disk or is_archived) or (life.is_confined and is_misplaced):
             yield life.tenant, f"the key of life {life.number} was in {sighting.place} of {region} at {sighting.time:.2f}"
-
-
-def was_down(journal, region: str, since: float, until: float) -> bool:
-    stops = [fault for fault in journal.faults if fault.kind in STOPS and region in fault.regions]
-    return until >= journal.stopped or any(one.began <= until and one.ended >= since for one in stops)
 
 
 def successors_inherit_no_certificate(journal, _):
@@ -397,7 +393,8 @@ INVARIANTS = (
     names_stay_in_their_store,
     erased_lives_leave_no_calls_or_names,
     archives_follow_the_rules,
-    evidence_shows_no_violation,
+    violations_in_evidence_have_happened,
+    violations_are_in_the_evidence,
     gaps_of_evidence_are_the_crashes,
     evidence_equals_what_was_observed,
 )

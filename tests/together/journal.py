@@ -245,6 +245,10 @@ class Journal:
     # When the nodes were told to stop for good.
     stopped: float = math.inf
 
+    def was_down(self, region: str, since: float, until: float) -> bool:
+        stops = [fault for fault in self.faults if fault.kind in STOPS and region in fault.regions]
+        return until >= self.stopped or any(one.began <= until and one.ended >= since for one in stops)
+
     def note_sightings(self, region, place, texts):
         for text in texts:
             self.sightings.setdefault((region, place, type(text), text), now())

@@ -14,7 +14,7 @@ from harness.pebble import NameServer, Pebble
 from harness.s3 import S3
 from journal import now
 from markers import PLATFORM, Secret
-from places import REGIONS, SERVICE_PORTS, STRANGER, acme_host, bucket_of, server
+from places import REGIONS, SERVICE_PORTS, STRANGER, WILDCARD_DOMAINS, acme_host, bucket_of, server
 
 
 class Fleet(BaseFleet["Node"]):
@@ -31,7 +31,7 @@ class Fleet(BaseFleet["Node"]):
         for path, description in DESCRIPTIONS.items():
             self.write(path, json.dumps(description))
         run("graticule", "check", self.documents)
-        hosts = "DNS:*.app.test,DNS:*.own.test,DNS:*.portal.test,DNS:api.test"
+        hosts = "".join(f"DNS:*.{domain}," for domain in WILDCARD_DOMAINS) + "DNS:api.test"
         self.certificate, _ = self_signed(directory / "certificates", "hosts", hosts)
         write_file(directory / "secret", "whsec_" + "A" * 32)
         self.name_server = self.push(NameServer(directory))

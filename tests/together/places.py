@@ -22,6 +22,8 @@ SERVER_PORTS = {kind: 3000 + number for number, kind in enumerate(SERVERS)}
 SERVICE_PORTS = {f"shop{number}": 5000 + number for number in range(16)}
 # The id and the plan of a tenant that claims the domains of all others.
 STRANGER = "stranger"
+# Every node has a file with a certificate for all hosts below these.
+WILDCARD_DOMAINS = "app.test", "own.test", "portal.test"
 # Where a node keeps the call logs, and the names that people write in portals.
 CALLS = "data/calls/"
 NAMES = "data/portal-names/"

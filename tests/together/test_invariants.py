@@ -324,13 +324,15 @@ class Invariants(unittest.TestCase):
         self.journal.sightings["us", f"{BUCKET}common/calls/1", Marker, marker] = 6
         self.expect("archives_follow_the_rules")
 
-    def audit(self, counts: dict, violated: tuple = (), gaps: tuple = ()) -> None:
-        """Sets the evidence of the American node. Each gap has its first and its last second."""
+    def audit(self, counts: dict, violated: tuple = (), gaps: tuple = (), keys: tuple = ()) -> None:
+        """Sets the evidence of the American node. Each gap has its first and its last second. `keys` are forbidden."""
         findings = [{"kind": "crash", "node": "us-1", "from": BEGAN_UNIX + since, "to": BEGAN_UNIX + until} for since, until in gaps]
         findings += [{"kind": "violation", "text": event} for event in violated]
         regions = [{"region": "us", "counts": counts, "violated": violated}]
         self.life.plan = Plan("plain", ())
-        self.journal.audits[self.life] = {"verdict": "", "period": {"from": 0}, "findings": findings, "regions": regions}
+        recipients = [{"region": "us", "event": {"key": {"host": host}}, "permitted": False} for host in keys]
+        audit = {"verdict": "", "period": {"from": 0}, "findings": findings, "regions": regions, "recipients": recipients}
+        self.journal.audits[self.life] = audit
 
     def test_evidence_has_exactly_the_requests_outside_its_gaps(self) -> None:
         self.send(5)
@@ -351,9 +353,39 @@ class Invariants(unittest.TestCase):
         self.audit(counts)
         self.expect("gaps_of_evidence_are_the_crashes")
 
-    def test_only_a_confined_life_may_have_evidence_of_a_key_outside(self) -> None:
+    def test_evidence_has_no_violation_that_has_not_happened(self) -> None:
         self.send(5)
-        for event, is_confined, is_permitted in ("key", True, True), ("key", False, False), ("served", True, False):
-            self.life.is_confined = is_confined
-            self.audit({"cleartext": 1, "served": 1}, violated=(event,))
-            self.expect(*([] if is_permitted else ["evidence_shows_no_violation"]))
+        self.change(MOVED)
+        self.journal.stopped = 25
+        counts = {"cleartext": 1, "served": 1}
+        self.audit(counts, keys=("shop.app.test",))
+        self.expect("violations_in_evidence_have_happened")
+        self.life.is_confined = True
+        self.expect()
+        for event in "decrypted", "received", "served":
+            self.audit(counts, violated=(event,))
+            self.expect("violations_in_evidence_have_happened")
+        self.journal.key_sightings.append(KeySighting("us", "shop", 2))
+        self.audit(counts, keys=("shop.acme.test",))
+        self.expect("violations_in_evidence_have_happened")
+        self.journal.key_sightings.append(KeySighting("us", "shop", 24))
+        self.expect()
+
+    def test_evidence_has_the_wildcard_in_a_forbidden_region(self) -> None:
+        self.journal.timelines["shop"].changes[0].rules = replace(RULES, regions=frozenset(REGIONS))
+        self.life.is_confined = True
+        self.send(5)
+        self.change(replace(RULES, regions=frozenset({"eu", "ap"})))
+        self.audit({"served": 1})
+        self.expect("violations_are_in_the_evidence")
+        self.audit({"served": 1}, keys=("shop.app.test",))
+        self.expect()
+
+    def test_evidence_has_what_a_cut_off_node_has_served_by_old_rules(self) -> None:
+        self.change(MOVED, seen=300)
+        self.journal.timelines["shop"].shown["eu"][-1] = 20, 11
+        self.send(200)
+        self.audit({"cleartext": 1, "served": 1})
+        self.expect("violations_are_in_the_evidence")
+        self.audit({"cleartext": 1, "served": 1}, violated=("served",))
+        self.expect()
