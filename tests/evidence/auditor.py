@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,6 +28,11 @@ class Audit:
     def findings(self) -> set[tuple[str, str | None]]:
         """The kind and the node of each."""
         return {(finding["kind"], finding["node"]) for finding in self.json["findings"]}
+
+    @property
+    def refused(self) -> Counter[str]:
+        """How many requests each node has read although the rules forbid that, and refused."""
+        return sum((Counter({one["node"]: one["count"]}) for one in self.json["refused"]), Counter())
 
     def region(self, node: Node) -> Any:
         return next(region for region in self.json["regions"] if region["region"] == node.region)
@@ -68,17 +74,18 @@ class Auditor:
         directories = (word for node in nodes for word in ("--data", node.home / "data"))
         return json.loads(run("graticule", "evidence", "report", tenant, *directories))
 
-    def verify(self, report: Any, checkpoints: Sequence[Any] = (), life: str | None = None) -> Audit:
+    def verify(self, report: Any, checkpoints: Sequence[Any] = (), life: str | None = None, tenant: str | None = None) -> Audit:
         """Fails unless the verifier in Python has the same verdict, and the same kinds of gaps."""
         texts = [json.dumps(document).encode() for document in (report, *checkpoints)]
         paths = [self.write(f"evidence-{number}.json", text) for number, text in enumerate(texts)]
         options = [word for path in paths[1:] for word in ("--checkpoints", path)]
-        options += ["--tenant", report["tenant"]["id"], "--life", life] if life else []
+        options += ["--tenant", tenant or report["tenant"]["id"]] if tenant or life else []
+        options += ["--life", life] if life else []
         done = graticule("evidence", "verify", paths[0], "--ca", self.authority, "--json", *options)
         assert done.stdout, done.stderr
         audit = Audit(json.loads(done.stdout))
         assert done.returncode == EXIT_STATUS[audit.verdict], done
-        other = independent.verify(texts[0], self.authority.read_bytes(), texts[1:], life)
+        other = independent.verify(texts[0], self.authority.read_bytes(), texts[1:], tenant, life)
         assert other.name == audit.verdict, (other, audit.json["findings"])
         if audit.verdict != "altered":
             assert other.gaps == {kind for kind, _ in audit.findings} - {"violation"}, (other, audit.json["findings"])

@@ -1,8 +1,15 @@
-"""Whether a row of a leaf keeps its tenant's rules."""
+"""Whether a row of a leaf keeps its tenant's rules, and would keep newer ones."""
 
+from enum import IntEnum
 from typing import Any
 
 Json = Any
+
+
+class Judgement(IntEnum):
+    PERMITTED = 0
+    UNDECIDED = 1
+    FORBIDDEN = 2
 
 
 class Row:
@@ -65,7 +72,7 @@ def keeps_rules(written: Json, rules: Json, here: str) -> bool:
         case "decrypted" | "received":
             has_no_region = not any(map(row.permits_region, rules["regions"]))
             return may_receive or (has_no_region and Row(rules, table, "any").permits_region(here))
-        case "cleartext" | "answered" | "refused" | "continued":
+        case "cleartext" | "answered" | "refused" | "continued" | "proxied" | {"applied": _}:
             return True
         case "relayed":
             return may_receive
@@ -86,3 +93,48 @@ def keeps_rules(written: Json, rules: Json, here: str) -> bool:
             regions = [name for name in rules["regions"] if all(one.permits_region(name) for one in strict)]
             return key["change"] == "deleted" or key["shared"] or here in regions or not regions
     raise ValueError(f"unknown event {event}")
+
+
+def judge_by_newer(row: Json, own: Json, newer: Json, here: str) -> Judgement:
+    """Judges the event of a row that was counted under the rules `own`, whatever its time."""
+    event, mildest, worst = row["event"], Judgement.PERMITTED, Judgement.FORBIDDEN
+    if event == "continued" and row["clients"] != "any":
+        event, worst = "served" if keeps_rules(row | {"event": "served"}, own, here) else "relayed", Judgement.UNDECIDED
+    elif name_of(event) == "provider" and labels_in(newer) - labels_in(own):
+        event, mildest = "served", Judgement.UNDECIDED
+    kept = [
+        keeps_rules({"event": event, "table": table, "clients": clients}, newer, here)
+        for table in possible_tables(row, own, newer)
+        for clients in possible_clients(row, own, newer, table)
+    ]
+    return mildest if all(kept) else Judgement.UNDECIDED if any(kept) else worst
+
+
+def possible_tables(row: Json, own: Json, newer: Json) -> list[int]:
+    if (row["table"], row["clients"]) == (0, "any"):
+        return [0]
+    path = own["tables"][row["table"]]["path"]
+    paths = enumerate(table["path"] for table in newer["tables"])
+    return [at for at, other in paths if other == route_of(path, newer) or route_of(other, own) == path]
+
+
+def route_of(path: str, rules: Json) -> str:
+    routes = (table["path"] for table in rules["tables"])
+    return max((route for route in routes if f"{path}/".startswith(f"{route.rstrip('/')}/") and len(route) <= len(path)), key=len)
+
+
+def possible_clients(row: Json, own: Json, newer: Json, table: int) -> list[Json]:
+    before, after = ([one["when"] for one in rules["tables"][at]["clients"]] for rules, at in ((own, row["table"]), (newer, table)))
+    sets = [place.removeprefix("set:") for when in after for place in when if place.startswith("set:")]
+    if row["clients"] == "any" or (before == after and all(own["sets"].get(name) == newer["sets"].get(name) for name in sets)):
+        return [row["clients"]]
+    return ["other", "unknown", *({"rule": at} for at in range(len(after)))]
+
+
+def labels_in(rules: Json) -> set[str]:
+    permissions = (one["permission"] for table in rules["tables"] for one in (table, *table["clients"]))
+    return {place for one in permissions for place in allowed(one) + one["deny"] if place.startswith("label:")}
+
+
+def name_of(event: Json) -> str:
+    return event if isinstance(event, str) else min(event)

@@ -24,6 +24,10 @@ class Signer:
     validities: list[tuple[float, float]]
 
 
+class Untrusted(ValueError):
+    """A certificate has no path to a trusted CA."""
+
+
 def require(condition: object, what: str) -> None:
     if not condition:
         raise ValueError(what)
@@ -38,7 +42,7 @@ def digest(value: Json) -> str:
 
 
 def signed_bytes(record: Json) -> bytes:
-    return b"graticule evidence record 1\n" + canonical(record)
+    return b"graticule evidence record %d\n" % (2 if "timing" in record else 1) + canonical(record)
 
 
 def hash_of(record: Json) -> str:
@@ -51,7 +55,8 @@ def signer_of(entry: Json, lists: list[list[str]], authorities: list[x509.Certif
     chain = [x509.load_der_x509_certificate(bytes.fromhex(one)) for one in written]
     paths = [[*chain[:length], authority] for length in range(1, len(chain) + 1) for authority in authorities]
     validities = [validity(path) for path in paths if all(is_issued_by(*pair) for pair in pairwise(path))]
-    require(any(first <= last for first, last in validities), "the certificate is not trusted")
+    if not any(first <= last for first, last in validities):
+        raise Untrusted(record["node"])
     names = chain[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     [uri] = names.get_values_for_type(x509.UniformResourceIdentifier)
     found = re.fullmatch("spiffe://([^/]+)/region/([^/]+)/node/([^/]+)", uri)

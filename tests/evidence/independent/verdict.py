@@ -1,15 +1,18 @@
 """The verdict about a report: authenticity, forks, rules and gaps."""
 
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import pairwise
+from datetime import UTC, datetime
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
+from .chains import Chain, Period, Record
 from .proofs import is_included, vrf_output
-from .rules import keeps_rules
-from .signatures import Json, digest, hash_of, require, signer_of
+from .rules import Judgement
+from .signatures import Json, Untrusted, digest, require, signer_of
+from .timeline import GRACE_MS, Timeline
 
 
 @dataclass
@@ -19,111 +22,119 @@ class Verdict:
     reason: str = ""
 
 
-def verify(report: bytes, authorities: bytes, checkpoints: list[bytes], life: str | None = None) -> Verdict:
-    """`life` is the one that the auditor has named."""
+def verify(report: bytes, authorities: bytes, checkpoints: list[bytes], tenant: str | None = None, life: str | None = None) -> Verdict:
+    """`tenant` and `life` are those that the auditor has named."""
     trusted = x509.load_pem_x509_certificates(authorities)
     try:
-        return Verification(json.loads(report), trusted, [json.loads(one) for one in checkpoints]).verdict(life)
+        return Verification(json.loads(report), trusted, [json.loads(one) for one in checkpoints]).verdict(tenant, life)
     except (ValueError, LookupError, TypeError, InvalidSignature, x509.ExtensionNotFound) as error:
         return Verdict("altered", reason=repr(error))
 
 
 class Verification:
     def __init__(self, report: Json, authorities: list[x509.Certificate], checkpoints: list[Json]) -> None:
-        require(report["format"] == "graticule-evidence-report-1", "no report")
-        require(all(one["format"] == "graticule-evidence-checkpoint-1" for one in checkpoints), "no checkpoint")
+        require(has_format(report, "report") and all(has_format(one, "checkpoint") for one in checkpoints), "unknown format")
         self.report, self.authorities = report, authorities
-        self.start, self.end = report["period"]["from"], report["period"]["to"]
-        require(self.start < self.end, "the period is empty")
-        heads = [head for one in checkpoints for head in one["heads"] if head["record"]["end"] > self.start]
-        self.meshes = {signer_of(head, [head["certificates"]], authorities).mesh for head in heads}
-        self.heads = [head["record"] for head in heads]
-        self.chains = [[entry["record"] for entry in part["records"]] for part in report["parts"]]
+        self.period = Period(report["period"]["from"], report["period"]["to"])
+        require(self.period.start < self.period.end, "the period is empty")
         self.gaps: set[str] = set()
-        self.is_present = self.is_violated = False
+        self.is_present = False
+        self.rules: dict[str, Json] = {}
+        self.heads = [head for one in checkpoints for head in self.authentic_heads(one)]
+        parts = [(part, self.authentic_records(part)) for part in report["parts"]]
+        self.chains = [Chain(part, records, self.heads, self.period) for part, records in parts if records]
 
-    def verdict(self, life: str | None) -> Verdict:
-        require(life in (None, self.report["tenant"]["life"]), "another life")
-        require(len({chain[0]["chain"] for chain in self.chains}) == len(self.chains), "a chain has two parts")
-        for part, chain in zip(self.report["parts"], self.chains, strict=True):
-            self.check_links(chain)
-            self.check_heads(chain)
-            for entry in part["records"]:
-                self.check_record(part, entry)
-        require(len(self.meshes) <= 1, "several meshes")
-        known = {chain[0]["chain"] for chain in self.chains}
+    def authentic_heads(self, checkpoint: Json) -> Iterator[Record]:
+        for head in checkpoint["heads"]:
+            try:
+                if head["record"]["end"] > self.period.start:
+                    yield Record(head, signer_of(head, [head["certificates"]], self.authorities))
+            except Untrusted:
+                require(head["record"]["start"] >= self.period.end, "a head is not trusted")
+                self.gaps.add("certificate")
+
+    def authentic_records(self, part: Json) -> list[Record]:
+        written = [entry["record"] for entry in part["records"]]
+        require(len({(record["chain"], record["node"]) for record in written}) == 1, "a part has not exactly one chain")
+        first_trailing = 1 + max((at for at, record in enumerate(written) if record["start"] < self.period.end), default=-1)
+        records: list[Record] = []
+        for at, entry in enumerate(part["records"]):
+            try:
+                record = Record(entry, signer_of(entry, part["certificates"], self.authorities))
+            except Untrusted:
+                self.gaps.add("certificate")
+                if at >= first_trailing:
+                    break
+                require(at == 0 and not self.period.has(written[0]["start"], written[0]["end"]), "a record is not trusted")
+                continue
+            if records and not record.can_follow(before := records[-1]):
+                require(at > first_trailing and record.hash != before.hash and record.sequence >= before.sequence, "a link is broken")
+                break
+            records.append(record)
+        return records
+
+    def verdict(self, tenant: str | None, life: str | None) -> Verdict:
+        subject = self.report["tenant"]
+        require(tenant in (None, subject["id"]) and life in (None, subject["life"]), "another tenant")
+        known = {chain.first.chain for chain in self.chains}
+        require(len(known) == len(self.chains), "a chain has two parts")
+        records = [record for chain in self.chains for record in chain.records]
+        require(len({record.signer.mesh for record in records + self.heads}) <= 1, "several meshes")
+        for chain in self.chains:
+            require(not chain.is_forked(), "fork")
+            self.gaps.update(chain.gaps())
+            for record in chain.in_period:
+                self.check_record(chain.part, record)
         self.gap("missing-node", self.report["missing"])
-        self.gap("missing-node", any(head["since"] < self.end and head["chain"] not in known for head in self.heads))
-        covered = self.start
-        spans = [(record["start"], chain[-1]["end"]) for chain in self.chains for record in filter(self.is_in_period, chain)]
-        for first, last in sorted(spans):
-            covered = max(covered, last) if first <= covered else covered
-        self.gap("uncovered", covered < self.end)
-        self.gap("unknown-tenant", not self.is_present and life is None)
-        return Verdict("violated" if self.is_violated else "incomplete" if self.gaps else "consistent", self.gaps)
+        self.gap("missing-node", any(head.since < self.period.end and head.chain not in known for head in self.heads))
+        self.gap("uncovered", self.covered_until() < self.period.end)
 
-    def is_in_period(self, record: Json) -> bool:
-        return record["start"] < self.end and (record["end"] > self.start or record["start"] >= self.start)
+        timeline = Timeline(self.chains, self.rules)
+        has_existed = any(published_ms <= self.period.start * 1000 for published_ms in timeline.published_ms.values())
+        self.gap("unknown-tenant", not life and not self.is_present)
+        self.gap("unknown-tenant", not life and tenant and subject["life"] != "first" and not has_existed)
+        judgements = set(timeline.judgements())
+        self.gap("outdated-rules", Judgement.UNDECIDED in judgements or self.may_omit_changes(timeline))
+        return Verdict("violated" if Judgement.FORBIDDEN in judgements else "incomplete" if self.gaps else "consistent", self.gaps)
 
     def gap(self, kind: str, condition: object) -> None:
         if condition:
             self.gaps.add(kind)
 
-    def check_links(self, chain: list[Json]) -> None:
-        require(len({(record["chain"], record["node"]) for record in chain}) == 1, "a part mixes chains")
-        self.gap("missing-records", chain[0]["sequence"] > 0 and chain[0]["start"] >= self.start)
-        for before, after in pairwise(chain):
-            step = after["sequence"] - before["sequence"]
-            require(step > 0 and after["start"] >= before["end"], "records are out of order")
-            require(step > 1 or after["previous"] == hash_of(before), "a link is broken")
-            if before["end"] < self.end and after["start"] >= self.start:
-                goes_on = before["ending"] == "continued" and before["end"] == after["start"]
-                self.gap("missing-records", step > 1)
-                self.gap("crash", step == 1 and before["ending"] != "stop" and not goes_on)
+    def covered_until(self) -> int:
+        covered = self.period.start
+        spans = [(one.start, chain.last.end) for chain in self.chains for one in chain.in_period if one.start <= one.ceiling]
+        for first, last in sorted(spans):
+            covered = max(covered, last) if first <= covered else covered
+        return covered
 
-    def check_heads(self, chain: list[Json]) -> None:
-        last = chain[-1]
-        heads = [head for head in self.heads if head["chain"] == last["chain"]]
-        has_more = last["ending"] != "stop" or any(head["sequence"] > last["sequence"] for head in heads)
-        self.gap("missing-records", last["end"] < self.end and has_more)
-        closing = [head["sequence"] for head in heads if head["end"] >= self.end and head["start"] < self.end + 259200]
-        after = [record["sequence"] for record in chain if record["end"] >= self.end]
-        if closing and after:
-            self.gap("missing-records", sum(sequence < min(closing) for sequence in after) < min(closing) - after[0])
-        for head in heads:
-            for record in chain:
-                step = record["sequence"] - head["sequence"]
-                require(step != 0 or hash_of(record) == hash_of(head), "fork")
-                require(step >= 0 or record["end"] <= head["start"], "fork")
-                require(step <= 0 or record["start"] >= head["end"], "fork")
-                require(step != 1 or record["previous"] == hash_of(head), "fork")
-                require(step != -1 or head["previous"] == hash_of(record), "fork")
+    def may_omit_changes(self, timeline: Timeline) -> bool:
+        start, has_times = self.period.start, any(count.time for count in timeline.counts)
+        if not has_times or (start % 86400 == 0 and datetime.fromtimestamp(start, UTC).day == 1):
+            return False
+        known = {count.chain for count in timeline.counts if count.shown_ms <= start * 1000 + GRACE_MS}
+        return any(chain not in known and chain.first.has_timing and chain.first.start < start for chain in self.chains)
 
-    def check_record(self, part: Json, entry: Json) -> None:
-        record = entry["record"]
-        signer = signer_of(entry, part["certificates"], self.authorities)
-        self.meshes.add(signer.mesh)
-        if not self.is_in_period(record):
-            return
-        seen = {digest(one): one for one in part["seen"]}[record["seen"]]
-        self.gap("missing-node", not all(self.is_accounted_for(one, record) for one in seen))
-        self.gap("lost-counts", record["lossy"])
-        self.gap("clock", record["end"] - record["start"] > 7200)
-        self.gap("clock", record["ending"] != "crash" and record["signed"] - record["end"] > 172800)
-        moment = max(record["signed"], record["end"])
-        self.gap("certificate", not any(first <= moment <= last for first, last in signer.validities))
+    def check_record(self, part: Json, record: Record) -> None:
+        seen = {digest(one): one for one in part["seen"]}[record.seen]
+        self.gap("missing-node", not record.is_misdated and not all(self.is_accounted_for(one, record) for one in seen))
+        self.gap("lost-counts", record.lossy)
+        self.gap("clock", record.is_misdated or record.end - record.start > 7200)
+        self.gap("clock", record.ending != "crash" and record.signed - record.end > 172800)
+        moment = max(record.signed, record.end)
+        self.gap("certificate", not any(first <= moment <= last for first, last in record.signer.validities))
         rules = {digest(one): one for one in part["rules"]}
-        for row in self.rows(record, entry["proof"], self.position(part, record)):
-            self.is_violated |= not keeps_rules(row, rules[row["rules"]], signer.region)
+        record.rows = self.rows(record.members, record.entry["proof"], self.position(part, record.members))
+        for row in record.rows:
+            time = row.get("time")
+            require(bool(time) == ("documents" in row) and (not time or time["first_ms"] <= time["last_ms"]), "a row is malformed")
+            self.rules[row["rules"]] = rules[row["rules"]]
+            tables = rules[row["rules"]]["tables"][row["table"] :]
+            self.gap("proxy", row["event"] == "proxied" and tables and tables[0]["receive"] == "allowed")
 
-    def is_accounted_for(self, seen: Json, witness: Json) -> bool:
-        return any(
-            any(record["run"] == seen["run"] and record["start"] <= witness["end"] + 3600 for record in chain)
-            or (chain[0]["start"] < self.start and chain[0]["run"] > seen["run"])
-            or (chain[-1]["end"] >= self.end and chain[-1]["run"] < seen["run"])
-            for chain in self.chains
-            if chain[0]["node"] == seen["node"]
-        )
+    def is_accounted_for(self, seen: Json, witness: Record) -> bool:
+        chains = [chain for chain in self.chains if chain.first.node == seen["node"]]
+        return any(chain.accounts_for(seen["run"], witness, chains) for chain in chains)
 
     def position(self, part: Json, record: Json) -> str:
         day, tenant = record["start"] // 86400, self.report["tenant"]
@@ -150,3 +161,7 @@ class Verification:
         require(lower + higher == [leaf["index"] for leaf in leaves] and max(len(lower), len(higher)) <= 1, "no neighbours")
         require(opening is None and (lower or [-1])[0] + 1 == (higher or [size])[0], "absence is not proven")
         return []
+
+
+def has_format(document: Json, kind: str) -> bool:
+    return document["format"] in (f"graticule-evidence-{kind}-1", f"graticule-evidence-{kind}-2")
