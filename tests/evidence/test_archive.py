@@ -32,6 +32,17 @@ class Departures(Archived):
             self.assertEqual((audit.verdict, audit.counts(new)["served"]), ("consistent", 3), options)
         self.assertIn("in the report already", graticule("evidence", "report", "acme", *late, *late).stderr)
 
+    def test_scale_in_leaves_no_gap(self) -> None:
+        extra = self.successor(self.german)
+        self.fleet.start()
+        self.assertEqual(visit(extra, "acme.test"), 200)
+        checkpoint = self.auditor.checkpoint()
+        extra.stop()
+        self.discard(extra)
+        self.forget(extra)
+        audit = self.auditor.verify(self.auditor.report("acme"), [checkpoint])
+        self.assertEqual((audit.verdict, audit.counts(extra)["served"]), ("consistent", 1))
+
     def test_lost_disk_is_a_gap_after_its_last_record(self) -> None:
         self.fleet.start()
         self.serve(2)

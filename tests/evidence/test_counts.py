@@ -84,11 +84,11 @@ class Counts(Case):
         self.assertEqual([audit.counts(self.german)[event] for event in ("decrypted", "served")], [1, 1])
         self.assertEqual(audit.events(self.german, "key"), [({"change": "held", "host": "sealed.test", "shared": False}, 1)])
 
-    def test_request_that_is_decrypted_outside_and_then_refused_counts_as_decrypted_there(self) -> None:
+    def test_request_that_is_decrypted_outside_and_then_refused_is_shown_separately(self) -> None:
         self.assertEqual(visit(self.american, "misdirected.test", roots=self.relayed, server_name="relayed.test"), 421)
         audit = self.auditor.audit("misdirected")
         self.assertEqual(audit.counts(self.american), {"decrypted": 1, "refused": 1})
-        self.assertEqual((audit.verdict, audit.findings), ("violated", {("violation", self.american.name)}))
+        self.assertEqual((audit.verdict, audit.refused), ("consistent", {self.american.name: 1}))
 
     def test_key_in_a_forbidden_region_is_a_violation_also_after_it_is_deleted(self) -> None:
         def changes() -> set[str]:

@@ -7,7 +7,7 @@ import ssl
 import time
 
 from auditor import part_of
-from harness import TIMEOUT_S, eventually, run
+from harness import TIMEOUT_S, Mesh, eventually, run
 from two_nodes import TwoNodes
 
 
@@ -25,6 +25,28 @@ class Gaps(TwoNodes):
         self.german.until("it is in use", lambda: [renewed] in part_of(self.auditor.report("acme"), self.german)["certificates"])
         self.expect(set(), served=5)
 
+    def test_new_ca_leaves_no_gap_for_an_auditor_who_has_both(self) -> None:
+        self.fleet.start()
+        self.serve(1)
+        checkpoints = [self.auditor.checkpoint()]
+        mesh = Mesh(self.home / "second", "edge")
+        old, new = ((one.authority / "ca.pem").read_bytes() for one in (self.fleet.mesh, mesh))
+        for node in self.fleet:
+            node.stop()
+            (node.home / "ca.pem").write_bytes(old + new)
+            mesh.issue(node.region, node.name, node.home, "--force")
+        self.fleet.start()
+        self.serve(1)
+        checkpoints.append(self.auditor.checkpoint())
+        report = self.auditor.report("acme")
+        self.assertEqual(self.auditor.verify(report, checkpoints).verdict, "consistent")
+
+        # Anybody can make a CA, so one that the auditor lacks vouches for nothing.
+        self.auditor.authority = self.auditor.write("old.pem", old)
+        self.assertEqual(self.auditor.verify(report, checkpoints).verdict, "altered")
+        report["period"]["to"] = min(head["record"]["end"] for head in checkpoints[0]["heads"])
+        self.assertEqual({kind for kind, _ in self.auditor.verify(report, checkpoints).findings}, {"certificate"})
+
     def test_crash_is_a_gap_and_does_not_hide_a_request_without_a_response(self) -> None:
         # This backend never responds.
         with socket.create_server(("127.0.0.1", 3002)):
@@ -41,6 +63,9 @@ class Gaps(TwoNodes):
         (gap,) = self.auditor.audit("acme").json["findings"]
         self.assertTrue(gap["from"] <= crashed and math.floor(crashed) <= gap["to"], (gap, crashed))
         self.assertEqual(self.german.metric("graticule_evidence_gaps_total"), 1)
+        self.assertAlmostEqual(gap["uncovered_ms"] / 1000, gap["to"] - gap["from"], delta=1)
+        coverage = self.auditor.audit("acme").json["coverage"]
+        self.assertEqual(coverage["nodes"], [{"node": self.german.name, "uncovered_ms": gap["uncovered_ms"]}])
 
     def test_full_disk_is_a_gap_until_it_has_room_or_for_good_if_the_node_stops(self) -> None:
         self.evidence.mkdir(parents=True)

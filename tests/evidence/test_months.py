@@ -1,62 +1,12 @@
 """What happens to machines in one month does not change the verdict of another."""
 
-import time
+import shutil
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
-from archived import Archived
-from auditor import Audit
-from harness import Node
+from clocked import Clocked, month_after
 
 
-def month_after(moment: datetime) -> datetime:
-    return datetime(moment.year + moment.month // 12, moment.month % 12 + 1, 1, tzinfo=UTC)
-
-
-class Months(Archived):
-    def setUp(self) -> None:
-        super().setUp()
-        self.month = month_after(datetime.now(UTC) + timedelta(hours=1))
-        self.set_clock(datetime.now(UTC))
-        for node in self.fleet:
-            node.environment |= {
-                "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
-                "FAKETIME_TIMESTAMP_FILE": str(self.home / "clock"),
-                "FAKETIME_CACHE_DURATION": "1",
-                "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-                "NO_FAKE_STAT": "1",
-            }
-
-    def set_clock(self, moment: datetime) -> None:
-        (self.home / "next-clock").write_text(f"{round(moment.timestamp() - time.time()):+d}")
-        (self.home / "next-clock").replace(self.home / "clock")
-
-    def restart_at(self, moment: datetime) -> None:
-        """Only while all nodes are stopped can time pass without hourly records."""
-        for node in filter(Node.is_running, self.fleet):
-            node.stop()
-        self.set_clock(moment)
-        self.fleet.start()
-
-    def pass_midnight(self, midnight: datetime) -> None:
-        self.restart_at(midnight - timedelta(minutes=10))
-        for node in self.fleet:
-            node.until("it has begun to record", lambda node=node: node.metric("graticule_evidence_records_total"))
-        self.set_clock(midnight + timedelta(minutes=1))
-        for node in self.fleet:
-            node.until("it has signed the hour", lambda node=node: self.signed_until(node) > midnight.timestamp())
-
-    def signed_until(self, node: Node) -> int:
-        return next(head["record"]["end"] for head in node.get_json("/v1/evidence/checkpoint")["heads"] if head["record"]["node"] == node.name)
-
-    def serve_for_a_month(self) -> None:
-        self.pass_midnight(self.month)
-        self.serve(3)
-        self.pass_midnight(month_after(self.month))
-
-    def audit_month(self) -> Audit:
-        return self.auditor.verify(self.auditor.report("acme", "--month", f"{self.month:%Y-%m}"), life="first")
-
+class Months(Clocked):
     def test_last_month_outlasts_all_disks(self) -> None:
         self.add_archive(*self.fleet)
         self.serve_for_a_month()
@@ -116,3 +66,27 @@ class Months(Archived):
         self.assertEqual(list(lost.glob("*/*")), [])
         self.set_clock(later + timedelta(minutes=11))
         self.american.until("its own record has expired", lambda: not oldest.exists())
+
+    def test_disk_from_a_snapshot_is_a_fork_in_its_own_month_only(self) -> None:
+        for node in self.fleet:
+            self.fleet.mesh.issue(node.region, node.name, node.home, "--force", "--days", "200")
+        self.serve_for_a_month()
+        checkpoints = [self.auditor.checkpoint()]
+        self.german.stop()
+        shutil.copytree(self.german.home / "data", self.home / "snapshot")
+        self.restart()
+        self.serve(1)
+        checkpoints.append(self.auditor.checkpoint())
+        self.german.stop()
+        shutil.rmtree(self.german.home / "data")
+        (self.home / "snapshot").rename(self.german.home / "data")
+        self.restart()
+        self.assertIn(("fork", self.german.name), self.auditor.verify(self.auditor.report("acme"), checkpoints).findings)
+        earlier = self.audit_month(checkpoints)
+        self.assertEqual(earlier.verdict, "consistent")
+        self.assertEqual({fork["node"] for fork in earlier.json["later_forks"]}, {self.german.name})
+        self.assertEqual(self.audit_month(checkpoints[1:]).verdict, "altered", "the fork may have begun in this month")
+
+        self.month = month_after(month_after(self.month))
+        self.pass_midnight(self.month)
+        self.assertEqual(self.audit_month([*checkpoints, self.auditor.checkpoint()]).verdict, "consistent")

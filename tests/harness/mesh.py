@@ -19,9 +19,9 @@ class Mesh:
         self.run = run
         run(program, "ca", "init", self.authority, "--mesh", name)
 
-    def issue(self, region: str, name: str, out: Path) -> None:
+    def issue(self, region: str, name: str, out: Path, *options: str) -> None:
         """Writes NAME.pem, NAME.key and ca.pem."""
-        self.run(self.program, "ca", "issue", "--ca", self.authority, "--region", region, "--node", name, "--out", out)
+        self.run(self.program, "ca", "issue", "--ca", self.authority, "--region", region, "--node", name, "--out", out, *options)
 
     def write_node(self, region: str, name: str, listen: str, seeds: Iterable[str], settings: str) -> Path:
         """Writes a certificate and NAME/node.toml, and returns the path of that. `settings` precede its last table, [mesh]."""
