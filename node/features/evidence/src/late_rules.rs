@@ -5,13 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_gossip_core::RegionName;
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::service::supervise;
 use graticule_node_evidence_core::{Event, GRACE_S, Period, Rules, Subject};
 use graticule_node_policy::policy::{DocumentVersion, Policy, Tenant};
 use graticule_node_runtime::task::Task;
+use graticule_node_state::NodeState;
 use tokio::time::sleep;
 
 use crate::{Asker, Incident, Recorder, StoreError};
@@ -24,13 +25,18 @@ struct LateRules {
 }
 
 /// Starts to check each change of the documents. Call it before the node catches up with the history.
-pub fn watch_late_rules(recorder: &Arc<Recorder>, peers: &Peers, history: &HistoryHandle) -> Task {
-    let handles = (Arc::clone(recorder), peers.clone(), history.clone());
-    supervise("late rules", handles, async |(recorder, peers, history)| {
-        let mut before = Arc::clone(&peers.shared.snapshot().policy);
+pub fn watch_late_rules(
+    recorder: &Arc<Recorder>,
+    shared: &Arc<NodeState>,
+    region: &RegionName,
+    history: &HistoryHandle,
+) -> Task {
+    let handles = (Arc::clone(recorder), Arc::clone(shared), region.clone(), history.clone());
+    supervise("late rules", handles, async |(recorder, shared, region, history)| {
+        let mut before = Arc::clone(&shared.snapshot().policy);
         loop {
             sleep(INTERVAL_MIN.max(INTERVAL_PER_TENANT * before.tenants.len() as u32)).await;
-            let after = Arc::clone(&peers.shared.snapshot().policy);
+            let after = Arc::clone(&shared.snapshot().policy);
             if Arc::ptr_eq(&before, &after) {
                 continue;
             }
@@ -40,7 +46,7 @@ pub fn watch_late_rules(recorder: &Arc<Recorder>, peers: &Peers, history: &Histo
             let checking = async {
                 let late =
                     recorder.in_background(move || late_rules(&earlier, &after, &catalogue, now_s)).await?;
-                check_records(recorder, peers.region.as_str(), late).await
+                check_records(recorder, region.as_str(), late).await
             };
             if let Err(error) = Box::pin(checking).await {
                 tracing::warn!(%error, "cannot check whether this node has served by outdated rules");

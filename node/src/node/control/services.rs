@@ -122,7 +122,10 @@ impl Services {
         if let Some(history) = &fleet.history {
             tasks.extend(snapshots::start(&fleet.peers, history, world, config.archive.as_deref()));
             tasks.extend(
-                setup.evidence.as_ref().map(|recorder| watch_late_rules(recorder, &fleet.peers, history)),
+                setup
+                    .evidence
+                    .as_ref()
+                    .map(|recorder| watch_late_rules(recorder, shared, &fleet.peers.region, history)),
             );
             let rules = RuleConfirmer {
                 shared: Arc::clone(shared),
