@@ -81,6 +81,21 @@ class Changes(Clocked):
         for forged in dropped, withheld, shortened:
             self.assertNotEqual(self.auditor.verify(forged).verdict, "consistent")
 
+    def test_paused_machine_does_not_hide_late_requests_behind_its_clock(self) -> None:
+        pause = timedelta(minutes=30)
+        self.auditor.checkpoint()
+        with self.partition():
+            self.leave_germany(self.shop)
+            self.american.stop()
+            self.set_clock_error(self.american, pause)
+            self.american.start()
+            self.german.until("it misses its peer", lambda: not all(node["alive"] for node in self.german.get_json("/v1/nodes")))
+            self.assertEqual(self.shop.visit(self.german, "/late"), 200)
+            self.signed_until(self.german)
+            self.set_clock(self.now() + pause)
+        self.german.until("its chain has the right time", lambda: self.now().timestamp() - self.signed_until(self.german) < 30)
+        self.assertIn(("clock", self.german.name), self.auditor.audit(self.shop.id).findings)
+
     def test_orderly_move_is_consistent_although_a_request_meets_it(self) -> None:
         host = self.shop.hosts[0]
         roots, key = self_signed(self.home / "uploads", host)

@@ -285,9 +285,10 @@ impl Recorder {
         order: Order,
         _turn: tokio::sync::MutexGuard<'_, ()>,
     ) -> Result<(), StoreError> {
+        let awaits_peer = self.expects_peers && !self.shared.time.is_compared();
         let asked = self.read_time();
         let is_complete = timeout(WORKER_TIMEOUT, self.queue.collect()).await.is_ok();
-        let mut round = Round { complete: is_complete.then_some(asked), ..Round::default() };
+        let mut round = Round { complete: is_complete.then_some(asked), awaits_peer, ..Round::default() };
         let view = self.view.get().map(|view| Arc::clone(&view.borrow()));
         for member in view.iter().flat_map(|view| view.live()) {
             if member.node == self.node {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use graticule_node_evidence_core::{Destination, Ending, Head, Sighting};
+use graticule_node_evidence_core::{CLOCK_TOLERANCE_S, Destination, Ending, Head, Sighting};
 use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
 use graticule_node_state::{EvidenceQueue, NodeState, Tally};
@@ -54,6 +54,15 @@ pub(crate) struct Memory {
     /// Whether there is a record since the start, and since the last step of the clock.
     has_signed: bool,
     is_finished: bool,
+    contact: Contact,
+}
+
+/// Whether the node may have missed a change of rules, which a clock that is behind would hide.
+#[derive(Default)]
+struct Contact {
+    live_peers: usize,
+    has_lost_peer: bool,
+    awaits_peer: bool,
 }
 
 /// What the control runtime knows at a step.
@@ -63,6 +72,8 @@ pub(crate) struct Round {
     pub(crate) complete: Option<Reading>,
     /// Whether all members are known to read records of version 2.
     pub(crate) allows_version_2: bool,
+    /// Whether the node has yet to compare its clock with a peer's.
+    pub(crate) awaits_peer: bool,
     /// The generation that the node announces, once it gossips.
     pub(crate) run: Option<u64>,
     /// The other members that are alive.
@@ -105,6 +116,7 @@ impl Writer {
 
     fn try_step(&mut self, round: &Round, order: Order) -> Result<(), StoreError> {
         let followed = round.complete.map_or(Ok(()), |reading| self.follow_clock(reading));
+        self.memory.contact.note(round);
         let tallies = self.absorb(round, order);
         followed?;
         self.ledger.save(&mut self.period, &self.shared.erased_lives())?;
@@ -139,7 +151,8 @@ impl Writer {
         let expected_ms = self.time_ms(reading.at);
         let rewinds = reading.refutes(expected_ms);
         self.complete_at = reading.at;
-        if !rewinds && reading.time_ms.saturating_sub(expected_ms) <= STEP_AHEAD_MS_MAX {
+        if !rewinds && reading.time_ms.saturating_sub(expected_ms) <= self.memory.contact.step_ahead_ms_max()
+        {
             self.period.heading.extend_to(reading.time_ms);
             return Ok(());
         }
@@ -312,6 +325,20 @@ impl Writer {
         let since_s = self.memory.failing_since_s.unwrap_or(self.period.heading.complete_s);
         self.memory.failing_since_s = result.is_err().then_some(since_s);
         result
+    }
+}
+
+impl Contact {
+    fn note(&mut self, round: &Round) {
+        self.has_lost_peer |= round.seen.len() < self.live_peers;
+        self.live_peers = round.seen.len();
+        if round.complete.is_some() {
+            self.awaits_peer = round.awaits_peer;
+        }
+    }
+
+    fn step_ahead_ms_max(&self) -> u64 {
+        if self.has_lost_peer || self.awaits_peer { CLOCK_TOLERANCE_S * 1_000 } else { STEP_AHEAD_MS_MAX }
     }
 }
 
