@@ -207,7 +207,7 @@ impl Gaps {
     fn check_sightings(&mut self, chains: &[AuthenticChain<'_>]) {
         for (sighting, span) in sightings::unaccounted(chains, self.period) {
             let text = "Other nodes have seen this node running, but the report has no records of that. It \
-                        keeps no evidence, has lost records, was restored from a snapshot, had a wrong clock, or was left out.";
+                        keeps no evidence, has lost records, was restored from a snapshot (a fork), had a wrong clock, or was left out.";
             self.add(FindingKind::MissingNode, &sighting.node, span.from, span.to, text);
         }
     }
