@@ -97,7 +97,7 @@ impl Machine {
             config: EvidenceConfig { retention: Duration::from_hours(62 * 24) },
             otlp: None,
             identity: Identity::load(identity_files(), &world).unwrap(),
-            keys: Box::new(|| KeyNames { supplied: Vec::new(), automatic: Vec::new() }),
+            keys: Box::new(|| KeyNames { supplied: [].into(), automatic: [].into() }),
             workers: 1,
             generation: Generation(self.generation),
             previous_generation,
