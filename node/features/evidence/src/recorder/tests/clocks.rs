@@ -29,6 +29,7 @@ async fn chain_follows_a_clock_that_jumps_ahead_and_back_whenever_the_disk_fails
         machine.disk.changes_left.store(i64::MAX, Ordering::Relaxed);
         assert!(process.wait(1).await);
         let recorder = &process.recorder;
+        recorder.shared.time.set_passed_s(recorder.now_s());
         let incidents = recorder.incidents().current(&recorder.shared, recorder.now_s());
         assert!(matches!(incidents[..], [(crate::Incident::Shift, _)]), "{incidents:?}");
         assert_recovered(&machine, &process).await;
