@@ -154,7 +154,7 @@ pub struct NodeGap {
 pub struct RuleChange {
     /// When the first node had them, in milliseconds since 1970. This can be before the period.
     pub published_ms: u64,
-    /// Records of version 1 tell only the latest possible time.
+    /// Records of version 1, and those after a jump of the clock, tell only the latest possible time.
     pub is_exact: bool,
     /// That of the tenant's document.
     pub version: u64,

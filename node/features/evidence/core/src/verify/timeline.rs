@@ -41,7 +41,7 @@ type FirstTimes<'a> = BTreeMap<(Revision, &'a Rules), u64>;
 
 impl<'a> Timeline<'a> {
     pub(super) fn of(chains: &[AuthenticChain<'a>]) -> Self {
-        let published_ms = first_times(chains);
+        let published_ms = first_times(chains, is_timely);
         let by_chain: Vec<_> = chains.iter().map(ChainUses::of).collect();
         let continues = |one: &FirstUse<'_>, next: &FirstUse<'_>| {
             one.rules == next.rules
@@ -113,6 +113,7 @@ impl<'a> Timeline<'a> {
         period: Period,
         budget: &mut Budget,
     ) -> Vec<RuleChange> {
+        let doubted = in_order(&first_times(chains, |own| !is_timely(own)));
         let mut changes = Vec::new();
         let mut newest: Option<&FirstUse<'_>> = None;
         for publication in self.series.iter().flatten() {
@@ -139,9 +140,14 @@ impl<'a> Timeline<'a> {
             let last_ms = nodes
                 .iter()
                 .try_fold(publication.time_ms, |last_ms, node| Some(last_ms.max(node.applied_ms?)));
+            let may_be_older = doubted.iter().take_while(|_| budget.spend(1)).any(|one| {
+                one.time_ms < publication.time_ms
+                    && one.rules == publication.rules
+                    && previous.is_none_or(|previous| one.revision.supersedes(&previous.revision))
+            });
             changes.push(RuleChange {
                 published_ms: publication.time_ms,
-                is_exact: publication.revision.documents.is_some(),
+                is_exact: publication.revision.documents.is_some() && !may_be_older,
                 version: publication.revision.version,
                 sentences: publication.rules.describe(),
                 took_ms: last_ms.map(|last_ms| last_ms - publication.time_ms),
@@ -160,8 +166,13 @@ impl<'a> Timeline<'a> {
     ) -> Vec<Adoption> {
         let time_s = (publication.time_ms / 1_000).max(period.from);
         let adoption = |(index, chain): (usize, &AuthenticChain<'_>)| {
-            let mut records = chain.records.iter().take_while(|_| budget.spend(1));
-            let running = records.find(|own| (own.record.start..=own.record.end).contains(&time_s))?;
+            let next_starts = chain.records.iter().skip(1).map(|next| next.record.start).chain([0]);
+            let mut records = chain.records.iter().zip(next_starts).take_while(|_| budget.spend(1));
+            let (running, _) = records.find(|(own, next_s)| {
+                // A node also runs in the time that its clock skips.
+                (own.record.start..=own.record.end).contains(&time_s)
+                    || (own.record.ending == Ending::Continued && (own.record.end..*next_s).contains(&time_s))
+            })?;
             let applied_ms = self.applied_ms(index, publication, budget);
             // In version 1, an idle node says nothing about its rules.
             if applied_ms.is_none() && !running.record.is_version_2() {
@@ -177,7 +188,7 @@ impl<'a> Timeline<'a> {
 
 impl<'a> ChainUses<'a> {
     fn of(chain: &AuthenticChain<'a>) -> Self {
-        let uses = in_order(&first_times(std::slice::from_ref(chain)));
+        let uses = in_order(&first_times(std::slice::from_ref(chain), is_timely));
         // Other rows can be of an old revision because a request has taken long.
         let dated = chain.records.iter().filter(|own| !own.dating.may_lag && own.dating.lead_s == 0);
         let steps_back = dated.flat_map(AuthenticRecord::rows).filter_map(|(row, _)| {
@@ -190,10 +201,17 @@ impl<'a> ChainUses<'a> {
     }
 }
 
-fn first_times<'a>(chains: &[AuthenticChain<'a>]) -> FirstTimes<'a> {
+/// By a clock that is behind, all other nodes would seem to be late.
+fn is_timely(authentic: &AuthenticRecord<'_>) -> bool {
+    !authentic.dating.may_lag
+}
+
+fn first_times<'a>(
+    chains: &[AuthenticChain<'a>],
+    includes: fn(&AuthenticRecord<'_>) -> bool,
+) -> FirstTimes<'a> {
     let mut times = FirstTimes::new();
-    // By a clock that is behind, all other nodes would seem to be late.
-    for authentic in chains.iter().flat_map(|chain| &chain.records).filter(|own| !own.dating.may_lag) {
+    for authentic in chains.iter().flat_map(|chain| &chain.records).filter(|own| includes(own)) {
         for &(row, rules) in authentic.rows() {
             let first_ms = times.entry((row.revision(), rules)).or_insert(u64::MAX);
             *first_ms = used_ms(authentic, row).min(*first_ms);

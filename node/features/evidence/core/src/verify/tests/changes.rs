@@ -81,6 +81,25 @@ fn idle_node_may_be_late_and_the_timeline_says_how_late() {
 }
 
 #[test]
+fn change_before_a_jump_of_the_clocks_has_no_exact_time() {
+    let mut fleet = Fleet::after(0);
+    fleet.hour_with(0, &[applied(ANY, 1, at(0))], &[applied(ANY, 1, at(0))]);
+    fleet.hour_with(1, &[applied(EU, 2, at(1))], &[served(at(1))]);
+    fleet.hour_with(3, &[row(EU, 2, at(3), Event::Served)], &[applied(EU, 2, at(3))]);
+    assert!(!fleet.verify(&fleet.report(0..4)).timeline[1].is_exact);
+}
+
+#[test]
+fn node_that_is_suspended_during_a_change_is_late() {
+    let mut fleet = Fleet::after(0);
+    fleet.hour_with(0, &[applied(ANY, 1, at(0))], &[applied(ANY, 1, at(0))]);
+    fleet.de.seal(precise(fleet.de.hour(1, [])), &[(subject("acme"), applied(EU, 2, at(2) - 900))]);
+    fleet.hour_with(2, &[row(EU, 2, at(2), Event::Served)], &[applied(EU, 2, at(2))]);
+    let audit = fleet.verify(&fleet.report(0..3));
+    assert_eq!((audit.timeline[1].is_exact, audit.timeline[1].took_ms), (true, Some(900_000)));
+}
+
+#[test]
 fn neither_a_new_month_nor_a_start_with_old_documents_renews_the_grace_period() {
     let audit = audit_of(&[applied(EU, 2, at(0) - 900)], &[applied(ANY, 1, at(0)), served(at(0))]);
     assert_eq!((audit.verdict, audit.timeline.len()), (Verdict::Violated, 1));
