@@ -165,7 +165,7 @@ impl Coverage {
             0 if self.uncovered_ms == 0 => format!("{time} on {nodes} is not covered"),
             0 => format!("{time} on {nodes} are not covered"),
             ms if ms >= self.period_ms => "none of the period is covered".to_owned(),
-            ms if ms >= self.uncovered_ms => format!("{time} on all nodes are not covered"),
+            ms if duration(ms) == time => format!("{time} on all nodes are not covered"),
             ms => format!("{time} are not covered, {} of them on all nodes", duration(ms)),
         }
     }

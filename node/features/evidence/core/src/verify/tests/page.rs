@@ -30,6 +30,9 @@ fn crash_does_not_read_like_a_missing_month() {
     let month = Demand { period: Some(Period::month_of(JANUARY_S)), ..Demand::default() };
     assert_shown(&fleet.demand(&fleet.report(0..1), &month), &["30 days 23 h on all nodes are not covered"]);
     assert_shown(&fleet.demand(&report, &month), &["not covered, 30 days 21 h of them on all nodes"]);
+    let mut alike = fleet.demand(&report, &month);
+    alike.coverage.fleet_uncovered_ms += 1;
+    assert_shown(&alike, &["; 30 days 22 h on all nodes are not covered"]);
     let empty = Report::new(subject("acme"), hours(0..1), Vec::new(), Vec::new());
     assert_shown(&fleet.verify(&empty), &["none of the period is covered"]);
 }
