@@ -42,8 +42,10 @@ async fn every_hour_gets_a_record_that_ends_with_it_even_if_idle() {
     process.wait(HOUR_S).await;
     assert_eq!(machine.record_bytes().len(), 1 + 3);
     for (hour, served) in [(0, 3), (1, 0), (2, 4)] {
-        let audit = machine.audit(start_s() + hour * HOUR_S, start_s() + (hour + 1) * HOUR_S);
-        assert_eq!((audit.verdict, count(&audit, "served")), (Verdict::Consistent, served), "hour {hour}");
+        let end_s = start_s() + (hour + 1) * HOUR_S;
+        assert_eq!(count(&machine.audit(end_s - HOUR_S, end_s), "served"), served, "hour {hour}");
+        // Only the first hour states the rules.
+        assert_eq!(machine.audit(start_s(), end_s).verdict, Verdict::Consistent, "hour {hour}");
     }
 }
 
