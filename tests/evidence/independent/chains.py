@@ -107,6 +107,8 @@ class Chain:
             yield "clock"
         reliable = self.first.start - self.first.lead
         for record in self.records:
+            if record.is_ahead and record.signed < self.period.end <= record.start and record.ceiling >= self.period.start:
+                yield "clock"
             if record.end <= record.ceiling:
                 reliable = record.end
             elif record.ceiling >= self.period.start and reliable < self.period.end:

@@ -101,6 +101,15 @@ impl Gaps {
     fn check_rewinds(&mut self, chain: &AuthenticChain<'_>) {
         let mut right_until_s = None;
         for AuthenticRecord { record, dating, .. } in &chain.records {
+            // The author must not hide later requests by ending a part in the future, just before its rewind.
+            let until_s = record.end.min(dating.ceiling_s);
+            if record.lead_s() > 0
+                && record.signed < self.period.to
+                && record.start >= self.period.to
+                && until_s >= self.period.from
+            {
+                self.add(FindingKind::Clock, &record.node, record.signed.min(until_s), until_s, WRONG_CLOCK);
+            }
             if record.end <= dating.ceiling_s {
                 right_until_s = Some(record.end);
                 continue;
