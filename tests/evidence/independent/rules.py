@@ -114,13 +114,14 @@ def possible_tables(row: Json, own: Json, newer: Json) -> list[int]:
     if (row["table"], row["clients"]) == (0, "any"):
         return [0]
     path = own["tables"][row["table"]]["path"]
-    paths = enumerate(table["path"] for table in newer["tables"])
-    return [at for at, other in paths if other == route_of(path, newer) or route_of(other, own) == path]
+    paths = [table["path"] for table in newer["tables"]]
+    routes = {route_of(path, newer), *(route_of(other, newer) for other in paths if route_of(other, own) == path)}
+    return [paths.index(route) for route in routes]
 
 
 def route_of(path: str, rules: Json) -> str:
     routes = (table["path"] for table in rules["tables"])
-    return max((route for route in routes if f"{path}/".startswith(f"{route.rstrip('/')}/") and len(route) <= len(path)), key=len)
+    return max((route for route in routes if f"{path}/".startswith(f"{route.rstrip('/')}/")), key=len)
 
 
 def possible_clients(row: Json, own: Json, newer: Json, table: int) -> list[Json]:

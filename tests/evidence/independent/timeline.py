@@ -74,17 +74,16 @@ class Timeline:
     def __init__(self, chains: list[Chain], rules: dict[str, Json]) -> None:
         self.rules = rules
         self.counts = [Count(chain, record, row) for chain in chains for record in chain.records for row in record.rows]
-        self.published_ms = dict.fromkeys((count.revision for count in self.counts), math.inf)
+        self.published_ms: dict[Revision, float] = {}
         # When each part first shows each revision, in the order of these times.
         self.shown_ms: dict[Chain, dict[Revision, float]] = {chain: {} for chain in chains}
         self.resets_ms: dict[Chain, float] = {}
-        for count in sorted(self.counts, key=lambda count: count.shown_ms):
+        for count in sorted((one for one in self.counts if not one.record.may_lag), key=lambda count: count.shown_ms):
             shown_ms = self.shown_ms[count.chain]
-            if not count.record.may_lag:
-                self.published_ms[count.revision] = min(self.published_ms[count.revision], count.shown_ms)
-                earlier = [revision for revision, time in shown_ms.items() if time < count.shown_ms]
-                if count.name == "applied" and not count.record.lead and earlier and earlier[-1].is_ahead_of(count.revision):
-                    self.resets_ms.setdefault(count.chain, count.shown_ms)
+            earlier = [revision for revision, time in shown_ms.items() if time < count.shown_ms]
+            if count.name == "applied" and not count.record.lead and earlier and earlier[-1].is_ahead_of(count.revision):
+                self.resets_ms.setdefault(count.chain, count.shown_ms)
+            self.published_ms.setdefault(count.revision, count.shown_ms)
             shown_ms.setdefault(count.revision, count.shown_ms)
         self.reset_ms = min(self.resets_ms.values(), default=math.inf)
 
@@ -129,7 +128,8 @@ class Timeline:
         if other.is_ahead_of(own):
             return Judgement.UNDECIDED if self.is_renumbered(count.chain, other, count.first_ms + GRACE_MS) else Judgement.FORBIDDEN
         may_be_newer = other._replace(rules=own.rules) == own or published_ms >= self.reset_ms
-        return Judgement.UNDECIDED if count.time and may_be_newer and published_ms > self.published_ms[own] else Judgement.PERMITTED
+        is_later = published_ms > self.published_ms.get(own, 0)
+        return Judgement.UNDECIDED if count.time and may_be_newer and is_later else Judgement.PERMITTED
 
     def is_renumbered(self, chain: Chain, revision: Revision, by_ms: float) -> bool:
         def is_between(time_ms: float) -> bool:
@@ -152,7 +152,8 @@ class Timeline:
         return is_deleted and end_ms < count.time["first_ms"] + GRACE_MS and was_permitted
 
     def replaces(self, newer: Revision, older: Revision) -> bool:
-        return not older.is_ahead_of(newer) and (newer.is_ahead_of(older) or self.published_ms[newer] >= self.published_ms[older])
+        is_earlier = self.published_ms.get(newer, 0) < self.published_ms[older]
+        return not older.is_ahead_of(newer) and (newer.is_ahead_of(older) or not is_earlier)
 
     def judge_event(self, count: Count, newer: Revision) -> Judgement:
         return judge_by_newer(count.row, self.rules[count.revision.rules], self.rules[newer.rules], count.here)
@@ -175,7 +176,8 @@ class Timeline:
     def ends_of_binding(self, count: Count, newer: Revision) -> Iterator[float]:
         newer_ms = self.published_ms[newer]
         for other, published_ms in self.published_ms.items():
-            if published_ms < self.reset_ms <= newer_ms or self.is_renumbered(count.chain, other, newer_ms):
+            is_before_reset = published_ms < newer_ms and published_ms <= self.reset_ms <= newer_ms
+            if is_before_reset or self.is_renumbered(count.chain, other, newer_ms):
                 continue
             if self.replaces(other, newer) and self.judge_event(count, other) < self.judge_event(count, newer):
                 yield published_ms - (0 if other.documents else 3_600_000)

@@ -112,7 +112,7 @@ class Verification:
         start, has_times = self.period.start, any(count.time for count in timeline.counts)
         if not has_times or (start % 86400 == 0 and datetime.fromtimestamp(start, UTC).day == 1):
             return False
-        known = {count.chain for count in timeline.counts if count.shown_ms <= start * 1000 + GRACE_MS}
+        known = {chain for chain, shown in timeline.shown_ms.items() if any(ms <= start * 1000 + GRACE_MS for ms in shown.values())}
         return any(chain not in known and chain.first.has_timing and chain.first.start < start for chain in self.chains)
 
     def check_record(self, part: Json, record: Record) -> None:
