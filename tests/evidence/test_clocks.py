@@ -43,9 +43,9 @@ class WrongClocks(Clocked):
         self.assertEqual(self.auditor.verify(report, checkpoints).verdict, "incomplete")
         part = part_of(report, self.german)
         records = part["records"]
-        for epoch in 0, 1:
-            part["records"] = [one for one in records if one["record"].get("timing", {}).get("epoch", 0) == epoch]
-            self.assertNotEqual(self.auditor.verify(report).verdict, "consistent", f"only epoch {epoch}")
+        for cut in range(1, len(records)):
+            for part["records"] in records[:cut], records[cut:]:
+                self.assertNotEqual(self.auditor.verify(report).verdict, "consistent", f"cut at {cut}")
 
         self.serve_for_a_month()
         audit = self.audit_month([*checkpoints, self.auditor.checkpoint()])

@@ -53,7 +53,7 @@ class Commands(TwoNodes):
         self.expect_output(self.verify(self.auditor.write("windows.json", windows)), 0, "verdict consistent")
         self.expect_output(self.verify(self.auditor.write("cut.json", windows[:-100])), 1, "cut.json is damaged: EOF")
         checkpoint = self.auditor.write("checkpoint.json", json.dumps(self.auditor.checkpoint()).encode())
-        self.expect_output(self.verify(checkpoint), 1, "has the format `graticule-evidence-checkpoint-1`")
+        self.expect_output(self.verify(checkpoint), 1, "has the format `graticule-evidence-checkpoint-2`")
         os.truncate(self.path, 1 << 40)
         self.expect_output(self.verify(self.path), 1, "is too large: expected at most 256 MiB")
         self.expect_output(self.verify(self.home / "absent.json"), 2, "cannot read")

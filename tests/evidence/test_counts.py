@@ -16,6 +16,8 @@ ingress.trusted = ["127.0.0.9"]
 geo.overrides = { "198.51.100.0/24" = "IE" }
 otlp = { endpoint = "http://127.0.0.1:3001", signals = ["traces", "logs"], country = "DE", traces_percent = 100 }
 """
+# A node that starts before it knows its peers lists its keys again when it changes to version 2 of the format.
+LISTINGS = 1, 2
 GERMAN = 'residency.allow = ["country:DE"]'
 ROUTES = """route = [
     { path_prefix = "/stored", cache = { default_ttl = "1h" } },
@@ -64,7 +66,7 @@ class Counts(Case):
         self.assertEqual([visit(self.american, "relayed.test", roots=self.relayed) for _ in range(3)], [200] * 3)
         audit = self.auditor.audit("relayed")
         self.assertEqual(audit.verdict, "consistent")
-        self.assertEqual(audit.counts(self.american), {"decrypted": 3, "relayed": 3, "key": 1})
+        self.assertIn(audit.counts(self.american), [{"decrypted": 3, "relayed": 3, "key": count} for count in LISTINGS])
         self.assertEqual(audit.counts(self.german), {"received": 3, "served": 3, "logged": 6, "traced": 3})
         self.assertCountEqual(audit.events(self.german, "logged"), [("node", 3), ({"country": "DE"}, 3)])
         self.assertEqual(audit.events(self.german, "traced"), [({"country": "DE"}, 3)])
@@ -82,7 +84,8 @@ class Counts(Case):
         self.assertEqual(audit.verdict, "consistent")
         self.assertEqual(audit.counts(self.american), {"connection_forwarded": 1, "cleartext": 1, "refused": 1})
         self.assertEqual([audit.counts(self.german)[event] for event in ("decrypted", "served")], [1, 1])
-        self.assertEqual(audit.events(self.german, "key"), [({"change": "held", "host": "sealed.test", "shared": False}, 1)])
+        held = {"change": "held", "host": "sealed.test", "shared": False}
+        self.assertIn(audit.events(self.german, "key"), [[(held, count)] for count in LISTINGS])
 
     def test_request_that_is_decrypted_outside_and_then_refused_is_shown_separately(self) -> None:
         self.assertEqual(visit(self.american, "misdirected.test", roots=self.relayed, server_name="relayed.test"), 421)
@@ -105,7 +108,8 @@ class Counts(Case):
     def test_unreadable_requests_count_for_the_tenant_of_their_connection(self) -> None:
         for request in b"no request\r\n\r\n", b"GET / HTTP/1.1\r\nconnection: close\r\n\r\n":
             self.assertEqual(send(self.american, request, self.early, "early.test"), 400)
-        self.assertEqual(self.auditor.audit("early").counts(self.american), {"decrypted": 2, "refused": 2, "key": 1})
+        expected = [{"decrypted": 2, "refused": 2, "key": count} for count in LISTINGS]
+        self.assertIn(self.auditor.audit("early").counts(self.american), expected)
 
     def test_hits_own_responses_and_refusals_are_told_apart(self) -> None:
         self.assertEqual([visit(self.german, "routes.test", "/stored") for _ in range(3)], [200] * 3)

@@ -54,7 +54,7 @@ class Gaps(TwoNodes):
             self.fleet.start()
             with socket.create_connection((self.german.address, 80), TIMEOUT_S) as client:
                 client.sendall(b"GET /long HTTP/1.1\r\nhost: acme.test\r\n\r\n")
-                self.german.until("the request is saved", lambda: b"acme" in (self.evidence / "journal").read_bytes())
+                self.german.until("the request is saved", lambda: b"served" in (self.evidence / "journal").read_bytes())
                 self.german.kill()
                 crashed = time.time()
         self.assertEqual(self.auditor.audit("acme", missing=[self.german]).verdict, "incomplete")
