@@ -7,8 +7,8 @@ use graticule_gossip_core::Generation;
 use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
 
-/// Each generation is the Unix time in milliseconds, or the last one plus one if that is higher because the clock was
-/// set back. Without a usable file, only the time is used.
+/// Each generation is the Unix time in milliseconds, or a little above the last one if that is higher because the clock
+/// was set back. Without a usable file, only the time is used.
 #[derive(Clone)]
 pub(super) struct Generations {
     clock: Arc<dyn Clock>,
@@ -40,9 +40,18 @@ impl Generations {
 
 fn after(last: Generation, clock: &dyn Clock) -> Generation {
     let since = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Generation(u64::try_from(since.as_millis()).unwrap_or_default().max(last.0.saturating_add(1)))
+    after_at(last, u64::try_from(since.as_millis()).unwrap_or_default())
 }
 
+fn after_at(last: Generation, now_ms: u64) -> Generation {
+    // With a fixed step, a disk from a snapshot would repeat the number of a lost run, and hide that run in evidence.
+    let step = if last.0.saturating_sub(now_ms) > LEAD_MS_MAX { 1 + now_ms % STEP_MAX } else { 1 };
+    Generation(now_ms.max(last.0.saturating_add(step)))
+}
+
+/// A generation that is further ahead of the clock can still be ahead at the next start.
+const LEAD_MS_MAX: u64 = 1_000;
+const STEP_MAX: u64 = 1 << 16;
 const BYTES_MAX: usize = 32;
 
 #[cfg(test)]
@@ -72,9 +81,16 @@ mod tests {
         let second = next(&world, &data);
         assert!(second > first);
         assert_eq!(fs::read_to_string(data.join("generation")).unwrap(), second.0.to_string());
-        let ahead = u64::MAX - 2;
+        let ahead = u64::MAX - STEP_MAX;
         fs::write(data.join("generation"), format!(" {ahead}\n")).unwrap();
-        assert_eq!(next(&world, &data), Generation(ahead + 1), "the clock was set back");
+        assert!(next(&world, &data) > Generation(ahead), "the clock was set back");
+    }
+
+    #[test]
+    fn two_starts_from_one_snapshot_differ_even_if_the_clock_was_set_back() {
+        let last = Generation(9_000_000);
+        assert_ne!(after_at(last, 5_000), after_at(last, 6_000));
+        assert_eq!(after_at(last, last.0), Generation(last.0 + 1));
     }
 
     #[test]

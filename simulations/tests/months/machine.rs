@@ -88,7 +88,10 @@ impl Machine {
         let policy = Policy::clone(&self.documents.policy);
         let shared = Arc::new(NodeState::new(snapshot(policy, (&self.name, self.region), &[]), 1).0);
         let previous_generation = Generation(self.generation);
-        self.generation = (self.generation + 1).max(self.clock.since_1970().as_millis() as u64);
+        // As a node numbers its starts.
+        let now_ms = self.clock.since_1970().as_millis() as u64;
+        self.generation =
+            if now_ms > self.generation { now_ms } else { self.generation + 1 + now_ms % 65_536 };
         let (world, data) = (self.world(), self.data());
         let starting = Recorder::start(RecorderSetup {
             world: &world,
