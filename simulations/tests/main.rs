@@ -17,6 +17,7 @@ mod large_fleets;
 mod leaving;
 mod logging;
 mod models;
+mod months;
 mod partitions;
 mod passing_on;
 mod planted;

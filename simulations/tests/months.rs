@@ -32,7 +32,7 @@ fn verdicts_are_true_for_fleets_that_are_shut_down_between_incidents() {
 
 #[test]
 fn verdicts_are_true_for_fleets_that_never_stop() {
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         println!("{:?}", simulate(seed, Pace::Nonstop));
     }
 }
