@@ -5,6 +5,7 @@ use std::fmt;
 use super::summary::{REFUSALS_NOTE, TERMS};
 use super::words::{escaped, grouped};
 use super::{Audit, Refusal};
+use crate::event::Event;
 
 impl fmt::Display for Audit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -31,7 +32,11 @@ impl fmt::Display for Audit {
         if !self.recipients.is_empty() {
             let lines = self.recipients.iter().map(|recipient| {
                 let mark = if recipient.permitted { "" } else { ", not permitted" };
-                format!("{}: {} ({}{mark})", recipient.region, recipient.event, grouped(recipient.count))
+                let extent = match recipient.event {
+                    Event::Key(_) => recipient.period.to_string(),
+                    _ => grouped(recipient.count),
+                };
+                format!("{}: {} ({extent}{mark})", recipient.region, recipient.event)
             });
             section(f, "Providers, logs, traces and keys:", lines)?;
         }
