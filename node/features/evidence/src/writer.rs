@@ -121,10 +121,10 @@ impl Writer {
         followed?;
         self.ledger.save(&mut self.period, &self.shared.erased_lives())?;
         let complete_s = self.period.heading.complete_s;
-        let complete_ms = self.period.heading.complete_ms();
+        let reached_ms = self.period.heading.complete_ms();
         if let Some(hour_s) = self.period.passed_hour_s() {
             // A record that ends a moment after midnight would belong to two months.
-            let end_ms = if complete_s - hour_s <= LATENESS_S_MAX { hour_s * 1_000 } else { complete_ms };
+            let end_ms = if complete_s - hour_s <= LATENESS_S_MAX { hour_s * 1_000 } else { reached_ms };
             self.sign(end_ms, round, &tallies)?;
             self.memory.texts = RuleTexts::default();
             self.ledger.expire(complete_s.min(self.shared.time.passed_s()))?;
@@ -138,7 +138,7 @@ impl Writer {
         // Signing the keys or rules of many tenants later would delay a shutdown.
         let has_listing = self.memory.listed_tenants > UNSIGNED_TENANTS_MAX;
         if is_wanted || has_new_run || has_listing || self.memory.has_erased || !self.memory.has_signed {
-            self.sign(complete_ms, round, &tallies)?;
+            self.sign(reached_ms, round, &tallies)?;
         }
         if order == Order::Erase {
             self.ledger.erase(&self.shared.erased_lives())?;
@@ -237,16 +237,17 @@ impl Writer {
     }
 
     fn scan_keys(&mut self, is_urgent: bool) {
-        let now_s = self.period.heading.complete_s;
+        let complete_s = self.period.heading.complete_s;
         let pause_s = self.shared.snapshot().policy.tenants.len() as u64 / SCANNED_TENANTS_PER_S;
-        if is_urgent || now_s > self.memory.scanned_s + pause_s || self.memory.keys.is_due(&self.period) {
+        if is_urgent || complete_s > self.memory.scanned_s + pause_s || self.memory.keys.is_due(&self.period)
+        {
             // In this order, because a key arrives after the rules that permit it.
             let names = (self.key_source)();
             let policy = Arc::clone(&self.shared.snapshot().policy);
             let now_ms = self.time_ms(self.clock.now());
             let Memory { keys, texts, scanned_s, listed_tenants, .. } = &mut self.memory;
             *listed_tenants += keys.scan(&policy, &names, texts, &mut self.period, now_ms);
-            *scanned_s = now_s;
+            *scanned_s = complete_s;
         }
     }
 

@@ -226,11 +226,11 @@ impl Ledger {
         let (key, signed_s) = self.signer.key()?;
         let Heading { start_s, run, is_lossy, release, documents, country, .. } = period.heading.clone();
         let Heading { start_fraction_ms, is_version_2, rewinds, .. } = period.heading;
-        let (end_s, end_fraction_ms) = split_ms(end_ms);
+        let (whole_s, end_fraction_ms) = split_ms(end_ms);
         let precision = Precision { start_ms: start_fraction_ms, end_ms: end_fraction_ms, rewinds };
         let mut draft = tip.chain.begin(Facts {
             start_s,
-            end_s,
+            end_s: whole_s,
             signed_s,
             run,
             ending,

@@ -181,6 +181,7 @@ impl Process {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
 pub(super) struct SetClock {
     pub(super) elapsed_s: AtomicU64,
     /// How far the wall clock has stepped back.
