@@ -9,12 +9,12 @@ use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide::{Decision, ExplainedDecision};
 use graticule_node_routing::spill::Source;
+use graticule_node_state::Handling;
 use tokio::time::Instant;
 
 use super::budgets::EdgeBudgets;
 use super::edge_body::EdgeBody;
 use super::edge_gate::EdgeGate;
-use super::evidence;
 use super::failover::Failover;
 use super::parse::RequestFacts;
 use crate::gateway::{DecisionSummary, Gateway, Observation, RequestRecord, SampledAttempt, SharedSnapshot};
@@ -64,7 +64,7 @@ impl EdgeRequest {
     #[inline]
     pub(super) fn record_attempt(&mut self, routed: &Routed) {
         self.record_summary(routed, routed.summary());
-        self.record.witness(|| evidence::of_attempt(routed.explained.decision));
+        self.record.witness(|| routed.handling());
     }
 
     /// Begins to observe the next attempt for graded health, if it is sampled.
@@ -130,6 +130,17 @@ impl Routed {
     #[inline]
     pub(super) fn is_portal(&self) -> bool {
         self.explained.rationale.is_portal
+    }
+
+    /// Returns what the attempt counts as in evidence. Refusals are counted when a request arrives or ends.
+    #[inline]
+    fn handling(&self) -> Option<Handling> {
+        match self.explained.decision {
+            Decision::Local { .. } => Some(Handling::Served),
+            Decision::Relay { .. } => Some(Handling::Relayed),
+            Decision::Redirect { .. } | Decision::Respond { .. } => Some(Handling::Answered),
+            Decision::Refuse(_) => None,
+        }
     }
 
     /// Returns whether the request would be forwarded if one of its regions were usable.

@@ -118,17 +118,6 @@ pub(super) fn unrouted(gateway: &Gateway, client: &Client, request: Option<&Clie
     );
 }
 
-/// Returns what an attempt at the edge does with a request. Refusals are counted when it arrives or ends.
-#[inline]
-pub(super) fn of_attempt(decision: Decision) -> Option<Handling> {
-    match decision {
-        Decision::Local { .. } => Some(Handling::Served),
-        Decision::Relay { .. } => Some(Handling::Relayed),
-        Decision::Redirect { .. } | Decision::Respond { .. } => Some(Handling::Answered),
-        Decision::Refuse(_) => None,
-    }
-}
-
 #[cold]
 fn owner(snapshot: &Snapshot, facts: &RequestFacts) -> Option<TenantIndex> {
     let claims = &snapshot.policy.claims;

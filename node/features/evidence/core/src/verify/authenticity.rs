@@ -198,7 +198,7 @@ impl<'a> Authenticator<'a> {
                 break;
             }
         }
-        clocks::date(&mut records, period.to);
+        clocks::date(records.iter_mut().map(|own| (own.record, &mut own.dating)), period.to);
         let Some((first, last)) = records.first().zip(records.last()) else {
             let empty = || {
                 Finding::new(

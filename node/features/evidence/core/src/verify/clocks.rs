@@ -1,6 +1,5 @@
 //! Finds out from a chain how far the times of its records can be believed.
 
-use super::authenticity::AuthenticRecord;
 use crate::record::{Ending, Record};
 
 /// What is known about the clock by which a record was dated.
@@ -19,13 +18,12 @@ impl Dating {
 }
 
 /// Dates the records of a chain, for a period that ends at `to_s`.
-pub(super) fn date(records: &mut [AuthenticRecord<'_>], to_s: u64) {
+pub(super) fn date<'a>(records: impl DoubleEndedIterator<Item = (&'a Record, &'a mut Dating)>, to_s: u64) {
     let mut ceiling_s = u64::MAX;
     let mut step_s = 0;
     let mut undone_epoch = None;
     let mut next: Option<&Record> = None;
-    for authentic in records.iter_mut().rev() {
-        let record = authentic.record;
+    for (record, dating) in records.rev() {
         match next {
             Some(next) if next.epoch() > record.epoch() => {
                 ceiling_s = ceiling_s.min(next.start);
@@ -46,7 +44,7 @@ pub(super) fn date(records: &mut [AuthenticRecord<'_>], to_s: u64) {
             }
         }
         may_lag |= undone_epoch == Some(record.epoch());
-        authentic.dating = Dating { ceiling_s, lead_s: step_s.max(record.lead_s()), may_lag };
+        *dating = Dating { ceiling_s, lead_s: step_s.max(record.lead_s()), may_lag };
         next = Some(record);
     }
 }
