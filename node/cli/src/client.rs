@@ -61,13 +61,7 @@ pub(super) async fn download<T: DeserializeOwned>(
     caller: Caller<'_>,
     call: &Call<T>,
 ) -> Result<Bytes, Failure> {
-    let message = Message { method: Method::GET, path: call.path(), headers: &[], body: &[] };
-    let response = caller.send(&message, DOWNLOAD_TIMEOUT).await?;
-    if !response.status().is_success() {
-        let read = call.read(response.status().as_u16(), response.body());
-        read.map_err(|error| Failure::Failed(error.to_string()))?;
-    }
-    Ok(response.into_body())
+    download_from(caller, call.path(), |status, body| call.read(status, body)).await
 }
 
 /// Like [`download`], for the tenant API.
@@ -75,11 +69,20 @@ pub(super) async fn download_of_tenant<T: DeserializeOwned>(
     caller: Caller<'_>,
     call: &TenantCall<T>,
 ) -> Result<Bytes, Failure> {
-    let message = Message { method: Method::GET, path: call.path(), headers: &[], body: &[] };
+    download_from(caller, call.path(), |status, body| call.read(status, body)).await
+}
+
+/// `read` gets only a response that has failed, and finds the reason in it.
+async fn download_from<T, E: ToString>(
+    caller: Caller<'_>,
+    path: &str,
+    read: impl FnOnce(u16, &[u8]) -> Result<T, E>,
+) -> Result<Bytes, Failure> {
+    let message = Message { method: Method::GET, path, headers: &[], body: &[] };
     let response = caller.send(&message, DOWNLOAD_TIMEOUT).await?;
     if !response.status().is_success() {
-        let read = call.read(response.status().as_u16(), response.body());
-        read.map_err(|error| Failure::Failed(error.to_string()))?;
+        read(response.status().as_u16(), response.body())
+            .map_err(|error| Failure::Failed(error.to_string()))?;
     }
     Ok(response.into_body())
 }
