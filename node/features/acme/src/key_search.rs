@@ -24,6 +24,11 @@ pub(super) async fn run(uploads: &Arc<Uploads>, mesh: &Mesh) {
         let batches = sought_keys(uploads).await.unwrap_or_default();
         let pause = INTERVAL_PER_BATCH * batches.len().max(1) as u32;
         let mut missing = Vec::new();
+        if batches.iter().flatten().any(|key| key.regions.is_empty()) {
+            for link in peers(mesh) {
+                Box::pin(find_written_off(uploads, &link)).await;
+            }
+        }
         for mut batch in batches {
             for link in peers(mesh) {
                 ask(&link, &mut batch).await;
@@ -57,6 +62,23 @@ async fn sought_keys(uploads: &Arc<Uploads>) -> Option<Vec<Vec<SoughtKey>>> {
         batches.take_while(|batch| !batch.is_empty()).collect()
     });
     listing.await
+}
+
+/// A node that has tried a move takes the key for deleted, but after a rollback the old regions still have it.
+async fn find_written_off(uploads: &Arc<Uploads>, link: &Link) -> Option<()> {
+    let region = link.peer.region.clone();
+    let listing = uploads
+        .with(move |state, _| state.store.written_off(&region).take(BATCH_KEYS_MAX).collect::<Vec<_>>());
+    let ids = listing.await.filter(|ids| !ids.is_empty())?;
+    let answer = call_peer(link, &Call::Uploads(UploadCall::FindKeys(ids.clone()))).await?;
+    let Answer::Uploads(UploadAnswer::Lacking(lacking)) = answer else { return None };
+    let region = link.peer.region.clone();
+    let noting = uploads.with(move |state, _| {
+        for id in ids.iter().filter(|id| !lacking.contains(id)) {
+            state.store.handle_found(id, &region);
+        }
+    });
+    noting.await
 }
 
 /// Removes the keys that a peer has.

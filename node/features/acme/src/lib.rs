@@ -13,6 +13,7 @@ use graticule_node_tls::http_client::HttpClient;
 
 mod accounts;
 mod archive;
+mod arrival;
 mod authority;
 mod ca_error;
 mod calls;
@@ -42,6 +43,7 @@ mod upload_copying;
 mod uploads;
 mod validation;
 
+pub use arrival::awaits_keys;
 pub use authority::Authority;
 pub use calls::Responder;
 pub use dns01::ChallengeZone;

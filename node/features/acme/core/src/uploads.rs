@@ -262,6 +262,23 @@ impl UploadStore {
         }
     }
 
+    /// Returns the uploads whose keys this node takes for deleted, and that `region` may have.
+    pub fn written_off(&self, region: &RegionName) -> impl Iterator<Item = UploadId> {
+        let is_written_off = move |upload: &&Upload| {
+            upload.lacks_key()
+                && upload.regions.is_empty()
+                && self.tenant(&upload.tenant).is_some_and(|tenant| self.key_regions(tenant).contains(region))
+        };
+        self.all().filter(is_written_off).map(Upload::id)
+    }
+
+    /// Notes that `region` has the key of an upload that was [written off](Self::written_off).
+    pub fn handle_found(&mut self, id: &UploadId, region: &RegionName) {
+        if let Some(upload) = self.get(&id.tenant).filter(|upload| upload.counter == id.counter).cloned() {
+            self.insert(Upload { regions: [region.clone()].into(), ..upload });
+        }
+    }
+
     /// Returns the hosts and wildcards that an upload serves: those of its names that its tenant has to itself.
     pub fn hosts(&self, upload: &Upload) -> BTreeSet<String> {
         let found = self.tenant(&upload.tenant).zip(upload.certificate.as_ref());
