@@ -235,7 +235,7 @@ class Calls(PortalCase):
             self.change("PATCH", missed, {"residency": EU_ONLY})
         self.until_deleted(self.american, missed)
         for tenant in (running, missed):
-            self.assertEqual(([call["request_id"] for call in self.logged(tenant, 1)], self.total(tenant)), (["irish"], 1))
+            self.assertEqual(([call["request_id"] for call in self.logged(tenant, 1)], self.total(tenant)), (["irish"], 2))
             for path in ("calls", "usage"):
                 self.assertEqual(self.gaps(f"{tenant}/{path}"), [("moved", "us-east")])
 

@@ -11,6 +11,7 @@ use graticule_node_data::{self as data, DataDirectory, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_state::{CallBatch, CallBuffer, NodeState};
 use rustc_hash::FxBuildHasher;
+use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::{sleep, timeout};
 
@@ -19,6 +20,7 @@ use crate::context::Context;
 use crate::directory::Directory;
 use crate::metrics::Counts;
 use crate::store::{EXPIRY_INTERVAL, Store};
+use crate::tenant_log::TenantLog;
 
 #[derive(Debug)]
 pub struct CallLog {
@@ -33,6 +35,8 @@ pub struct CallLog {
     /// A query holds the one of its tenant while it waits for the thread, so that tenants take turns there.
     turns: Box<[tokio::sync::Mutex<()>]>,
     counts: Arc<Counts>,
+    /// Notified while there are totals for other regions to take over.
+    pub(crate) moved_away: Notify,
 }
 
 impl CallLog {
@@ -62,6 +66,7 @@ impl CallLog {
             store: Arc::new(Mutex::new(Store::new(directory, batches))),
             batches: bytes_max.is_some().then_some(sender),
             turns: std::iter::repeat_with(tokio::sync::Mutex::default).take(TURNS).collect(),
+            moved_away: Notify::new(),
         });
         log.files.on_erasure(&log, |log, _, _| log.erase());
         Some(log)
@@ -84,7 +89,13 @@ impl CallLog {
         }
         loop {
             let policy: Weak<_> = Arc::downgrade(&self.shared.snapshot().policy);
-            let is_busy = self.on_thread(|store, context| Ok(store.maintain(context))).await.unwrap_or(true);
+            let maintaining = self.on_thread(|store, context| {
+                Ok((store.maintain(context), store.moved_away().next().is_some()))
+            });
+            let (is_busy, has_moved_away) = maintaining.await.unwrap_or((true, false));
+            if has_moved_away {
+                self.moved_away.notify_one();
+            }
             let idle_until = self.clock.now() + EXPIRY_INTERVAL;
             loop {
                 sleep(TICK).await;
@@ -137,6 +148,15 @@ impl CallLog {
             (days, builder) = reading.await?;
         }
         self.on_thread(move |_, _| Ok(builder.finish())).await
+    }
+
+    pub(crate) async fn with_log<T: Send + 'static>(
+        &self,
+        owner: Owner,
+        job: impl FnOnce(&mut TenantLog, &mut Directory, &Context) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let _turn = self.turn(&owner).await;
+        self.on_thread(move |store, context| store.with_log(&owner, context, job)).await
     }
 
     pub(crate) fn counts(&self) -> &Counts {

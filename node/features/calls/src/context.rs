@@ -71,6 +71,11 @@ impl Rules {
             && scopes.into_iter().all(|scope| scope.is_permitted(&self.tenant, self.region))
     }
 
+    /// Returns whether the tenant has left this region, and another one may have all of its totals.
+    pub(crate) fn has_moved_away(&self) -> bool {
+        !self.permit([]) && !self.tenant.portal_regions().is_empty()
+    }
+
     pub(crate) fn has_portal(&self) -> bool {
         self.tenant.portal.is_some()
     }

@@ -10,7 +10,7 @@ use graticule_node_calls_core::{
     Cursor, Days, Filter, Found, Grouping, Report, Search, UsageQuery, merge_pages,
 };
 use graticule_node_control::disks::{Disks, Span};
-use graticule_node_control::peer_calls::Peers;
+use graticule_node_control::peer_calls::{CallRouter, Peers};
 use graticule_node_control::problems::bad_query;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_runtime::task::Background;
@@ -21,9 +21,10 @@ use crate::archive::span_of;
 
 mod answer;
 mod gather;
+mod handover;
 
-pub use answer::add_calls;
 use gather::gather;
+pub use handover::start_handover;
 
 /// What a node needs to read the call logs of the fleet, and to tell others its own.
 #[derive(Debug)]
@@ -46,6 +47,11 @@ pub struct CallSearch {
     /// The `next` of the previous page.
     pub cursor: Option<String>,
     pub limit: usize,
+}
+
+pub fn add_calls(router: &mut CallRouter, fleet_calls: &Arc<FleetCalls>) {
+    answer::add_calls(router, fleet_calls);
+    handover::add_calls(router, fleet_calls);
 }
 
 /// Returns the seconds of a month such as `2026-12`; none if it is invalid.

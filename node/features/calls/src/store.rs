@@ -120,6 +120,28 @@ impl Store {
         Ok(())
     }
 
+    /// Returns the tenants whose totals other regions have yet to take over.
+    pub(crate) fn moved_away(&self) -> impl Iterator<Item = &Owner> {
+        let moved = self.tenants.iter().filter(|(_, log)| log.has_moved_away());
+        moved.map(|(owner, _)| owner).filter(|owner| self.directory.ledger.has_files(owner))
+    }
+
+    /// Runs `job` with the log of a tenant that is in force, after checking its files against the rules.
+    pub(crate) fn with_log<T>(
+        &mut self,
+        owner: &Owner,
+        context: &Context,
+        job: impl FnOnce(&mut TenantLog, &mut Directory, &Context) -> io::Result<T>,
+    ) -> io::Result<T> {
+        self.advance(context, context.now - HOLD_TIME)?;
+        context.rules(owner).ok_or_else(gone)?;
+        let log = self.tenants.entry(owner.clone()).or_insert_with(|| TenantLog::new(owner.clone(), context));
+        log.load(&mut self.directory, context)?;
+        let result = job(log, &mut self.directory, context);
+        self.evict();
+        result
+    }
+
     /// Follows the documents, and records the calls that have ended by `until`.
     fn advance(&mut self, context: &Context, until: Moment) -> io::Result<()> {
         if !self.is_scanned {

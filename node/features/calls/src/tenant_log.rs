@@ -22,6 +22,9 @@ use crate::directory::{Directory, FILE_BYTES_MAX};
 use crate::open_day::{Catalogue, Files, OpenDay, seal};
 
 mod excerpts;
+mod handover;
+
+use handover::Handover;
 
 #[derive(Debug)]
 pub(crate) struct TenantLog {
@@ -30,6 +33,8 @@ pub(crate) struct TenantLog {
     rules: Option<Rules>,
     /// Since when it has not been in force, or has had no portal.
     absent_since: Option<Moment>,
+    /// Only while the tenant has moved to other regions.
+    handover: Option<Handover>,
     /// `None` until the files have been checked against the rules.
     catalogue: Option<Catalogue>,
     /// Only with a catalogue.
@@ -40,7 +45,8 @@ impl TenantLog {
     pub(crate) fn new(owner: Owner, context: &Context) -> Self {
         let rules = context.rules_of_any(&owner);
         let absent_since = (!rules.as_ref().is_some_and(Rules::has_portal)).then_some(context.now);
-        Self { owner, rules, absent_since, catalogue: None, open: None }
+        let handover = rules.as_ref().is_some_and(Rules::has_moved_away).then(|| Handover::new(context.now));
+        Self { owner, rules, absent_since, handover, catalogue: None, open: None }
     }
 
     /// Takes over the current rules. If they forbid something that the files have, these must be loaded again.
@@ -51,6 +57,11 @@ impl TenantLog {
         }
         let is_absent = !rules.as_ref().is_some_and(Rules::has_portal);
         self.absent_since = is_absent.then(|| self.absent_since.unwrap_or(context.now));
+        if let Some(rules) = &rules {
+            let earlier = self.handover.take();
+            self.handover =
+                rules.has_moved_away().then(|| earlier.unwrap_or_else(|| Handover::new(context.now)));
+        }
         if let Some(open) = &mut self.open {
             open.forget_series();
         }
@@ -150,6 +161,10 @@ impl TenantLog {
     /// Deletes the files that are older than their retention, or all if the tenant has been absent for long.
     pub(crate) fn expire(&mut self, directory: &mut Directory, context: &Context) -> io::Result<()> {
         if self.absent_since.is_some_and(|since| context.now.since(since) >= ABSENCE_MAX) {
+            return self.erase(directory);
+        }
+        if self.is_handover_overdue(context.now) && directory.ledger.has_files(&self.owner) {
+            tracing::warn!(tenant = %self.owner.id, "deleting daily totals that the new regions have not taken over");
             return self.erase(directory);
         }
         // A clock that is wrong must not delete anything.
@@ -297,7 +312,8 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
     let may_keep_unread = rules.permit([&Scope::default()]);
     let totals_name = owner.file(*day, Part::Totals);
     let mut open = OpenDay::read(owner, *day, directory, context.now)?;
-    if !rules.permit(&open.totals.scopes) || open.is_read_only && !may_keep_unread {
+    let may_keep_totals = rules.permit(&open.totals.scopes) || rules.has_moved_away();
+    if !may_keep_totals || open.is_read_only && !may_keep_unread {
         directory.note_loss(&totals_name, GapCause::Moved, None);
         directory.remove(&totals_name)?;
         open = OpenDay::read(owner, *day, directory, context.now)?;
@@ -320,6 +336,14 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
                 continue;
             }
             loaded => {
+                if let Loaded::Current(Segment { index, .. }) = &loaded
+                    && rules.has_moved_away()
+                    && index.times_us().is_some_and(|times_us| *times_us.end() > open.totals.until_us)
+                    && let Loaded::Current(file) = directory.read(name, Ok)?
+                {
+                    open.totals.catch_up(index, &file);
+                    open.touch(context.now);
+                }
                 if matches!(loaded, Loaded::Current(_) | Loaded::Newer) {
                     directory.note_loss(name, GapCause::Moved, None);
                 }

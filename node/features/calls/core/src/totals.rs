@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
-use crate::codec::{FormatError, Magic, decode_file, encode_file, put_list, put_number};
+use crate::codec::{FormatError, Magic, decode_file, encode_file, put_list, put_number, stable_hash};
 use crate::label::{Label, Labels};
 use crate::segment::calls;
 use crate::tally::{Tally, add};
@@ -54,8 +54,41 @@ impl DayTotals {
     pub fn define(&mut self, series: &Series) -> TotalsKey {
         let mut positions = self.positions.take().unwrap_or_else(|| Positions::of(self));
         let [consumer, operation, way] = series.labels();
-        let api = Operation { api: series.operation.api.clone(), name: String::new() };
-        let mut labels = [consumer, operation];
+        let row = self.row(&mut positions, [consumer, operation], &series.operation.api);
+        let way = self.way(&mut positions, &way);
+        self.keep(positions);
+        TotalsKey { row, way }
+    }
+
+    /// Adds the totals of a node whose region the tenant has left, unless they were added before.
+    pub fn inherit(&mut self, node: &str, other: &Self) {
+        let mut positions = self.positions.take().unwrap_or_else(|| Positions::of(self));
+        // A label without rows is saved in one write with the counts, and every release keeps it.
+        let receipt = Label::Consumer(format!("from {node} {:016x}", stable_hash(&other.encode())));
+        if positions.labels.find(&receipt).is_none() {
+            positions.labels.push(receipt);
+            for Row { labels, tally } in &other.rows {
+                let [consumer, operation] = labels.map(|label| &other.labels[label as usize]);
+                if let Label::Operation(Operation { api, .. }) = operation {
+                    let row = self.row(&mut positions, [consumer.clone(), operation.clone()], api);
+                    self.rows[row].tally.add(tally);
+                }
+            }
+            for (label, calls) in &other.ways {
+                let way = self.way(&mut positions, &other.labels[*label as usize]);
+                add(&mut self.ways[way].1, *calls);
+            }
+            for scope in &other.scopes {
+                self.scopes.insert(scope.clone().beside(&self.scopes));
+            }
+            add(&mut self.lost_calls, other.lost_calls);
+            self.is_folded |= other.is_folded;
+        }
+        self.keep(positions);
+    }
+
+    fn row(&mut self, positions: &mut Positions, mut labels: [Label; 2], api: &str) -> usize {
+        let api = Operation { api: api.to_owned(), name: String::new() };
         for (rows_max, coarser) in [
             (ROWS_MAX, [labels[0].clone(), Label::Operation(api)]),
             (2 * ROWS_MAX, [Label::Consumer(String::new()), Label::Operation(Operation::default())]),
@@ -66,18 +99,23 @@ impl DayTotals {
             }
         }
         let labels = labels.map(|label| positions.labels.number(&label));
-        let row = *positions.rows.entry(labels).or_insert_with(|| {
+        *positions.rows.entry(labels).or_insert_with(|| {
             self.rows.push(Row { labels, tally: Tally::default() });
             self.rows.len() - 1
-        });
-        let way = positions.labels.number(&way);
-        let way = *positions.ways.entry(way).or_insert_with(|| {
+        })
+    }
+
+    fn way(&mut self, positions: &mut Positions, way: &Label) -> usize {
+        let way = positions.labels.number(way);
+        *positions.ways.entry(way).or_insert_with(|| {
             self.ways.push((way, 0));
             self.ways.len() - 1
-        });
+        })
+    }
+
+    fn keep(&mut self, positions: Positions) {
         self.labels.extend_from_slice(&positions.labels.all()[self.labels.len()..]);
         self.positions = Some(positions);
-        TotalsKey { row, way }
     }
 
     #[inline]

@@ -54,7 +54,7 @@ pub(super) struct Inquiry<Q> {
     version: u64,
     /// Where the answer goes.
     region: RegionName,
-    question: Q,
+    pub(super) question: Q,
     /// A departed disk, whose answer is wanted instead of the node's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     disk: Option<DiskId>,
@@ -131,7 +131,7 @@ impl<Q: Question> PeerCall for InquiryCall<Q> {
     }
 }
 
-pub fn add_calls(router: &mut CallRouter, fleet_calls: &Arc<FleetCalls>) {
+pub(super) fn add_calls(router: &mut CallRouter, fleet_calls: &Arc<FleetCalls>) {
     router.add(fleet_calls, answer_peer::<Search>);
     router.add(fleet_calls, answer_peer::<UsageQuery>);
 }
@@ -147,7 +147,7 @@ async fn answer_peer<Q: Question>(
     Ok(json)
 }
 
-impl<Q: Question> Inquiry<Q> {
+impl<Q> Inquiry<Q> {
     pub(super) fn new(fleet_calls: &FleetCalls, tenant: &Tenant, question: Q, disk: Option<DiskId>) -> Self {
         Self {
             life: tenant.is_life_written.then(|| tenant.life.to_string()),
@@ -164,7 +164,10 @@ impl<Q: Question> Inquiry<Q> {
         self,
         fleet_calls: &FleetCalls,
         id: &TenantId,
-    ) -> Result<LargeJson<Part<Q::Answer>>, Problem> {
+    ) -> Result<LargeJson<Part<Q::Answer>>, Problem>
+    where
+        Q: Question,
+    {
         let owner = self.owner(&fleet_calls.shared.snapshot().policy, id)?;
         let log = fleet_calls.log.as_ref().filter(|log| log.is_recording());
         let log =
@@ -181,7 +184,10 @@ impl<Q: Question> Inquiry<Q> {
         fleet_calls: &FleetCalls,
         log: &CallLog,
         owner: Owner,
-    ) -> Result<Part<Q::Answer>, Problem> {
+    ) -> Result<Part<Q::Answer>, Problem>
+    where
+        Q: Question,
+    {
         let failed = |error: String| {
             tracing::warn!(%error, "cannot read calls");
             unavailable("it cannot read its calls")
@@ -200,7 +206,7 @@ impl<Q: Question> Inquiry<Q> {
     }
 
     /// Returns the tenant as this node knows it, if that is the one that is meant, and its data may go to the region.
-    fn owner(&self, policy: &Policy, id: &TenantId) -> Result<Owner, Problem> {
+    pub(super) fn owner(&self, policy: &Policy, id: &TenantId) -> Result<Owner, Problem> {
         let tenant = policy.tenant_by_id(id).and_then(|index| policy.tenant(index)).filter(|tenant| {
             match &self.life {
                 Some(life) => *life == tenant.life.to_string(),

@@ -449,9 +449,41 @@ fn region_that_loses_its_permission_deletes_its_files_also_after_an_absence() {
         node.context.policy = policy(EU, "'7d'");
         node.pass(WRITE_INTERVAL);
         node.store.finish(&node.context);
+        assert_eq!(node.files("a"), ["a+first+2026-12-30.totals"], "they wait for another region");
+        node.pass(Duration::from_hours(1));
         assert_eq!(node.files("a"), [""; 0], "{was_down}");
         assert_eq!(node.request_ids("b"), ["stays"]);
     }
+}
+
+#[test]
+fn totals_are_handed_over_once_also_after_crashes() {
+    let [mut old, mut new] = [Node::new(), Node::new()];
+    let [giver, recipient, other] = ["us-1", "de-1", "de-2"].map(|name| name.parse().unwrap());
+    let (owner, day) = (Owner::of(old.tenant("a")), Day::of(START_US));
+    let give = |node: &mut Node, to| {
+        node.store.with_log(&owner, &node.context, |log, directory, _| log.give(day, to, directory)).unwrap()
+    };
+    old.call("a", &["one", "two"]);
+    new.call("a", &["three"]);
+    assert_eq!(give(&mut old, &recipient), None, "the tenant has not left");
+    old.context.policy = policy(EU, "'7d'");
+    for _ in 0..2 {
+        old.crash();
+        let file = give(&mut old, &recipient).unwrap();
+        new.store
+            .with_log(&owner, &new.context, |log, directory, context| {
+                log.inherit(day, &giver, &file, directory, context)
+            })
+            .unwrap();
+        new.crash();
+        assert_eq!(new.requests("a"), 3);
+    }
+    assert_eq!(give(&mut old, &other), None);
+    old.store
+        .with_log(&owner, &old.context, |log, directory, _| log.finish_giving(day, &recipient, directory))
+        .unwrap();
+    assert_eq!(old.files("a"), [""; 0]);
 }
 
 #[test]
