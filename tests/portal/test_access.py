@@ -191,7 +191,8 @@ class Access(PortalCase):
         request_access(developer, application, "orders")
         self.assertEqual(warnings(tenant, {"plan": "pro"}), [])
         self.assertEqual(
-            warnings(tenant, {"residency": EU_ONLY}), [f"the call log and the daily totals in `{self.american.region}` are deleted"]
+            warnings(tenant, {"residency": EU_ONLY}),
+            [f"the call log in `{self.american.region}` is deleted, and so are the daily totals of former nodes there"],
         )
         self.assertEqual(
             warnings(tenant, {"plan": "bare"}),

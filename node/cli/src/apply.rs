@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_consensus::history::{Contents, DocumentKind, DocumentPath};
+use graticule_node_consensus::history::{Change, Contents, DocumentKind, DocumentPath};
 use graticule_node_policy::document::LoadedDocuments;
 
 use super::client::block_on;
@@ -22,7 +22,7 @@ mod draft;
 mod removals;
 mod restoration;
 mod selection;
-mod side_effects;
+pub(super) mod side_effects;
 
 use draft::Draft;
 use selection::Selection;
@@ -49,6 +49,7 @@ pub(super) struct PlanOptions {
 
 /// Publish documents.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(super) struct ApplyOptions {
     #[command(flatten)]
     plan: PlanOptions,
@@ -66,6 +67,9 @@ pub(super) struct ApplyOptions {
     /// Remove tenants without asking, also more than `removals_max` of fleet.toml
     #[arg(long)]
     prune: bool,
+    /// Move tenants to other regions even if those cannot serve them
+    #[arg(long)]
+    force: bool,
 }
 
 /// Documents that were compared with those of the fleet.
@@ -99,7 +103,9 @@ pub(super) fn plan(options: &PlanOptions) -> Result<(), Failure> {
         .obstacle()
         .iter()
         .for_each(|obstacle| print_error(format_args!("warning: {obstacle}")));
-    let plan = comparison.plan(&comparison.published.load()?, &comparison.result()?);
+    let (before, after) = (comparison.published.load()?, comparison.result()?);
+    let plan = comparison.plan(&before, &after);
+    block_on(side_effects::warn_of_destinations(options.admin.at(), &before.policy, &after.policy))??;
     if options.admin.json {
         return print_json(&plan);
     }
@@ -129,7 +135,7 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
     comparison.review(options)?;
     let Comparison { published, selection, .. } = &comparison;
     let publication = Publication {
-        note: options.publish.note.clone(),
+        note: Change::note_with_force(options.publish.note.clone(), options.force),
         now: options.now,
         batches: publication::batches(published, published.revisions(&key, &selection.differences)?)?,
     };

@@ -2,9 +2,10 @@
 
 use graticule_node_api::client;
 use graticule_node_api::history::TextsQuery;
-use graticule_node_consensus::history::DocumentPath;
+use graticule_node_consensus::history::{Change, DocumentPath};
 use graticule_node_policy::policy::TenantId;
 
+use super::apply::side_effects;
 use super::client::{block_on, call_as};
 use super::output::{print, print_error, print_json};
 use super::plan::Plan;
@@ -24,6 +25,9 @@ pub(super) struct RollbackOptions {
     /// Show what would change and what would be kept, without publishing it
     #[arg(long)]
     dry_run: bool,
+    /// Move the tenant to other regions even if those cannot serve it
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     publish: PublishOptions,
     #[command(flatten)]
@@ -36,7 +40,7 @@ pub(super) fn run(options: &RollbackOptions) -> Result<(), Failure> {
 }
 
 async fn roll_back(options: &RollbackOptions) -> Result<(), Failure> {
-    let RollbackOptions { tenant, to, dry_run, publish, admin } = options;
+    let RollbackOptions { tenant, to, dry_run, force, publish, admin } = options;
     let key = publish.key()?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let path = DocumentPath::tenant(tenant);
@@ -67,7 +71,10 @@ async fn roll_back(options: &RollbackOptions) -> Result<(), Failure> {
         print_error("that version does not fit what is kept, or today's other documents; choose another, or edit the tenant");
         Failure::Found
     })?;
-    let plan = Plan::of(&published.load()?, &restored, differences.len());
+    let current = published.load()?;
+    side_effects::warn(&current.policy, &restored.policy);
+    side_effects::warn_of_destinations(admin.at(), &current.policy, &restored.policy).await?;
+    let plan = Plan::of(&current, &restored, differences.len());
     if !admin.json {
         print(plan.text());
     }
@@ -81,6 +88,7 @@ async fn roll_back(options: &RollbackOptions) -> Result<(), Failure> {
         Some(version) => format!("rollback to version {version}"),
         None => "rollback".to_owned(),
     };
+    let note = Change::note_with_force(note, *force);
     Publication { note, now: false, batches }.publish(admin, &published.history).await?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let replaced = differences

@@ -75,6 +75,9 @@ pub(super) enum TenantCommand {
         /// Remove this key, such as `budgets.rate`
         #[arg(long, value_name = "KEY")]
         unset: Vec<String>,
+        /// Move the tenant to other regions even if those cannot serve it
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         change: ChangeOptions,
     },
@@ -166,8 +169,9 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
             let document = file.as_deref().map(read_document).transpose()?.unwrap_or_default();
             add(id, &settings.added_to(document)?, change)
         }
-        TenantCommand::Set { id, settings, unset, change } => {
-            change.send(id, patch(id, &Value::Object(settings.patch(unset)?)))
+        TenantCommand::Set { id, settings, unset, force, change } => {
+            let call = patch(id, &Value::Object(settings.patch(unset)?));
+            change.send(id, call.with(Parameter::Force, force.then_some("true")))
         }
         TenantCommand::Suspend(TenantChange { id, change }) => {
             change.send(id, patch(id, &json!({ "suspended": true })))

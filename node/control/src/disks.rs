@@ -203,7 +203,7 @@ impl Disks {
         }
         list.assert_own(self.own, own);
 
-        if !*shared.readiness.outdated.borrow() {
+        if !*shared.readiness.outdated.borrow() && !self.is_in_stage() {
             let policy = Arc::clone(&shared.snapshot().policy);
             if let Some(earlier) = observer.policy.replace(Arc::clone(&policy)) {
                 list.losses.extend(moves::between(&earlier, &policy, now_s));
@@ -222,6 +222,15 @@ impl Disks {
             self.file.set(list.encode());
             self.published.store(Arc::new(Published::new(list)));
         }
+    }
+
+    /// Returns whether this node tries a change. If that is rolled back, no tenant has left a region.
+    fn is_in_stage(&self) -> bool {
+        let Some(history) = self.history.as_ref().map(HistoryHandle::state) else { return false };
+        history
+            .catalogue
+            .changes()
+            .any(|change| change.state.is_rolling() && change.state.nodes().contains(&self.peers.node))
     }
 
     /// Ends the service of disks whose node has left, is forgotten, or has another disk. A dead node may still serve.

@@ -131,6 +131,8 @@ pub(crate) enum HistoryCall {
     Fetched(Box<Fetched>),
     /// What `node` reports about the rollout of a change.
     Reported { change: u64, node: NodeName, report: ChangeReport },
+    /// A node has said whether it can serve the tenants that a change moves to it.
+    Checked { change: u64, node: NodeName, obstacle: Option<String> },
     /// The number by which `node` can become a voter.
     Identified { node: NodeName, identity: Result<u64, SubmitError>, reply: oneshot::Sender<Response> },
 }

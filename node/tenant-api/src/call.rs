@@ -84,6 +84,7 @@ pub(super) struct Options {
     pub(super) wait: bool,
     pub(super) now: bool,
     pub(super) adopt: bool,
+    pub(super) force: bool,
     /// Implies `wait`.
     pub(super) require_all: bool,
 }
@@ -241,6 +242,7 @@ impl Options {
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
                 Parameter::Now => options.now = flag(key, value)?,
+                Parameter::Force => options.force = flag(key, value)?,
                 Parameter::Adopt => options.adopt = flag(key, value)?,
                 Parameter::RequireAll => options.require_all = flag(key, value)?,
             }

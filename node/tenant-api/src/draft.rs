@@ -18,6 +18,7 @@ use graticule_node_reader::diagnostics::Diagnostic;
 
 use crate::amendment::Amendment;
 use crate::call::Call;
+use crate::destination::Relocation;
 use crate::new_hosts::NewHosts;
 use crate::refusal::{Refusal, field_error};
 use crate::repetitions::Identity;
@@ -82,6 +83,7 @@ pub(super) struct Draft {
     /// being rolled out.
     pub(super) change: Option<Change>,
     pub(super) warnings: Vec<FieldError>,
+    pub(super) relocation: Option<Box<Relocation>>,
     pub(super) kind: DraftKind,
 }
 
@@ -197,8 +199,16 @@ impl Proposal<'_> {
         let life = self.life(tenant, &latest);
         let is_adoption = old.is_some() && !latest.is_managed();
         let amendment = Amendment::of(catalogue, tenant, self.edit, old.as_ref(), new.as_ref());
-        let mut draft =
-            Draft { latest, life, existed, result, change: None, warnings, kind: DraftKind::Whole };
+        let mut draft = Draft {
+            latest,
+            life,
+            existed,
+            result,
+            change: None,
+            warnings,
+            relocation: None,
+            kind: DraftKind::Whole,
+        };
         // Another owner only learns that the document is the same, also if a halt has left other versions in force.
         if old.as_ref().is_some_and(|old| !owners::shows(&self.call.caller, old)) {
             return Ok(draft);
@@ -235,7 +245,7 @@ impl Proposal<'_> {
         let is_routine =
             uploaded.is_none() && (is_access || self.may_amend && self.is_routine(&draft.latest, &revision));
         if let Some((_, new)) = both.filter(|_| !is_routine) {
-            draft.warnings.extend(self.side_effects(tenant, &revision.document, new).unwrap_or_default());
+            self.add_side_effects(&mut draft, &revision.document, new);
         }
         let mut amended = None;
         if is_routine
@@ -471,7 +481,7 @@ impl Proposal<'_> {
             None => format!("{NOTE_PREFIX}no token"),
         };
         match self.call.route {
-            _ if !is_erasure => caller,
+            _ if !is_erasure => Change::note_with_force(caller, self.call.options.force),
             TenantRoute::ErasePredecessors => format!("{}: {caller}", Catalogue::PREDECESSORS_NOTE),
             _ => format!("{}: {caller}", Catalogue::ERASURE_NOTE),
         }

@@ -36,6 +36,7 @@ mod call;
 mod call_log;
 pub mod caller;
 mod certificate;
+mod destination;
 mod domains;
 mod draft;
 mod erasure;
@@ -140,6 +141,7 @@ async fn take_turn<'t>(turns: &'t [Mutex<()>], tenant: &TenantId) -> MutexGuard<
 pub fn add_calls(router: &mut CallRouter, state: &Arc<TenantApiState>) {
     router.add(state, serving::answer_peer);
     router.add(state, certificate::answer_peer);
+    destination::add_calls(router, state);
     router.add(state, erasure::answer_peer);
     router.add(state, usage::answer_peer);
 }

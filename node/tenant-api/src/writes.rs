@@ -417,7 +417,13 @@ impl<'w> Write<'w> {
             }
             .draft(is_thorough)
         });
-        drafting.await.ok_or_else(panicked)?
+        let mut draft = drafting.await.ok_or_else(panicked)??;
+        if draft.kind == DraftKind::Whole
+            && let Some(relocation) = draft.relocation.take()
+        {
+            draft.warnings.extend(relocation.prepare(self.state, self.call.tenant()?).await);
+        }
+        Ok(draft)
     }
 
     /// Passes on a reason of the leader that this node has not found itself. It can name other tenants.

@@ -25,7 +25,7 @@ pub use pointer::pointer_of;
 pub use precondition::{Precondition, entity_tag};
 pub use revocation::{digest_of, keep_expiries, key_digests, remove_keys, restrictions_of};
 pub use rollback::{Reach, keep_in_rollback};
-pub use side_effects::{SideEffect, has_something_to_lose, side_effects};
+pub use side_effects::{SideEffect, side_effects};
 pub use text::{from_toml, is_managed, to_toml, unmanaged};
 pub use transplant::transplant;
 pub use values::{METADATA, OWNER, TOP_UPS, bind_top_ups, date_billing_day, date_top_ups};

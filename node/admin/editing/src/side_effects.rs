@@ -1,8 +1,9 @@
-//! What a change of a tenant takes away without saying so: the access of its consumers, and its call log.
+//! What a change of a tenant takes away without saying so: the access of its consumers, its call log, and its keys.
 
 use std::collections::BTreeSet;
 
-use graticule_node_policy::policy::{Consumer, Credential, Fleet, Tenant};
+use graticule_node_policy::document::changes::key_regions;
+use graticule_node_policy::policy::{Consumer, Credential, Fleet, Mode, Tenant};
 use graticule_node_reader::diagnostics::listed;
 
 /// A consequence that the author of a change may not expect.
@@ -18,12 +19,9 @@ pub fn side_effects(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> Vec<
     let mut found = locked_out_consumers(before.1, after.1);
     found.extend(stranded_applications(before.1, after.1));
     found.extend(deleted_calls(before, after));
+    found.extend(partly_deleted_calls(before, after));
+    found.extend(deleted_keys(before, after));
     found
-}
-
-/// Returns whether any change of this tenant can have side effects.
-pub fn has_something_to_lose(tenant: &Tenant) -> bool {
-    tenant.portal.is_some() || !consumers(tenant).is_empty()
 }
 
 /// Finds the consumers with API keys that lack a scope which an API begins to demand. Tokens can bring their own scopes.
@@ -79,11 +77,44 @@ fn deleted_calls(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> Option<
     let detail = match &after.1.portal {
         None => "without a portal, the call log and the daily totals are deleted".to_owned(),
         Some(_) if left.is_empty() => return None,
-        Some(_) => format!("the call log and the daily totals in {} are deleted", listed(left.into_iter())),
+        Some(_) if after.1.portal_regions().is_empty() => format!(
+            "the call log, the daily totals and the names of applications in {} are deleted",
+            listed(left.into_iter())
+        ),
+        Some(_) => format!(
+            "the call log in {} is deleted, and so are the daily totals of former nodes there",
+            listed(left.into_iter())
+        ),
     };
-    Some(SideEffect {
-        detail,
-        help: "to keep the totals, download `usage.csv` in the portal before the change",
+    Some(SideEffect { detail, help: KEEP_TOTALS })
+}
+
+/// Finds the regions that stay permitted, but no longer for all paths and clients.
+fn partly_deleted_calls(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> Option<SideEffect> {
+    after.1.portal.as_ref()?;
+    let partial = after.1.permitted_regions().difference(after.1.common_regions());
+    let names = before.1.portal_regions().iter().filter_map(|index| Some(&before.0.region(index)?.name));
+    let mut narrowed = Vec::new();
+    for name in names {
+        if after.0.region_by_name(name).is_some_and(|index| partial.contains(index)) {
+            narrowed.push(name.as_str());
+        }
+    }
+    (!narrowed.is_empty()).then(|| SideEffect {
+        detail: format!(
+            "calls and daily totals in {} are deleted if they may include a request that is now forbidden there",
+            listed(narrowed.into_iter())
+        ),
+        help: KEEP_TOTALS,
+    })
+}
+
+/// Keys travel only between regions that the same rules permit.
+fn deleted_keys(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> Option<SideEffect> {
+    let [old, new] = [before, after].map(|(fleet, tenant)| key_regions(fleet, tenant));
+    (before.1.mode == Mode::Http && !old.is_empty() && old.is_disjoint(&new)).then(|| SideEffect {
+        detail: "the keys of uploaded and automatic certificates are deleted, because no region may keep them".to_owned(),
+        help: "allow both the old and the new regions first; otherwise HTTPS fails until the next upload or order",
     })
 }
 
@@ -100,3 +131,5 @@ fn consumers(tenant: &Tenant) -> &[Consumer] {
 fn has_scope(consumer: &Consumer, scope: &str) -> bool {
     consumer.scopes.iter().any(|own| **own == *scope)
 }
+
+const KEEP_TOTALS: &str = "to keep the totals, download `usage.csv` in the portal before the change";

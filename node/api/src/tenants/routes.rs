@@ -83,9 +83,9 @@ routes! {
     GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
         &[], => TenantResource;
     PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains`, `suspended`, `owner`, `values`, `metadata` and uploaded APIs unless the body has them",
-        CHANGE, TenantDocument => TenantResource;
+        TENANT_CHANGE, TenantDocument => TenantResource;
     PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
-        CHANGE, TenantPatch => TenantResource;
+        TENANT_CHANGE, TenantPatch => TenantResource;
     DeleteTenant: DELETE "/v1/tenants/{id}", "Removes a tenant",
         CHANGE, => Removal;
     GetResolved: GET "/v1/tenants/{id}/resolved", "A tenant's document merged with its plan, and where each key comes from",
@@ -217,6 +217,8 @@ pub enum Parameter {
     Adopt,
     /// Waits for rollouts, and fails unless all known nodes confirm the change.
     RequireAll,
+    /// Moves a tenant to other regions without checking them first.
+    Force,
 }
 
 impl Parameter {
@@ -247,6 +249,7 @@ impl Parameter {
             Self::Wait => "wait",
             Self::Now => "now",
             Self::Adopt => "adopt",
+            Self::Force => "force",
             Self::RequireAll => crate::confirmation::REQUIRE_ALL,
         }
     }
@@ -272,6 +275,14 @@ const API_CHANGE: &[Parameter] = &[
     Parameter::Now,
     Parameter::Adopt,
     Parameter::RequireAll,
+];
+const TENANT_CHANGE: &[Parameter] = &[
+    Parameter::DryRun,
+    Parameter::Wait,
+    Parameter::Now,
+    Parameter::Adopt,
+    Parameter::RequireAll,
+    Parameter::Force,
 ];
 const CHANGE: &[Parameter] =
     &[Parameter::DryRun, Parameter::Wait, Parameter::Now, Parameter::Adopt, Parameter::RequireAll];

@@ -1,11 +1,15 @@
-//! Warns of what new documents take away from their tenants without saying so.
+//! Warns of what new documents take away from their tenants without saying so, and of moves that would fail.
 
+use graticule_node_api::client;
 use graticule_node_editing::{SideEffect, side_effects};
+use graticule_node_policy::document::changes::Move;
 use graticule_node_policy::policy::Policy;
 
+use crate::Failure;
+use crate::client::{Caller, call_as};
 use crate::output::print_error;
 
-pub(super) fn warn(before: &Policy, after: &Policy) {
+pub(crate) fn warn(before: &Policy, after: &Policy) {
     let mut found = after.tenants.iter().flat_map(|new| {
         let old = before.tenant_by_id(&new.id).and_then(|index| before.tenant(index));
         let effects = old.map(|old| side_effects((&before.fleet, old), (&after.fleet, new)));
@@ -18,6 +22,23 @@ pub(super) fn warn(before: &Policy, after: &Policy) {
         0 => {}
         more => print_error(format_args!("warning: and {more} more of these")),
     }
+}
+
+pub(crate) async fn warn_of_destinations(
+    admin: Caller<'_>,
+    before: &Policy,
+    after: &Policy,
+) -> Result<(), Failure> {
+    if Move::between(before, after).next().is_none() {
+        return Ok(());
+    }
+    let nodes = call_as(admin, &client::nodes()).await?;
+    let live =
+        nodes.into_iter().filter(|node| node.alive && !node.draining).map(|node| node.region).collect();
+    for obstacle in Move::between(before, after).filter_map(|found| found.obstacle(&live)).take(LISTED_MAX) {
+        print_error(format_args!("warning: {obstacle}; repair that first, or publish with --force"));
+    }
+    Ok(())
 }
 
 /// A change of a plan can affect all tenants.

@@ -180,7 +180,7 @@ impl Mesh {
 
     /// Sends an admin call to a node and returns its answer. If there is no tunnel to it, none can be dialled and
     /// `may_pass_on` is set, the call is forwarded by another node of its region.
-    async fn call_admin(
+    pub(crate) async fn call_admin(
         self: &Rc<Self>,
         node: &NodeName,
         call: AdminCall,

@@ -111,6 +111,9 @@ impl Driver {
             HistoryCall::Reported { change, node, report } => {
                 self.rollouts.handle_report(change, node, report);
             }
+            HistoryCall::Checked { change, node, obstacle } => {
+                self.rollouts.handle_check(change, node, obstacle);
+            }
             HistoryCall::Identified { node, identity, reply } => {
                 let status = &self.publisher.state().status;
                 self.requests.add_voter(&node, identity, reply, self.documents.catalogue(), catch_up, status);

@@ -9,8 +9,8 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_consensus::history::{
-    Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
-    Request, Response, RolloutStep, Rollouts, TenantReport, is_move, is_restriction, rollback_permits_more,
+    Catalogue, Change, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
+    Request, Response, RolloutStep, Rollouts, TenantReport, Trial, is_restriction, rollback_permits_more,
     serving_regions,
 };
 use graticule_node_consensus::replication::CatchUp;
@@ -21,7 +21,9 @@ use graticule_node_state::Reloadable;
 
 use super::context::Context;
 use super::documents::Documents;
+use crate::destination::{CheckDestination, objection};
 use crate::history::HistoryCall;
+use crate::peer_calls::{CallError, Reply, encode_call};
 
 pub(super) struct RolloutConductor {
     context: Rc<Context>,
@@ -35,6 +37,10 @@ impl RolloutConductor {
 
     pub(super) fn handle_report(&mut self, change: u64, node: NodeName, report: ChangeReport) {
         self.rollouts.report(change, node, report, self.context.now());
+    }
+
+    pub(super) fn handle_check(&mut self, change: u64, node: NodeName, obstacle: Option<String>) {
+        self.rollouts.handle_check(change, node, obstacle);
     }
 
     /// Collects reports about changes that are being rolled out, and continues or halts them.
@@ -53,6 +59,9 @@ impl RolloutConductor {
         let steps = self.rollouts.next(catalogue, &live, now);
         for change in rolling {
             self.collect_reports(change, &live, documents, catch_up);
+            for (node, tenants) in self.rollouts.due_checks(change, &live) {
+                self.request_check(change, node, CheckDestination { tenants, pool: None });
+            }
         }
         for step in steps {
             let entry = self.entry_for(step, catalogue).await;
@@ -65,22 +74,28 @@ impl RolloutConductor {
         if self.rollouts.is_known(change) {
             return;
         }
+        let is_forced =
+            catalogue.change_at(change).is_some_and(|record| record.note.ends_with(Change::FORCED_NOTE));
         let catalogue = Arc::clone(catalogue);
         let examine = move || {
             (
                 serving_regions(&catalogue, change),
                 is_restriction(&catalogue, change),
-                is_move(&catalogue, change),
+                Trial::of(&catalogue, change),
             )
         };
-        let (regions, is_restriction, is_move) =
-            self.context.background.run(examine).await.unwrap_or_default();
+        let (regions, is_restriction, trial) = self.context.background.run(examine).await.unwrap_or_default();
         self.rollouts.begin(change, regions, self.context.now());
         if is_restriction {
             self.rollouts.tolerate_failures(change);
         }
-        if is_move {
+        if let Some(trial) = trial {
             self.rollouts.skip_second_stage(change);
+            if is_forced {
+                self.rollouts.tolerate_failures(change);
+            } else {
+                self.rollouts.require_trial(change, trial);
+            }
         }
     }
 
@@ -112,6 +127,21 @@ impl RolloutConductor {
                 Entry::Halt(halt)
             }
         }
+    }
+
+    fn request_check(&self, change: u64, node: NodeName, call: CheckDestination) {
+        let context = Rc::clone(&self.context);
+        task::spawn_detached("destination check", async move {
+            let reply = if node == context.keys.node {
+                Ok(call.answer(&context.mesh.shared().snapshot(), &context.world).await)
+            } else {
+                let answer = Box::pin(context.mesh.call_admin(&node, encode_call(&call, None), true)).await;
+                answer.map_err(CallError::from).and_then(Reply::from_answer)
+            };
+            if let Some(calls) = context.calls.upgrade() {
+                let _ = calls.send(HistoryCall::Checked { change, node, obstacle: objection(reply) }).await;
+            }
+        });
     }
 
     fn request_report(&self, change: u64, node: NodeName) {
@@ -148,10 +178,12 @@ fn reporters<'n>(
 }
 
 /// Returns the entry that ends a rollout. The nodes that use the change keep it if the previous documents
-/// permit more.
+/// permit more, unless it is a move: that would leave its tenants in both the old and the new regions.
 pub(super) async fn halt(context: &Context, catalogue: &Arc<Catalogue>, change: u64, reason: String) -> Halt {
     let catalogue = Arc::clone(catalogue);
-    let comparing = context.background.run(move || rollback_permits_more(&catalogue, change));
+    let comparing = context
+        .background
+        .run(move || rollback_permits_more(&catalogue, change) && Trial::of(&catalogue, change).is_none());
     Halt { change, reason, is_kept: comparing.await.unwrap_or(true) }
 }
 
@@ -289,9 +321,14 @@ fn together(each: &[TenantReport]) -> TenantReport {
 }
 
 /// Causes of 5xx responses that no document is to blame for. While a change is in force on some nodes only,
-/// others may refuse what it permits.
-const EXCUSED: [Reason; 4] =
-    [Reason::PolicySkew, Reason::Draining, Reason::Overloaded, Reason::RulesUnconfirmed];
+/// others may refuse what it permits, and a node that gets it ends the open requests that it forbids.
+const EXCUSED: [Reason; 5] = [
+    Reason::PolicySkew,
+    Reason::Draining,
+    Reason::Overloaded,
+    Reason::RulesUnconfirmed,
+    Reason::RulesChanged,
+];
 /// The interval at which the leader collects reports.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of nodes that are asked for reports, unless the stage and the regions need more.

@@ -53,6 +53,7 @@ impl Proposal<'_> {
             result: Some(document),
             change,
             warnings: Vec::new(),
+            relocation: None,
             kind: DraftKind::Whole,
         })
     }

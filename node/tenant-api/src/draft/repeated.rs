@@ -28,6 +28,15 @@ impl Proposal<'_> {
         }
         let existed = first.existed;
         let kind = DraftKind::Repeated(first);
-        Ok(Draft { life: latest.life(), latest, existed, result, change: None, warnings: Vec::new(), kind })
+        Ok(Draft {
+            life: latest.life(),
+            latest,
+            existed,
+            result,
+            change: None,
+            warnings: Vec::new(),
+            relocation: None,
+            kind,
+        })
     }
 }

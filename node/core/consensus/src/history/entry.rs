@@ -130,6 +130,14 @@ pub struct VoterChange {
 }
 
 impl Change {
+    /// The end of the note of a change whose moves are not checked. Every release stores and shows notes.
+    pub const FORCED_NOTE: &str = "(forced)";
+
+    /// Returns a note that marks a change as forced, if it is.
+    pub fn note_with_force(note: String, is_forced: bool) -> String {
+        if is_forced { format!("{note} {}", Self::FORCED_NOTE).trim_start().to_owned() } else { note }
+    }
+
     /// Returns the new versions, without those to return to.
     pub fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
         self.revisions.iter().map(|revision| &revision.document)

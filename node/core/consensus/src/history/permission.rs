@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::slice;
 use std::sync::Arc;
 
-use graticule_node_base::RegionSet;
 use graticule_node_policy::document::changes::{self, widens};
 use graticule_node_policy::document::{LoadedDocuments, load_with_files};
 use graticule_node_reader::source::MANAGED_MARK;
@@ -68,20 +67,6 @@ pub fn is_restriction(catalogue: &Catalogue, change: u64) -> bool {
     let candidates = catalogue.candidates(change);
     candidates.iter().all(|revision| is_managed(&revision.document))
         && matches!(versions(catalogue, &candidates), [Some(old), Some(new)] if changes::only_restricts(&old, &new))
-}
-
-/// Returns whether a change that is being rolled out takes tenants of the tenant API out of all regions that serve them,
-/// and into others.
-pub fn is_move(catalogue: &Catalogue, change: u64) -> bool {
-    let candidates = catalogue.candidates(change);
-    if !candidates.iter().all(|revision| is_managed(&revision.document)) {
-        return false;
-    }
-    let [Some(old), Some(new)] = versions(catalogue, &candidates) else { return false };
-    let [old, new] = [old, new].map(|loaded| {
-        loaded.policy.tenants.iter().fold(RegionSet::EMPTY, |all, tenant| all.union(tenant.served_in()))
-    });
-    !old.is_empty() && !new.is_empty() && old.intersection(new).is_empty()
 }
 
 fn is_managed(document: &SignedDocument) -> bool {
@@ -214,21 +199,6 @@ mod tests {
         assert!(!is_restriction("", GERMANY, "10.0.0.1"));
         assert!(!is_restriction(MANAGED_MARK, BOTH, "10.0.0.1"));
         assert!(!is_restriction(MANAGED_MARK, GERMANY, "10.0.0.9"));
-    }
-
-    #[test]
-    fn move_is_of_the_tenant_api_and_keeps_no_region() {
-        let moves = |mark: &str, places: &str| {
-            let root = Author::new(1);
-            let mut catalogue = founded(&root);
-            let text = |version| format!("{mark}\n{}", tenant("acme", version, places));
-            append(&mut catalogue, [immediate(root.revise("acme", 2, [GERMANY, BOTH]))]);
-            append(&mut catalogue, [published(vec![root.rewrite("tenants/acme.toml", 4, text)])]);
-            is_move(&catalogue, 4)
-        };
-        assert!(moves(MANAGED_MARK, "\"country:US\""));
-        assert!(!moves("", "\"country:US\""));
-        assert!(!moves(MANAGED_MARK, BOTH));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::RegionSet;
 use graticule_node_policy::document::LoadedDocuments;
-use graticule_node_policy::policy::NamedPools;
+use graticule_node_policy::policy::{NamedPools, TenantId};
 use graticule_node_shared::Moment;
 
 use super::catalogue::{Catalogue, ChangeRecord};
@@ -16,9 +16,12 @@ use super::permission::versions;
 
 mod observed;
 mod report;
+mod trial;
 
 use observed::{FAILURES_MIN, Observed, Outcomes};
 pub use report::{ChangeReport, TenantReport};
+pub use trial::Trial;
+use trial::Verdict;
 
 /// The rollouts that the leader conducts.
 #[derive(Debug)]
@@ -52,6 +55,8 @@ struct Rollout {
     failures: Option<String>,
     /// Whether all nodes follow the first one at once.
     is_move: bool,
+    /// `None` unless it is a move that is not forced.
+    trial: Option<Trial>,
     /// Since when requests fail that have yet to be compared with those of other nodes.
     suspected_since: Option<Moment>,
     /// The positions of the tenants whose requests also fail without the change.
@@ -93,18 +98,48 @@ impl Rollouts {
         self.by_change.insert(change, Rollout { regions, since: now, ..Rollout::default() });
     }
 
-    /// Lets a change that has begun continue if requests fail, because it is a [restriction](super::is_restriction).
+    /// Lets a change that has begun continue if requests fail, because it is a [restriction](super::is_restriction)
+    /// or a forced move.
     pub fn tolerate_failures(&mut self, change: u64) {
         if let Some(rollout) = self.by_change.get_mut(&change) {
             rollout.is_restriction = true;
         }
     }
 
-    /// Lets all nodes follow the first stage of a change that has begun, because it is a [move](super::is_move). Once the
+    /// Lets all nodes follow the first stage of a change that has begun, because it is a move. Once the
     /// old regions have it, they refuse the requests of every node that has not.
     pub fn skip_second_stage(&mut self, change: u64) {
         if let Some(rollout) = self.by_change.get_mut(&change) {
             rollout.is_move = true;
+        }
+    }
+
+    /// Lets a move that has begun reach its old regions only after the new ones have proven to work.
+    pub fn require_trial(&mut self, change: u64, trial: Trial) {
+        if let Some(rollout) = self.by_change.get_mut(&change) {
+            rollout.trial = Some(trial);
+        }
+    }
+
+    /// Returns the nodes to ask now whether they can serve these tenants of a move.
+    pub fn due_checks(
+        &self,
+        change: u64,
+        live: &[(NodeName, RegionName)],
+    ) -> Vec<(NodeName, BTreeSet<TenantId>)> {
+        let Some(Rollout { trial: Some(trial), stage, .. }) = self.by_change.get(&change) else {
+            return Vec::new();
+        };
+        let staged = live.iter().filter(|(node, _)| stage.contains(node));
+        staged
+            .filter_map(|(node, region)| Some((node.clone(), trial.unconfirmed(node, region)?.clone())))
+            .collect()
+    }
+
+    /// Takes the answer to one of the [`due_checks`](Self::due_checks).
+    pub fn handle_check(&mut self, change: u64, node: NodeName, obstacle: Option<String>) {
+        if let Some(Rollout { trial: Some(trial), .. }) = self.by_change.get_mut(&change) {
+            trial.handle_check(node, obstacle);
         }
     }
 
@@ -162,9 +197,30 @@ impl Rollout {
         if is_undecided || !self.has_passed(live, stage_time, now) {
             return None;
         }
-        let scope = self.next_scope(live)?;
+        let scope = match self.judge_move(live, now) {
+            Verdict::Passed => self.next_scope(live)?,
+            Verdict::Pending => return None,
+            Verdict::Failed(reason) => return Some(RolloutStep::Halt { change: change.index, reason }),
+        };
         let failures = self.failures.clone();
         Some(RolloutStep::Stage(Stage { change: change.index, scope, requests: self.requests(), failures }))
+    }
+
+    /// Decides whether the destinations of a move permit its next stage. Other changes always pass.
+    fn judge_move(&mut self, live: &[LiveNode], now: Moment) -> Verdict {
+        let Some(trial) = &mut self.trial else { return Verdict::Passed };
+        if !self.stage.is_empty() {
+            return trial.verdict(live.iter().filter(|(node, _)| self.stage.contains(node)), now);
+        }
+        let region = |(_, region): &LiveNode| region.clone();
+        let reporting = live.iter().filter(|(node, _)| self.nodes.contains_key(node));
+        let Some(obstacle) = trial.obstacle(&reporting.map(region).collect()) else { return Verdict::Passed };
+        let may_yet_report = trial.obstacle(&live.iter().map(region).collect()).is_none();
+        if may_yet_report && now.since(self.since) < SURVEY_TIME_MAX {
+            Verdict::Pending
+        } else {
+            Verdict::Failed(obstacle)
+        }
     }
 
     /// Names a node of the stage whose backends have become unusable. Other regions may serve the requests as long as
@@ -246,7 +302,11 @@ impl Rollout {
     fn next_scope(&self, live: &[LiveNode]) -> Option<Scope> {
         let live: Vec<_> = live.iter().filter(|(node, _)| self.nodes.contains_key(node)).collect();
         if self.stage.is_empty() {
-            return Some(Scope::Nodes(vec![self.first_node(&live)?]));
+            let Some(trial) = &self.trial else { return Some(Scope::Nodes(vec![self.first_node(&live)?])) };
+            let is_suitable =
+                |(_, region): &&LiveNode| self.regions.contains(region) && trial.may_run_in(region);
+            let suitable: Vec<_> = live.into_iter().filter(is_suitable).collect();
+            return Some(Scope::Nodes(self.nodes_of_missing_regions(&suitable)));
         }
         let added = self.nodes_of_missing_regions(&live);
         Some(if added.is_empty() || self.is_move {

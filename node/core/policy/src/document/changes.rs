@@ -18,6 +18,7 @@ mod differences;
 mod field_sets;
 mod fleet;
 mod gate;
+mod moves;
 mod part;
 mod plan;
 mod pool;
@@ -33,6 +34,7 @@ use differences::Difference;
 use versions::{Versions, paired};
 
 pub use crate::effect::Effect;
+pub use moves::{Move, key_regions};
 
 /// One difference between two versions of the documents.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::history::Entry;
-use crate::history::testing::{Author, BOTH, GERMANY, founded, published, stage};
+use crate::history::testing::{Author, BOTH, GERMANY, founded, immediate, published, stage};
 
 /// A fleet of two regions whose nodes use a change as soon as they are in its scope.
 struct Fleet {
@@ -336,6 +336,50 @@ fn move_reaches_all_nodes_after_its_first_stage() {
     assert_eq!(fleet.nodes(), [name("eu-1")]);
     assert_eq!(fleet.pass(3, |_, _| {}), None);
     assert_eq!(fleet.catalogue.changes().last().unwrap().state, super::super::ChangeState::Active);
+}
+
+/// Returns a fleet whose change 3 moves `acme` from `eu` to `us`, and with `is_swap` another tenant the other way.
+fn moving(is_swap: bool) -> Fleet {
+    const USA: &str = "\"country:US\"";
+    let root = Author::new(1);
+    let mut catalogue = founded(&root);
+    for before in [root.revise("acme", 2, [GERMANY, BOTH]), root.revise("beta", 1, [USA, ""])] {
+        catalogue.apply(2, &immediate(before)).unwrap();
+    }
+    let mut revisions = vec![root.revise("acme", 4, [USA, GERMANY])];
+    revisions.extend(is_swap.then(|| root.revise("beta", 3, [GERMANY, USA])));
+    catalogue.apply(3, &published(revisions)).unwrap();
+    let mut fleet = Fleet { catalogue, ..Fleet::new() };
+    fleet.lead();
+    fleet.rollouts.skip_second_stage(3);
+    fleet.rollouts.require_trial(3, Trial::of(&fleet.catalogue, 3).unwrap());
+    fleet
+}
+
+#[test]
+fn move_reaches_no_node_while_its_destination_is_down() {
+    let mut fleet = moving(false);
+    fleet.live.truncate(2);
+    assert!(fleet.pass(3, |_, _| {}).unwrap().contains("cannot move to `us`"));
+    assert!(fleet.nodes().is_empty());
+}
+
+#[test]
+fn move_is_not_tried_in_a_region_that_another_tenant_leaves() {
+    assert!(moving(true).pass(3, |_, _| {}).unwrap().contains("one move at a time"));
+}
+
+#[test]
+fn move_ends_only_after_its_destination_has_reached_a_backend() {
+    for obstacle in [None, Some("no backend".to_owned())] {
+        let mut fleet = moving(false);
+        assert_eq!(fleet.pass(14, |_, _| {}), None);
+        assert_eq!(fleet.nodes(), [name("us-1")]);
+        assert_eq!(fleet.rollouts.due_checks(3, &fleet.live).len(), 1);
+        fleet.rollouts.handle_check(3, name("us-1"), obstacle.clone());
+        assert_eq!(fleet.pass(6, |_, _| {}).is_some(), obstacle.is_some());
+        assert_eq!(fleet.nodes().is_empty(), obstacle.is_none());
+    }
 }
 
 #[test]

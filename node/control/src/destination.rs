@@ -1,0 +1,121 @@
+//! Checks that a node can serve the tenants that are about to move to its region.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use graticule_node_consensus::history::Trial;
+use graticule_node_policy::policy::{PoolIndex, TenantId};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::pool::Condition;
+use graticule_node_runtime::world::World;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::peer_calls::{Access, CallError, PeerCall};
+
+/// Asks whether a node reaches a backend of each tenant.
+#[derive(Debug)]
+pub struct CheckDestination {
+    pub tenants: BTreeSet<TenantId>,
+    /// `None` for the unnamed pool or, in a region without it, any other.
+    pub pool: Option<PoolIndex>,
+}
+
+/// Why a node cannot serve the tenant with this id. Each message continues a sentence about the node.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "kebab-case")]
+pub enum Obstacle {
+    #[error("its documents do not let it serve `{0}`")]
+    NotServed(String),
+    #[error("no backend of `{0}` in its region is healthy and accepts a connection")]
+    NoBackend(String),
+}
+
+impl PeerCall for CheckDestination {
+    type Reply = Option<Obstacle>;
+    const PREFIX: &'static str = "/v1/destination/";
+
+    fn access(&self) -> Access {
+        Access::Member
+    }
+
+    fn encode(&self) -> String {
+        let tenants: Vec<_> = self.tenants.iter().map(TenantId::as_str).collect();
+        format!("{}/{}", tenants.join(","), self.pool.map(|pool| pool.0.to_string()).unwrap_or_default())
+    }
+
+    fn decode(arguments: &str) -> Option<Self> {
+        let (tenants, pool) = arguments.split_once('/')?;
+        let tenants: BTreeSet<_> = tenants.split(',').map(|id| id.parse().ok()).collect::<Option<_>>()?;
+        let pool = if pool.is_empty() { None } else { Some(PoolIndex(pool.parse().ok()?)) };
+        (tenants.len() <= Trial::TENANTS_MAX).then_some(Self { tenants, pool })
+    }
+}
+
+impl CheckDestination {
+    /// Answers for this node. It connects, because a pool without a health check or requests always looks usable.
+    pub async fn answer(&self, snapshot: &Snapshot, world: &World) -> Option<Obstacle> {
+        let mut unproven = Vec::new();
+        for id in &self.tenants {
+            match self.backends(id, snapshot) {
+                Ok(backends) => unproven.extend(backends.map(|backends| (id, backends))),
+                Err(obstacle) => return Some(obstacle),
+            }
+        }
+        let addresses: BTreeSet<_> = unproven.iter().flat_map(|(_, backends)| backends).copied().collect();
+        let mut attempts = FuturesUnordered::new();
+        for address in addresses {
+            attempts.push(async move {
+                (address, matches!(timeout(CONNECT_TIMEOUT, world.net.connect(address)).await, Ok(Ok(_))))
+            });
+        }
+        while !unproven.is_empty()
+            && let Some((address, is_reached)) = attempts.next().await
+        {
+            unproven.retain(|(_, backends)| !is_reached || !backends.contains(&address));
+        }
+        unproven.first().map(|(id, _)| Obstacle::NoBackend(id.to_string()))
+    }
+
+    /// Returns the backends of which one must accept a connection; `None` if the tenant needs none now.
+    fn backends(&self, id: &TenantId, snapshot: &Snapshot) -> Result<Option<Vec<SocketAddr>>, Obstacle> {
+        let not_served = || Obstacle::NotServed(id.to_string());
+        let index = snapshot.policy.tenant_by_id(id).ok_or_else(not_served)?;
+        let tenant = snapshot.policy.tenant(index).ok_or_else(not_served)?;
+        if !tenant.served_in().contains(snapshot.here.region) {
+            return Err(not_served());
+        }
+        let pools = match snapshot.pools.pool(index, self.pool.unwrap_or(PoolIndex::UNNAMED)) {
+            Some(pool) => vec![pool],
+            None if self.pool.is_some() => return Err(not_served()),
+            None => snapshot.pools.pools(index).collect(),
+        };
+        if pools.is_empty() || pools.iter().any(|pool| pool.is_scaled_to_zero()) {
+            return Ok(None);
+        }
+        let members = pools.iter().flat_map(|pool| pool.members());
+        let usable =
+            members.filter(|member| matches!(member.condition, Condition::Usable | Condition::Standby));
+        Ok(Some(usable.map(|member| member.address).take(BACKENDS_MAX).collect()))
+    }
+}
+
+/// Says why a node's reply stands against a move. A node of 0.4.0, which refuses the call, does not.
+pub fn objection(reply: Result<Option<Obstacle>, CallError>) -> Option<String> {
+    match reply {
+        Ok(obstacle) => obstacle.map(|obstacle| obstacle.to_string()),
+        Err(error) => (!is_unknown_call(&error)).then(|| error.to_string()),
+    }
+}
+
+/// Returns whether a node does not know a call that needs no token. It may demand one before it says so.
+pub fn is_unknown_call(error: &CallError) -> bool {
+    matches!(error.status(), Some(400 | 401 | 403))
+}
+
+/// The maximum number of backends that are tried for one tenant.
+const BACKENDS_MAX: usize = 4;
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_200);

@@ -1,0 +1,96 @@
+"""A change of residency moves a tenant with its totals and keys, or leaves it as it was."""
+
+from typing import Any
+
+from case import PortalCase, write
+from harness import Node, eventually, self_signed
+
+GERMANY = {"allow": ["country:DE"]}
+USA = {"allow": ["country:US"]}
+SEALED = {"receive": "allowed"}
+PORTAL = 'match = [{ host = "{id}.api.test" }]\nportal.host = "{id}.portal.test"\n'
+
+
+class Moves(PortalCase):
+    @classmethod
+    def prepare(cls) -> None:
+        # Nothing listens at the second port, and no health check says so.
+        ports = {cls.german.region: 3000, cls.american.region: 3999}
+        pools = "".join(f'pools.{region}.backends = ["127.0.0.1:{port}"]\n' for region, port in ports.items())
+        plans = cls.fleet.documents / "plans"
+        write(plans / "open.toml", PORTAL + 'pools = "app"\n')
+        write(plans / "broken.toml", PORTAL + pools)
+        write(plans / "german.toml", PORTAL + pools + 'residency.allow = ["country:DE"]\n')
+
+    def use(self, tenant: str) -> None:
+        self.assertLess(self.request(tenant, "/", method="POST").status, 500)
+
+    def get(self, path: str, node: Node) -> Any:
+        status, answer = self.call("GET", path, node=node)
+        self.assertEqual(status, 200, answer)
+        return answer
+
+    def until_total(self, tenant: str, count: int, node: Node) -> None:
+        eventually(f"the total is {count}", lambda: self.get(f"{tenant}/usage", node)["daily"]["total"]["requests"] == count)
+
+    def warnings(self, tenant: str, residency: object) -> str:
+        return str(self.call("PATCH", f"{tenant}?dry_run", {"residency": residency})[1]["rollout"].get("warnings"))
+
+    def upload(self, tenant: str) -> None:
+        certificate, key = self_signed(self.directory / "uploads", f"{tenant}.api.test")
+        self.change("PUT", f"{tenant}/certificate", {"certificate": certificate.read_text(), "key": key.read_text()})
+
+    def fail_to_move(self, tenant: str, residency: object, cause: str) -> None:
+        with self.assertRaisesRegex(RuntimeError, cause):
+            self.change("PATCH", tenant, {"residency": residency})
+        self.assertEqual(self.get(tenant, self.german)["failed_change"]["state"], "rolled-back")
+
+    def test_totals_follow_the_tenant_there_and_back(self) -> None:
+        tenant = self.sign_up(plan="open", residency=GERMANY)
+        for count, residency, old, new in (1, USA, self.german, self.american), (2, GERMANY, self.american, self.german):
+            self.use(tenant)
+            self.change("PATCH", tenant, {"residency": residency})
+            eventually("the old region has no file", lambda old=old: not list(old.home.glob(f"data/calls/{tenant}+*")))
+            self.until_total(tenant, count, new)
+
+    def test_move_to_a_region_that_is_down_needs_force_and_a_restriction_does_not(self) -> None:
+        tenant = self.sign_up(plan="open", residency=GERMANY)
+        restricted = self.sign_up(plan="open", residency={"allow": ["any"]})
+        self.use(tenant)
+        self.american.kill()
+        try:
+            eventually("the dry run warns", lambda: "no node responds" in self.warnings(tenant, USA))
+            self.fail_to_move(tenant, USA, "no node responds")
+            self.use(tenant)
+            eventually("both calls are logged", lambda: len(self.get(f"{tenant}/calls", self.german)["calls"]) == 2)
+            self.change("PATCH", restricted, {"residency": USA})
+            self.change("PATCH", f"{tenant}?force", {"residency": USA})
+        finally:
+            self.american.start()
+            self.fleet.until_ready()
+            self.fleet.until_connected()
+        self.until_total(tenant, 2, self.american)
+
+    def test_move_to_dead_backends_is_rolled_back_and_keeps_the_key(self) -> None:
+        tenant = self.sign_up(plan="broken", residency=GERMANY | SEALED)
+        self.upload(tenant)
+        self.fail_to_move(tenant, USA, "no backend")
+        self.assertTrue(self.get(f"{tenant}/certificate", self.german)["has_key"])
+        eventually("the key counts as present", lambda: self.get(f"{tenant}/certificate", self.american)["state"] != "key-lost")
+
+    def test_key_arrives_in_two_steps_and_the_dry_run_warns_of_one(self) -> None:
+        tenant = self.sign_up(plan="open", residency=GERMANY | SEALED)
+        self.upload(tenant)
+        self.assertIn("certificates are deleted", self.warnings(tenant, USA))
+        self.change("PATCH", tenant, {"residency": {"allow": ["country:DE", "country:US"]}})
+        self.change("PATCH", f"{tenant}?now", {"residency": USA})
+        self.assertTrue(self.get(f"{tenant}/certificate", self.american)["has_key"])
+
+    def test_plan_that_moves_its_tenants_is_checked(self) -> None:
+        tenant = self.sign_up(plan="german")
+        plan = self.fleet.documents / "plans/german.toml"
+        write(plan, plan.read_text().replace("country:DE", "country:US"))
+        with self.assertRaisesRegex(AssertionError, "was rolled back: .* no backend"):
+            self.german.admin("apply", plan, "--key", self.root_key)
+        self.use(tenant)
+        self.german.admin("apply", plan, "--key", self.root_key, "--force")
