@@ -20,6 +20,7 @@ mod fleet;
 mod mode;
 mod pool;
 mod portal;
+mod primary;
 mod proof;
 mod provider;
 mod receiving;
@@ -54,6 +55,7 @@ pub use pool::{
 };
 pub(crate) use portal::ClientSecret;
 pub use portal::{Approval, ListedApi, Logo, Portal, SignIn};
+pub use primary::{Primary, PrimaryRequests};
 pub use proof::{HostProof, ProofState};
 pub use provider::{ListedModel, ModelAlias, ModelTarget, Models, Provider, ProviderName, Venue};
 pub use receiving::Receiving;
@@ -113,6 +115,8 @@ pub struct Policy {
     pub preserves_header_case: bool,
     /// Whether any tenant has `unconfirmed_max`.
     pub needs_confirmations: bool,
+    /// Whether any tenant has `[primary]`.
+    pub has_primaries: bool,
     /// The domains below which plans give each tenant a host, such as `app.example` for `{id}.app.example`.
     pub plan_domains: Vec<String>,
     pub digest: Digest,

@@ -85,6 +85,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         preserves_header_case: false,
         plan_domains: Vec::new(),
         needs_confirmations: false,
+        has_primaries: false,
         tenants,
         digest: Digest([0; 32]),
     };

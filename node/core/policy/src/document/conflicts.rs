@@ -244,6 +244,7 @@ pub(super) fn build_policy(documents: &Documents, tenants: Vec<Arc<Tenant>>) -> 
     Some(Policy {
         client_authorities: ClientAuthorities::build(gates),
         preserves_header_case: tenants.iter().any(|tenant| tenant.preserves_header_case()),
+        has_primaries: tenants.iter().any(|tenant| tenant.primary.is_some()),
         needs_confirmations: tenants.iter().any(|tenant| tenant.unconfirmed_max.is_some()),
         plan_domains: documents.plans.iter().flat_map(|plan| plan.domains()).map(str::to_owned).collect(),
         fleet: documents.fleet.fleet().clone(),

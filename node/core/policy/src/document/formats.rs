@@ -374,6 +374,9 @@ const KEYS: &[FormatRow] = &[
     ),
     (6, "portal_admins", "claims:free"),
     (7, "tenant", "spill"),
+    (7, "tenant", "primary:primary"),
+    (7, "primary", "region pool requests read_after_write"),
+    (7, "content", "primary"),
     (7, "top_up", "bought_for"),
 ];
 
@@ -427,6 +430,8 @@ mod tests {
             (5, "mesh = 'atlas'\nsigners.a.files = []", "signers.a.files"),
             (5, "models.a.targets = [{ target = 'p/m' }]", "models.a.targets.target"),
             (5, "models.a.context_failover = true", "models.a.context_failover"),
+            (6, "primary.region = 'eu'", "primary"),
+            (6, "content = [{ primary = true }]", "content.primary"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),
         ] {
             assert_eq!(unknown(format, text).as_deref(), Some(key));

@@ -19,7 +19,7 @@ use super::tenant::{
 };
 use crate::policy::{
     Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PermittedCountries, PoolIndex, PoolName,
-    PoolShare, Portal, Receive, Receiving, Residency, Route, Tenant, TenantSettings, TrafficSplit,
+    PoolShare, Portal, Primary, Receive, Receiving, Residency, Route, Tenant, TenantSettings, TrafficSplit,
     UnknownLocation, WrittenResidency,
 };
 
@@ -47,6 +47,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
         resolver.warn_without_receiving_region(document, &tenant);
         resolver.warn_without_portal_region(document, &tenant);
         resolver.warn_about_unused_pools(document, tenant.permitted_regions());
+        resolver.warn_about_unusable_primary(document, &tenant);
         splits::warn_about_uneven_regions(&resolver, document, &tenant);
         if let Some(models) = &document.models {
             providers::warn_about_unusable_models(models, &tenant, fleet.fleet(), diagnostics);
@@ -135,6 +136,14 @@ impl Resolver<'_> {
             informational: document.informational,
             idempotency_keys: document.idempotency_keys,
             spill: document.spill,
+            primary: document.primary.as_ref().map(|written| {
+                Box::new(Primary {
+                    region: self.index(&written.region.value),
+                    pool: written.pool.clone(),
+                    requests: written.requests,
+                    read_after_write: written.read_after_write,
+                })
+            }),
             limits: document.limits,
             budgets: Arc::clone(&document.budgets),
             addresses: document.addresses,
@@ -228,6 +237,31 @@ impl Resolver<'_> {
                 "permit one region for all paths and clients, or set `portal = false`",
             );
         }
+    }
+
+    /// Warns if the primary cannot serve all writes. That is no error, because the tenant may have moved, and because
+    /// rules that permit less must always apply.
+    fn warn_about_unusable_primary(&self, document: &TenantDocument, tenant: &Tenant) {
+        let Some(primary) = &document.primary else { return };
+        let Some(region) = self.index(&primary.region.value) else { return };
+        let cell = primary.pool.as_ref().and_then(|name| named_index(&tenant.named, name));
+        let fault = if !tenant.permitted_regions().contains(region) {
+            "is not permitted"
+        } else if !cell.map_or(tenant.backend_regions(), |cell| tenant.regions_of(cell)).contains(region) {
+            "has no pool"
+        } else if tenant
+            .permissions()
+            .any(|permission| !permission.all.is_empty() && !permission.all.contains(region))
+        {
+            "is not permitted for some paths or clients"
+        } else {
+            return;
+        };
+        self.diagnostics.warn(
+            primary.region.location,
+            format!("the primary region `{}` {fault}, so writes get 503", primary.region.value),
+            "choose a region with a pool that all rules permit; if the tenant has moved, name its new region",
+        );
     }
 
     /// Warns about permitted regions without a pool.
@@ -396,7 +430,7 @@ fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {
     } else {
         TrafficSplit::new(rule.shares.iter().filter_map(share)).with_failing(rule.failing)
     };
-    ContentRule { name: rule.name.clone(), condition: rule.condition.clone(), split }
+    ContentRule { name: rule.name.clone(), condition: rule.condition.clone(), split, primary: rule.primary }
 }
 
 fn named_index(named: &[NamedPools], name: &PoolName) -> Option<PoolIndex> {

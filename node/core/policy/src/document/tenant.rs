@@ -29,6 +29,7 @@ pub(super) mod place;
 pub(super) mod plan;
 pub(super) mod pool;
 mod portal;
+mod primary;
 mod proofs;
 pub(super) mod reading;
 pub(super) mod residency_rules;

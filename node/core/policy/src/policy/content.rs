@@ -13,6 +13,8 @@ pub struct ContentRule {
     pub name: Option<Box<str>>,
     pub condition: ContentCondition,
     pub split: TrafficSplit,
+    /// Whether its requests are writes, whatever their method.
+    pub primary: Option<bool>,
 }
 
 /// One or more pools with their shares of the requests.
@@ -85,6 +87,15 @@ impl TrafficSplit {
     /// Sends all requests to one pool.
     pub fn all_to(pool: PoolIndex) -> Self {
         Self(vec![PoolShare { pool, weight: 1 }], None)
+    }
+
+    /// Returns the split in which `pool` has the share of the unnamed pool.
+    #[must_use]
+    pub fn with_default(&self, pool: PoolIndex) -> Self {
+        let replace = |share: &PoolShare| {
+            if share.pool == PoolIndex::UNNAMED { PoolShare { pool, ..*share } } else { *share }
+        };
+        Self(self.shares().iter().map(replace).collect(), self.1)
     }
 
     pub fn shares(&self) -> &[PoolShare] {

@@ -10,8 +10,8 @@ use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
     AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life, Mode,
-    Models, Permission, PlanName, Pool, PoolIndex, PoolName, Portal, RequestLimits, Residency, Route,
-    TenantId, TenantMatch, TrafficSplit, WrittenResidency,
+    Models, Permission, PlanName, Pool, PoolIndex, PoolName, Portal, Primary, RequestLimits, Residency,
+    Route, TenantId, TenantMatch, TrafficSplit, WrittenResidency,
 };
 
 /// The validated document of one tenant.
@@ -84,6 +84,7 @@ pub struct TenantSettings {
     /// Whether its backends recognise repeated requests by their `Idempotency-Key`, so that those are safe to repeat.
     pub idempotency_keys: bool,
     pub spill: SpillScope,
+    pub primary: Option<Box<Primary>>,
     /// The limits for each of its requests.
     pub limits: RequestLimits,
     /// Its budgets, ordered by name.
@@ -179,6 +180,7 @@ impl Tenant {
             informational: false,
             idempotency_keys: false,
             spill: SpillScope::Tier,
+            primary: None,
             limits: RequestLimits::default(),
             budgets: Arc::default(),
             addresses: AddressMask::Network,
@@ -265,7 +267,12 @@ impl Tenant {
     pub fn rules_agree(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
         let rules = |path: &str| {
             let content = Content { path, ..*content };
-            (self.residency_for(path), self.split_for(&content), self.rule_name(&content))
+            (
+                self.residency_for(path),
+                self.split_for(&content),
+                self.rule_name(&content),
+                self.primary_by_rule(&content),
+            )
         };
         alternatives.iter().all(|path| rules(path) == rules(content.path))
     }
@@ -384,6 +391,12 @@ impl Tenant {
             return None;
         }
         self.content.get(self.content_rule(content)?)?.name.as_deref()
+    }
+
+    /// Returns `primary` of the content rule of a request, if it has one.
+    pub fn primary_by_rule(&self, content: &Content<'_>) -> Option<bool> {
+        self.primary.as_ref()?;
+        self.content.get(self.content_rule(content)?)?.primary
     }
 
     /// Returns the pools for a request with their shares: those of the first content rule that matches

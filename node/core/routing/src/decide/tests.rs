@@ -483,6 +483,7 @@ mod content {
             regions: set(regions),
         };
         let rule = ContentRule {
+            primary: None,
             name: None,
             condition: ContentCondition {
                 path_prefix: PathPrefix::new("/api"),

@@ -61,6 +61,7 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
         preserves_header_case: false,
         plan_domains: Vec::new(),
         needs_confirmations: false,
+        has_primaries: false,
         digest: Digest([0; 32]),
     }
 }

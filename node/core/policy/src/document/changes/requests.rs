@@ -56,6 +56,7 @@ pub(super) fn pools(rule: &RawContentRule) -> Part {
     Part::default()
         .with("pool", (!pools.is_empty()).then(|| value(&pools)))
         .with("name", rule.name.as_deref().map(value))
+        .with("primary", rule.primary.as_ref().map(value))
 }
 
 /// Returns whether the rules that both versions have are in another order.
@@ -114,7 +115,7 @@ mod tests {
             let path_prefix = PathPrefix::new(path);
             let methods = vec![Method::POST, Method::GET];
             let condition = ContentCondition { path_prefix, methods, ..ContentCondition::default() };
-            RawContentRule { name: None, condition, shares: vec![(None, 1)], failing: None }
+            RawContentRule { name: None, condition, shares: vec![(None, 1)], failing: None, primary: None }
         };
         assert_eq!(super::rule(&rule("/api")), "rule for GET,POST /api");
         let rules = |paths: &[&'static str]| paths.iter().copied().map(rule).collect::<Vec<_>>();

@@ -119,6 +119,13 @@ fn description(document: &TenantDocument) -> Part {
             .with("context_failover", value(&alias.context_failover));
         (format!("model {name}"), part.with("output_tokens_max", alias.output_tokens_max.as_ref().map(value)))
     });
+    let primary = document.primary.as_ref().map(|primary| {
+        Part::default()
+            .with("region", value(&primary.region.value))
+            .with("pool", value(primary.pool_name()))
+            .with("requests", value(primary.requests.name()))
+            .with("read_after_write", duration(primary.read_after_write))
+    });
     Part::default()
         .with_all(document.all_claims().map(|claim| (requests::claim(&claim.value), Part::default())))
         .with_all(
@@ -143,5 +150,6 @@ fn description(document: &TenantDocument) -> Part {
         .with("informational", value(&document.informational))
         .with("redirect_http", value(&document.redirect_http))
         .with("spill", value(document.spill.name()))
+        .with("primary", primary)
         .with("limits", limits)
 }

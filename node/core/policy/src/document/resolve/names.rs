@@ -21,6 +21,9 @@ pub(in crate::document) fn check_names(
             check.region(&home.value, home.location);
         }
     }
+    if let Some(primary) = &document.primary {
+        check.region(&primary.region.value, primary.region.location);
+    }
     let exceptions = document.gate.iter().flat_map(|written| written.gate.all_field_exceptions());
     for place in exceptions.flat_map(|exception| &exception.from) {
         check.place(place);

@@ -10,6 +10,7 @@ use graticule_node_reader::diagnostics::{Located, Location};
 
 use super::models::ModelsDocument;
 use super::plan::PlanText;
+use super::primary::PrimaryDocument;
 use super::values::OwnValue;
 use super::{ByRegion, GateDocument, PortalDocument, RawContentRule, RouteRules, Rules, budgets, pool};
 use crate::digest::Canonical;
@@ -43,6 +44,7 @@ pub struct TenantBody {
     pub(in crate::document) informational: bool,
     pub(in crate::document) idempotency_keys: bool,
     pub(in crate::document) spill: SpillScope,
+    pub(in crate::document) primary: Option<Box<PrimaryDocument>>,
     pub(in crate::document) limits: RequestLimits,
     pub(in crate::document) budgets: Arc<[Budget]>,
     /// Where each of `budgets` is written.
@@ -102,7 +104,10 @@ impl TenantBody {
     /// Returns whether it sends requests only to backends to which `other` sends them, and by the same rules.
     pub(in crate::document) fn keeps_backends_of(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|body| body.content.iter().map(RawContentRule::canonical));
+        let [own_primary, other_primary] =
+            [self, other].map(|body| body.primary.as_deref().map(PrimaryDocument::canonical));
         own.eq(others)
+            && own_primary == other_primary
             && self.shared_pool.as_ref().map(|name| &name.value)
                 == other.shared_pool.as_ref().map(|name| &name.value)
             && self.all_pools().all(|(region, pool)| {
@@ -165,6 +170,9 @@ impl TenantBody {
         }
         if self.spill != SpillScope::Tier {
             canonical = canonical.text("spill").text(self.spill.name());
+        }
+        if let Some(primary) = &self.primary {
+            canonical = canonical.text("primary").list([primary.canonical()]);
         }
         if self.mode.value != Mode::Http {
             canonical = canonical.text("mode").text(self.mode.value.name());

@@ -4,7 +4,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shorten
 use graticule_node_reader::settings::{required, settings};
 use graticule_node_reader::table_reader::{Key, Table, entries, key, keys, name, tables};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{count, non_empty, one_of, parsed, text, values};
+use graticule_node_reader::value_readers::{boolean, count, non_empty, one_of, parsed, text, values};
 use http::{HeaderValue, Method, StatusCode};
 
 use super::claim::{exact_path, header_name};
@@ -22,6 +22,7 @@ pub(in crate::document) struct RawContentRule {
     pub(in crate::document) shares: Vec<Share>,
     /// Its digest is part of the gate's.
     pub(in crate::document) failing: Option<FailingShare>,
+    pub(in crate::document) primary: Option<bool>,
 }
 
 /// The table of a content rule, from which the gate reads its policies.
@@ -82,6 +83,7 @@ fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
         );
     }
     let shares = reader.read();
+    let primary = table.optional("primary", boolean).map(|primary| primary.value);
     let failing = table.optional("fail", failing_share);
     if let (Some(failing), None) = (&failing, table.entry("split")) {
         let help = "put the pools in `split`, or write `respond = { status = 500 }` for all requests";
@@ -94,7 +96,13 @@ fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
         return None;
     }
     let condition = ContentCondition { path: path.map(|path| path.value), scheme, host_labels, ..condition? };
-    Some(RawContentRule { name, condition, shares: shares?, failing: failing.map(|failing| failing.value) })
+    Some(RawContentRule {
+        name,
+        condition,
+        shares: shares?,
+        failing: failing.map(|failing| failing.value),
+        primary,
+    })
 }
 
 /// Reads the name of a rule.
@@ -194,13 +202,17 @@ struct ShareReader<'r> {
 }
 
 impl ShareReader<'_> {
-    /// Reads `pool` or `split`, exactly one of which must be present unless the rule responds to all clients.
+    /// Reads `pool` or `split`, exactly one of which must be present unless the rule responds to all clients, or has
+    /// `primary` for the unnamed pool.
     fn read(&self) -> Option<Vec<Share>> {
         let responds = self.table.entry("respond").is_some_and(|entry| entry.node.get("except").is_none());
         let (location, message, help) = match (self.table.entry("pool"), self.table.entry("split")) {
             (None, None) if responds => return Some(Vec::new()),
             (Some(entry), _) | (_, Some(entry)) if responds => {
                 (entry.location, "requests that get `respond` reach no pool", "remove one of the two")
+            }
+            (None, None) if self.has_unnamed && self.table.entry("primary").is_some() => {
+                return Some(vec![(None, 1)]);
             }
             (Some(_), None) => return Some(vec![self.share(self.table.optional("pool", parsed)?, 1)?]),
             (None, Some(_)) => return self.split(),
@@ -320,6 +332,10 @@ impl RawContentRule {
                 .number((*weight).into())
         };
         let canonical = canonical_condition(&self.condition).set(self.shares.iter().map(share));
+        let canonical = self
+            .primary
+            .iter()
+            .fold(canonical, |all, primary| all.text("primary").number(u64::from(*primary)));
         self.name.iter().fold(canonical, |all, name| all.text("name").text(name))
     }
 }
@@ -349,7 +365,7 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
 }
 
 const KEYS: &[Key] = &[
-    keys("name path_prefix path scheme host_labels methods header query cookie pool split fail"),
+    keys("name path_prefix path scheme host_labels methods header query cookie pool split fail primary"),
     keys("access ask cors headers limits networks respond rewrite"),
 ];
 const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];

@@ -44,13 +44,16 @@ pub(super) fn forward_http(document: &Table<'_>, pools: &[&PoolName], is_part: b
     Some(pool.value)
 }
 
-/// Returns whether the document is that of a TCP or TLS service whose content rule names this pool.
+/// Returns whether the document is that of a TCP or TLS service whose content rule names this pool, or which can
+/// move to it.
 pub(super) fn gets_connections(document: &Table<'_>, pool: &str) -> bool {
     let names_pool = |rule: &Node| {
         rule.get("pool").and_then(Node::as_text) == Some(pool)
             || rule.get("split").is_some_and(|split| split.get(pool).is_some())
     };
-    written(document) != Mode::Http && rules(document).iter().any(names_pool)
+    let is_cell = document.entry("primary").is_some()
+        && document.entry("forward_http").and_then(|entry| entry.node.as_text()) != Some(pool);
+    written(document) != Mode::Http && (is_cell || rules(document).iter().any(names_pool))
 }
 
 fn rules<'d>(document: &Table<'d>) -> Cow<'d, [Node]> {
@@ -110,7 +113,8 @@ fn report_http_keys(document: &Table<'_>, mode: Mode) {
         (Mode::Tls, None) => "redirect_http",
         (Mode::Http | Mode::Tcp, _) => "",
     };
-    let rule_keys = if document.entry("content").is_some() { "content named_pools" } else { "" };
+    let has_named_pools = document.entry("content").or(document.entry("primary")).is_some();
+    let rule_keys = if has_named_pools { "content named_pools" } else { "" };
     permit(document.entries(), &format!("{TENANT_KEYS} {CUSTOMER_KEYS} {cleartext_keys} {rule_keys}"));
     for rule in &*rules(document) {
         permit(entries(rule), "name pool split fail");
@@ -140,7 +144,7 @@ fn entries(node: &Node) -> &[Entry] {
 }
 
 const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp", Mode::Tcp)];
-const TENANT_KEYS: &str = "version id mode plan suspended unconfirmed_max match domains proofs residency networks pools budgets record";
+const TENANT_KEYS: &str = "version id mode plan suspended unconfirmed_max match domains proofs residency networks pools budgets record primary";
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
 const CUSTOMER_KEYS: &str = "owner metadata within_plan values top_ups billing_change portal_epoch";

@@ -13,6 +13,7 @@ use graticule_node_reader::value_readers::{boolean, count, integer, one_of, pars
 use super::body::Coverage;
 use super::content::RuleTable;
 use super::plan::{PlanHeaders, PlanText};
+use super::primary::{self, PrimaryDocument};
 use super::{
     ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
     content, exclusive_hosts, gate, metadata, mode, models, pool, portal, proofs, residency_rules, route,
@@ -123,6 +124,7 @@ pub(in crate::document) fn read(
             named_pools: pools.named,
             content: pools.content,
             forward_http: pools.forward_http,
+            primary: pools.primary,
             suspended: settings.suspended,
             unconfirmed_max,
             acme: settings.acme,
@@ -200,6 +202,7 @@ struct Pools {
     named: BTreeMap<PoolName, Located<ByRegion>>,
     content: Vec<RawContentRule>,
     forward_http: Option<PoolName>,
+    primary: Option<Box<PrimaryDocument>>,
 }
 
 /// The optional settings that no other table refers to.
@@ -284,9 +287,10 @@ impl Pools {
         let known: Vec<_> = named.keys().collect();
         let (content, tables) = content::read(table, &known, has_unnamed || !needs_target);
         let forward_http = mode::forward_http(table, &known, is_part);
+        let primary = primary::read(table, &known, &tables, is_part);
         let shared = pool::read_shared_name(table);
         let weight = table.or("weight", 1, count(1..=Tenant::WEIGHT_MAX));
-        (Self { unnamed, shared, weight, named, content, forward_http }, tables)
+        (Self { unnamed, shared, weight, named, content, forward_http, primary }, tables)
     }
 
     /// Returns what the request policies refer to.
@@ -302,10 +306,12 @@ impl Pools {
         }
     }
 
-    /// Warns about pools that no content rule, `ask` or `forward_http` names.
+    /// Warns about pools that no content rule, `ask` or `forward_http` names. With a primary, each is a cell that the
+    /// tenant can move to.
     fn warn_about_unused(&self, diagnostics: &Diagnostics, gate: Option<&Gate>) {
         let is_used = |name| {
-            self.content.iter().any(|rule| rule.names_pool(name))
+            self.primary.is_some()
+                || self.content.iter().any(|rule| rule.names_pool(name))
                 || is_authorizer(gate, name)
                 || self.forward_http.as_ref() == Some(name)
         };
@@ -378,7 +384,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys("domains proofs"),
         keys("owner metadata within_plan values top_ups billing_change"),
         keys("unconfirmed_max"),
-        keys("idempotency_keys spill"),
+        keys("idempotency_keys spill primary"),
         keys("portal portal_epoch"),
     ];
     own.into_iter().chain(gate::tenant_keys().map(keys)).collect()

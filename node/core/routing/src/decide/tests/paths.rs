@@ -61,6 +61,7 @@ fn ambiguous_path_is_accepted_if_routes_have_equal_rules() {
 fn ambiguous_path_is_refused_if_readings_select_different_pools() {
     let mut tenant = document("shop", &[&[0]]);
     tenant.content = [ContentRule {
+        primary: None,
         name: None,
         condition: ContentCondition { path_prefix: PathPrefix::new("/api"), ..ContentCondition::default() },
         split: TrafficSplit::all_to(PoolIndex(1)),

@@ -77,6 +77,7 @@ version = 1
 id = "acme"
 limits = { body_bytes_max = 1000, request_timeout = "30s" }
 record = { address = "network" }
+primary = { region = 'de' }
 [[match]]
 host = "acme.example"
 [[match]]
@@ -210,6 +211,7 @@ const CASES: &[(&str, &[Case])] = &[
             &["idempotency_keys true instead of false"]),
         Case("spill", "limits", "spill = false\nlimits",
             &["spill false instead of tier"]),
+        Case("primary", "primary = {", "#", &["primary removed"]),
         Case("informational", "limits", "informational = true\nlimits",
             &["informational true instead of false"]),
         Case("redirect_http", "limits", "redirect_http = true\nlimits",
@@ -345,6 +347,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("host_labels", "\"/part\"", "'/part'\nhost_labels = 3",
             &["rule for /part at hosts of 3 labels added", "rule for /part removed"]),
         Case("name", "\"/part\"", "'/part'\nname = 'a'", &["rule for /part: name a added"]),
+        Case("primary", "\"/part\"", "'/part'\nprimary = true", &["rule for /part: primary true added"]),
         Case("fail", "\"/part\"", "'/part'\nfail.weight = 1", &["rule for /part: fail added"]),
         Case("methods", "[\"GET\"]", "[\"PUT\", \"GET\"]", &[
             "rule for GET,PUT /api?v=2 with x-beta: 1 added",
@@ -360,6 +363,13 @@ const CASES: &[(&str, &[Case])] = &[
             &["rule for GET /api?v=2 with x-beta: 1: pool default instead of canary"]),
         Case("split", "canary = 1 }", "canary = 2 }",
             &["rule for /part: pool canary = 2, default = 9 instead of canary = 1, default = 9"]),
+    ]),
+    ("Primary region", &[
+        Case("region", "region = 'de'", "region = 'fr'", &["primary.region fr instead of de"]),
+        Case("pool", "region = 'de'", "region = 'de', pool = 'canary'", &["primary.pool canary instead of default"]),
+        Case("requests", "region = 'de'", "region = 'de', requests = 'all'", &["primary.requests all instead of writes"]),
+        Case("read_after_write", "region = 'de'", "region = 'de', read_after_write = '9s'",
+            &["primary.read_after_write 9s instead of 5s"]),
     ]),
     ("Developer portal", &[
         Case("host", "dev.test", "docs.test", &["host docs.test of the portal added", "host dev.test of the portal removed"]),

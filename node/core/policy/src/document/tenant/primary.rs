@@ -1,0 +1,109 @@
+//! Reads `[primary]`: the region that gets a tenant's writes.
+
+use std::time::Duration;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_reader::diagnostics::Located;
+use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::value_readers::{duration, one_of, parsed};
+
+use super::content::RuleTable;
+use super::pool::UNNAMED;
+use crate::digest::Canonical;
+use crate::policy::{PoolName, PrimaryRequests};
+
+/// `[primary]` as it is written.
+#[derive(Debug)]
+pub(in crate::document) struct PrimaryDocument {
+    pub(in crate::document) region: Located<RegionName>,
+    pub(in crate::document) pool: Option<PoolName>,
+    pub(in crate::document) requests: PrimaryRequests,
+    pub(in crate::document) read_after_write: Duration,
+}
+
+/// `pools` are the named pools. If the document `is_part`, its plan or tenant may have the pool, or the table.
+pub(super) fn read(
+    document: &Table<'_>,
+    pools: &[&PoolName],
+    rules: &[RuleTable<'_>],
+    is_part: bool,
+) -> Option<Box<PrimaryDocument>> {
+    let diagnostics = document.diagnostics();
+    let Some(entry) = document.entry("primary") else {
+        if !is_part
+            && let Some(entry) = rules.iter().find_map(|rule| rule.table.entry("primary"))
+            && !entry.location.is_inherited()
+        {
+            let message = "`primary` has no effect, because the tenant has no primary region";
+            diagnostics.warn(entry.location, message, "add `[primary]` with a `region`");
+        }
+        return None;
+    };
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let pool = table.optional::<PoolName>("pool", parsed).filter(|pool| pool.value.as_str() != UNNAMED);
+    if !is_part
+        && let Some(pool) = &pool
+        && !pools.contains(&&pool.value)
+    {
+        let names = [UNNAMED].into_iter().chain(pools.iter().map(|name| name.as_str()));
+        diagnostics.unknown(pool.location, "pool", pool.value.as_str(), names);
+    }
+    let requests = table.or("requests", PrimaryRequests::Writes, one_of(REQUESTS));
+    let read_after_write =
+        table.or("read_after_write", READ_AFTER_WRITE, duration(Duration::ZERO..=READ_AFTER_WRITE_MAX));
+    let region = table.required("region", parsed)?;
+    Some(Box::new(PrimaryDocument { region, pool: pool.map(|pool| pool.value), requests, read_after_write }))
+}
+
+impl PrimaryDocument {
+    pub(in crate::document) fn pool_name(&self) -> &str {
+        self.pool.as_ref().map_or(UNNAMED, PoolName::as_str)
+    }
+
+    pub(super) fn canonical(&self) -> Canonical {
+        Canonical::default()
+            .text(self.region.value.as_str())
+            .text(self.pool_name())
+            .text(self.requests.name())
+            .number(self.read_after_write.as_millis() as u64)
+    }
+}
+
+const KEYS: &[Key] = &[key("region", "\"eu-central\""), keys("pool requests read_after_write")];
+const REQUESTS: &[(&str, PrimaryRequests)] =
+    &[("writes", PrimaryRequests::Writes), ("all", PrimaryRequests::All)];
+const READ_AFTER_WRITE: Duration = Duration::from_secs(5);
+const READ_AFTER_WRITE_MAX: Duration = Duration::from_hours(1);
+
+#[cfg(test)]
+mod tests {
+    use crate::document::testing::{Example, assert_accepted, assert_rejected};
+
+    #[test]
+    fn rule_needs_no_pool_and_cell_needs_no_rule() {
+        assert_accepted("primary.region = 'de'\ncontent = [{ path = '/graphql', primary = false }]");
+        assert_accepted("primary.region = 'de'\nnamed_pools.cell2.de.backends = ['10.0.0.2:80']");
+    }
+
+    #[test]
+    fn invalid_values_are_named() {
+        assert_rejected("primary.requests = 'all'", "region");
+        assert_rejected("primary.region = 'mars'", "mars");
+        assert_rejected("primary = { region = 'de', pool = 'cell2' }", "cell2");
+        assert_rejected("primary = { region = 'de', requests = 'reads' }", "reads");
+        assert_rejected("primary = { region = 'de', read_after_write = '2h' }", "a duration");
+    }
+
+    #[test]
+    fn primary_that_cannot_work_gets_a_warning() {
+        let route = "route = [{ path_prefix = '/us', residency.allow = ['country:US'] }]";
+        let cell = "primary.pool = 'b'\nnamed_pools.b.us.backends = ['10.0.0.2:80']";
+        for (keys, warning) in [
+            ("content = [{ path = '/a', primary = true }]".to_owned(), "has no effect"),
+            (format!("primary.region = 'de'\n{route}"), "is not permitted for some paths or clients"),
+            (format!("primary.region = 'de'\n{cell}"), "has no pool"),
+        ] {
+            assert!(Example::new(&keys).messages().contains(warning), "{keys}");
+        }
+    }
+}

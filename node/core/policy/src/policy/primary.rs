@@ -1,0 +1,36 @@
+//! A tenant's primary: the one region that gets its writes.
+
+use std::time::Duration;
+
+use graticule_node_base::RegionIndex;
+
+use super::PoolName;
+
+/// The table `[primary]`. Its region and pool are initial values, which a placement overrides.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Primary {
+    /// `None` if the fleet no longer has it.
+    pub region: Option<RegionIndex>,
+    /// The cell: the named pool that takes the place of the unnamed one.
+    pub pool: Option<PoolName>,
+    pub requests: PrimaryRequests,
+    /// How long a client reads from the primary after a write.
+    pub read_after_write: Duration,
+}
+
+/// The requests that go to the primary, unless their content rule says otherwise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PrimaryRequests {
+    Writes,
+    All,
+}
+
+impl PrimaryRequests {
+    /// Returns the value of the key `requests`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Writes => "writes",
+            Self::All => "all",
+        }
+    }
+}
