@@ -322,12 +322,14 @@ fn together(each: &[TenantReport]) -> TenantReport {
 
 /// Causes of 5xx responses that no document is to blame for. While a change is in force on some nodes only,
 /// others may refuse what it permits, and a node that gets it ends the open requests that it forbids.
-const EXCUSED: [Reason; 5] = [
+const EXCUSED: [Reason; 7] = [
     Reason::PolicySkew,
     Reason::Draining,
     Reason::Overloaded,
     Reason::RulesUnconfirmed,
     Reason::RulesChanged,
+    Reason::PrimaryHeld,
+    Reason::PrimaryChanged,
 ];
 /// The interval at which the leader collects reports.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(500);

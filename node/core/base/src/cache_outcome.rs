@@ -62,6 +62,7 @@ pub enum CacheReason {
     Body,
     Precondition,
     Cookie,
+    Primary,
     StaleWhileRevalidate,
     StaleIfError,
 }
@@ -88,6 +89,7 @@ impl CacheReason {
             Self::Body => "body",
             Self::Precondition => "precondition",
             Self::Cookie => "cookie",
+            Self::Primary => "primary",
             Self::StaleWhileRevalidate => "stale-while-revalidate",
             Self::StaleIfError => "stale-if-error",
         }

@@ -302,6 +302,25 @@ reasons! {
         title: "This node cannot confirm that the tenant's rules are current.", cause: Cause::Node,
         retry_after: SOON,
     }
+    /// Only the tenant's primary may serve the request, and it is not usable or not permitted.
+    PrimaryUnavailable {
+        label: "primary-unavailable", status: 503, grpc_status: UNAVAILABLE,
+        proxy_error: "destination_unavailable",
+        title: "The tenant's primary region cannot serve this request now.", cause: Cause::Region,
+        retry_after: SOON, unprocessed: true,
+    }
+    /// The tenant's writes are held, or the edge and the serving node disagree about its primary.
+    PrimaryHeld {
+        label: "primary-held", status: 503, grpc_status: UNAVAILABLE, proxy_error: "destination_unavailable",
+        title: "The tenant's primary is on hold, and the request can wait no longer.", cause: Cause::Region,
+        retry_after: SOON, unprocessed: true,
+    }
+    /// A hold or a move has ended a request in flight.
+    PrimaryChanged {
+        label: "primary-changed", status: 503, grpc_status: UNAVAILABLE, proxy_error: "connection_terminated",
+        title: "The tenant's primary was held or moved while the request was in flight.",
+        cause: Cause::Request, retry_after: SOON,
+    }
 }
 
 /// How a [`Reason`] is reported to clients, operators and metrics, and what it means for retries.
@@ -376,10 +395,14 @@ impl Reason {
             | Self::AuthorizerUnavailable
             | Self::ProviderUnavailable
             | Self::RulesUnconfirmed
+            | Self::PrimaryUnavailable
+            | Self::PrimaryHeld
             | Self::WafUnavailable => Self::PolicySkew,
-            Self::RulesChanged | Self::Disconnected | Self::WafInterrupted | Self::ResponseUnreadable => {
-                Self::TunnelLost
-            }
+            Self::PrimaryChanged
+            | Self::RulesChanged
+            | Self::Disconnected
+            | Self::WafInterrupted
+            | Self::ResponseUnreadable => Self::TunnelLost,
             known => known,
         }
     }

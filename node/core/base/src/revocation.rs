@@ -29,11 +29,13 @@ pub enum Revocation {
     Fields,
     /// Its application no longer has the scopes of its API.
     ScopeWithdrawn,
+    /// Its tenant's primary is held, or has moved.
+    Primary,
 }
 
 impl Revocation {
     /// All causes, in the order of their counters.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Residency,
         Self::Receive,
         Self::Provider,
@@ -48,6 +50,7 @@ impl Revocation {
         Self::RulesUnconfirmed,
         Self::Fields,
         Self::ScopeWithdrawn,
+        Self::Primary,
     ];
 
     /// Returns the label in metrics.
@@ -67,6 +70,7 @@ impl Revocation {
             Self::RulesUnconfirmed => "rules-unconfirmed",
             Self::Fields => "fields",
             Self::ScopeWithdrawn => "scope-withdrawn",
+            Self::Primary => "primary",
         }
     }
 
@@ -86,6 +90,7 @@ impl Revocation {
             Self::TenantSuspended => Reason::TenantSuspended,
             Self::TenantRemoved => Reason::UnknownTenant,
             Self::Operator => Reason::Disconnected,
+            Self::Primary => Reason::PrimaryChanged,
         }
     }
 }

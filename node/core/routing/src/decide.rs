@@ -29,6 +29,7 @@ use crate::spill::Weights;
 mod decision;
 mod location;
 pub mod peers;
+mod primary;
 mod rationale;
 mod request;
 mod residency;
@@ -37,12 +38,13 @@ mod tenant;
 mod two_choices;
 
 pub use decision::{Decision, ExplainedDecision};
+pub use primary::{PrimaryUse, cookie_after_write};
 pub use rationale::{Candidate, Rationale, Verdict};
 pub use request::{ClientTransport, RelayedRequest, Request};
 
 /// Decides where `request` goes.
 ///
-/// Never blocks, and allocates only to read a token that names its tenant. To retry a request, call this again with the failed region in
+/// Never blocks, and allocates only to read a token that names its tenant, or for a tenant in a cell. To retry a request, call this again with the failed region in
 /// [`Request::tried`]: every attempt is checked against the residency rules. The rationale has no
 /// candidates, because only [`explain`] evaluates the regions that the decision does not depend on.
 #[inline]
@@ -152,13 +154,21 @@ impl Stages<'_> {
     fn route(&self, permission: &Permission, rationale: &mut Rationale) -> Result<Decision, Reason> {
         let Self { snapshot, request, tenant, document, .. } = *self;
         let tenant_lookup = TenantLookup::new(&document.id);
-        let split = match &document.forward_http {
+        let mut split = match &document.forward_http {
             _ if rationale.is_portal => TrafficSplit::portal(),
             Some(split) if request.arrival == ClientTransport::Cleartext => split,
             _ => document.split_for(&request.content()),
         };
         if let Some(status) = split.draw_failure(request.random) {
             return Ok(Decision::Respond { tenant, answer: Answer::Failure(status) });
+        }
+        let in_cell;
+        if document.primary.is_some() && !rationale.is_portal {
+            in_cell = snapshot.in_cell(document, split);
+            split = &in_cell;
+            if let Some(decision) = self.route_to_primary(split, permission, rationale) {
+                return Ok(decision);
+            }
         }
         let session = SessionPlace::of(document, split, request.headers);
         let input = routing::RoutingInput {
@@ -191,6 +201,39 @@ impl Stages<'_> {
         let pool = select_pool(snapshot, tenant, split, session, request.random);
         // Without a usable pool here, the region was chosen for another of its nodes.
         Ok(pool.map_or(Decision::Relay { tenant, region }, |pool| Decision::Local { tenant, pool }))
+    }
+
+    /// Returns `None` if other regions than the primary may serve the request.
+    #[cold]
+    #[inline(never)]
+    fn route_to_primary(
+        &self,
+        split: &TrafficSplit,
+        permission: &Permission,
+        rationale: &mut Rationale,
+    ) -> Option<Decision> {
+        let Self { snapshot, request, tenant, document, .. } = *self;
+        let usage = if request.arrival.mode() == Mode::Http {
+            PrimaryUse::of(snapshot, document, &request.content(), rationale.client)?
+        } else {
+            PrimaryUse::Write
+        };
+        let tenant_lookup = TenantLookup::new(&document.id);
+        let input = routing::RoutingInput {
+            snapshot,
+            tenant,
+            document,
+            tenant_lookup,
+            split,
+            permission,
+            request,
+            session_region: None,
+        };
+        rationale.primary = Some(usage);
+        if self.is_explained {
+            rationale.candidates = routing::primary::explain(&input);
+        }
+        Some(routing::primary::decide(&input, usage))
     }
 }
 
@@ -278,7 +321,12 @@ pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(Tenan
             && document.rules_agree(&relayed.content, relayed.alternatives)
     });
     let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
-    let split = document.forward_http.as_ref().unwrap_or_else(|| document.split_for(&relayed.content));
+    let mut split = document.forward_http.as_ref().unwrap_or_else(|| document.split_for(&relayed.content));
+    let in_cell;
+    if document.primary.is_some() {
+        in_cell = snapshot.in_cell(document, split);
+        split = &in_cell;
+    }
     let session = SessionPlace::of(document, split, relayed.content.headers);
     let pool = select_pool(snapshot, tenant, split, session, relayed.random);
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
@@ -344,9 +392,10 @@ pub fn serves_connection(snapshot: &Snapshot, head: &ConnectionHead) -> Option<T
 
 /// Selects the pool of this region for a connection of a TCP or TLS service, whose one content rule matches all.
 pub fn connection_pool(snapshot: &Snapshot, tenant: TenantIndex, random: u32) -> Option<PoolIndex> {
-    match snapshot.policy.tenant(tenant)?.content.first() {
-        Some(rule) => snapshot.pools.draw(tenant, &rule.split, random),
-        None => Some(PoolIndex::UNNAMED),
+    let document = snapshot.policy.tenant(tenant)?;
+    match document.content.first() {
+        Some(rule) => snapshot.pools.draw(tenant, &snapshot.in_cell(document, &rule.split), random),
+        None => snapshot.in_cell(document, TrafficSplit::UNNAMED).shares().first().map(|share| share.pool),
     }
 }
 

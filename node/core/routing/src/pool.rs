@@ -30,6 +30,7 @@ pub use owner::Payer;
 pub use peak_ewma::PeakEwma;
 pub use plan::{CheckTarget, Plan};
 pub use pools::{Pools, RefusedBackend};
+pub(crate) use request_key::cookie;
 pub use request_key::request_key;
 pub use session::{Session, SessionPlace};
 pub use sources::{Endpoint, ServiceChange, ServiceReport, SourceReport, SourceState, SourceStatus, Sources};

@@ -71,8 +71,15 @@ fn record(context: &RunContext, load: &Load, number: u64, write: Write) {
 }
 
 /// The reasons that invite a client to send its request again.
-const UNTRIED: [&str; 5] =
-    ["no-compliant-region", "policy-skew", "draining", "overloaded", "backend-unreachable"];
+const UNTRIED: [&str; 7] = [
+    "no-compliant-region",
+    "policy-skew",
+    "draining",
+    "overloaded",
+    "backend-unreachable",
+    "primary-unavailable",
+    "primary-held",
+];
 
 #[cfg(test)]
 mod tests {

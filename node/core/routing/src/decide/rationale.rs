@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-use graticule_node_base::RegionIndex;
+use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_mesh::mesh::Cost;
 use graticule_node_policy::policy::{ClientCountry, SelectedBy, TenantIndex};
 
+use super::PrimaryUse;
 use crate::spill::{Destination, Placement, Shift};
 
 /// The reasons for a routing decision, with a verdict for every region.
@@ -24,6 +25,8 @@ pub struct Rationale {
     pub record_here: bool,
     /// Whether the request is for the host of the tenant's portal, to which none of its request policies apply.
     pub is_portal: bool,
+    /// Why only the tenant's primary may serve the request, if so.
+    pub primary: Option<PrimaryUse>,
     /// The pool whose health the request shows; `None` if no other region could relieve it.
     pub destination: Option<Destination>,
     /// Every region of the fleet in the fleet's order; empty if the request was refused before routing.
@@ -31,6 +34,15 @@ pub struct Rationale {
 }
 
 impl Rationale {
+    /// Returns the reason that the client gets for `reason`, which differs if only the primary could have served it.
+    pub fn refusal(&self, reason: Reason) -> Reason {
+        if reason == Reason::NoCompliantRegion && self.primary.is_some() {
+            Reason::PrimaryUnavailable
+        } else {
+            reason
+        }
+    }
+
     /// Returns the destination if it is not the request's first choice, because that is degraded.
     #[inline]
     pub fn spilled_to(&self) -> Option<Destination> {
@@ -69,6 +81,8 @@ pub enum Verdict {
     Forbidden,
     /// The tenant has no pool there.
     NoPool,
+    /// Only the tenant's primary may serve the request, and that is another region.
+    Standby,
     /// This request has already failed there.
     Tried,
     /// No node there has a healthy backend for the tenant.
@@ -93,10 +107,11 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Chosen,
         Self::Forbidden,
         Self::NoPool,
+        Self::Standby,
         Self::Tried,
         Self::NoHealthyBackend,
         Self::Suspect,
@@ -116,6 +131,7 @@ impl Verdict {
             Self::Chosen => "chosen",
             Self::Forbidden => "forbidden",
             Self::NoPool => "no-pool",
+            Self::Standby => "standby",
             Self::Tried => "tried",
             Self::NoHealthyBackend => "no-healthy-backend",
             Self::Suspect => "suspect",

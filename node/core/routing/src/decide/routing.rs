@@ -8,6 +8,7 @@ use graticule_node_policy::policy::{Permission, SpillScope, Tenant, TenantIndex,
 use super::{Availability, Candidate, Request, Snapshot, Verdict};
 
 mod dial;
+pub(super) mod primary;
 mod spill;
 
 pub(super) use spill::destination;

@@ -19,6 +19,7 @@ mod cordons;
 
 mod paths;
 mod portals;
+mod primary;
 mod spill;
 
 const TENANT: TenantIndex = TenantIndex(0);

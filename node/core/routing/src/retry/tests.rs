@@ -80,6 +80,9 @@ const STEPS: &str = "
     provider-not-permitted -     -     -        -       -       -         -       region  -
     provider-unavailable  -      -     -        region  region  region+   node    node    node
     consumer-pending      -      -     -        -       -       -         -       region  -
+    primary-unavailable   -      -     -        region  region  region+   region  region  region
+    primary-held          -      -     -        region  region  region+   region  region  region
+    primary-changed       -      -     -        -       -       -         -       region  -
     route-retired         -      -     -        -       -       -         -       region  -
 ";
 

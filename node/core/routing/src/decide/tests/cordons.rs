@@ -6,7 +6,7 @@ fn cordon(snapshot: &mut Snapshot, target: &str) {
     snapshot.cordons = Arc::new(format!("{}{target} cordoned 1", snapshot.cordons).parse().unwrap());
 }
 
-fn cordon_region(snapshot: &mut Snapshot, position: usize) {
+pub(super) fn cordon_region(snapshot: &mut Snapshot, position: usize) {
     let target = format!("region {}", snapshot.policy.fleet.regions[position].name);
     cordon(snapshot, &target);
 }

@@ -10,7 +10,7 @@ use crate::spill::{Placement, Progress, RegionalPool, Report, Sample, Source, TI
 
 const DEGRADED: Weight = Weight { kept: 30, accepted: 0, ..Weight::FULL };
 
-fn weigh(snapshot: &mut Snapshot, position: usize, weight: Weight) {
+pub(super) fn weigh(snapshot: &mut Snapshot, position: usize, weight: Weight) {
     let pool = RegionalPool { region: region(position), pool: PoolIndex::UNNAMED };
     Arc::make_mut(&mut snapshot.weights).insert(&snapshot.policy.tenants[0], pool, weight);
 }
