@@ -24,6 +24,7 @@ use crate::upstream::Connections;
 mod api_record;
 mod authenticator;
 mod date;
+mod holds;
 mod meter;
 mod random;
 mod record;
@@ -38,6 +39,7 @@ mod witness;
 pub(crate) use api_record::ApiRecord;
 pub(crate) use authenticator::{Authenticator, Evidence, KeyWait, NotAuthorized};
 use date::DateCache;
+use holds::HeldRequests;
 pub use meter::Meter;
 use random::WorkerRandom;
 pub(crate) use record::{Attempts, CallLog, DecisionSummary, FetchRecords, LoggedHead, RequestRecord};
@@ -50,7 +52,7 @@ use slots::Slots;
 pub(crate) use slots::{Eviction, RevocationSignal, Slot, UnlessEvicted};
 use snapshots::SnapshotCache;
 pub(crate) use snapshots::{ActivePolicy, SharedSnapshot};
-pub(crate) use terms::{HeldHead, Origin, Terms};
+pub(crate) use terms::{HeldHead, Origin, PrimaryTerms, Terms};
 pub(crate) use witness::RuleCounters;
 pub use witness::Witness;
 
@@ -103,6 +105,7 @@ pub struct Gateway {
     pub(crate) node_headers: NodeHeaders,
     pub(crate) settings: GatewaySettings,
     pub(crate) slots: Rc<Slots>,
+    pub(crate) held: HeldRequests,
     pub(crate) sampler: Rc<Sampler>,
     pub(crate) snapshots: Rc<SnapshotCache>,
     pub(crate) authenticator: Authenticator,
@@ -149,6 +152,7 @@ impl Gateway {
         let evidence = shared.accounting.evidence.get();
         let witness = evidence.map(|queue| Rc::new(Witness::new(Arc::clone(queue), settings.worker)));
         Self {
+            held: HeldRequests::new(Arc::clone(&shared), settings.requests_in_flight_max),
             sampler: Sampler::new(Arc::clone(&shared), Arc::clone(&world.clock)),
             authenticator: Authenticator::new(Arc::clone(&shared), Arc::clone(&world.clock)),
             shared,

@@ -36,6 +36,7 @@ mod other_pools;
 mod parse;
 mod pool;
 mod portal;
+mod primary;
 mod route;
 mod spill;
 mod validation;

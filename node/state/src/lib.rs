@@ -70,7 +70,7 @@ pub use portal_queue::{PortalQueue, PortalRequest, PortalResponder, PortalRespon
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
 pub use request_tails::{RequestTails, TailReader, TailRecord};
-pub use revocations::{DisconnectOrder, Disconnection, Revocations};
+pub use revocations::{Disconnection, ReviewOrder, ReviewTask, Revocations};
 pub use rule_confirmations::RuleConfirmations;
 pub use span_sender::{SpanSender, parent_span};
 
@@ -168,6 +168,8 @@ pub struct EventCounters {
     pub spills_accepted: AtomicU64,
     /// Those that it has declined.
     pub spills_declined: AtomicU64,
+    /// Requests that are waiting for a hold or a move of their tenant's primary.
+    pub requests_held: AtomicU64,
     /// Documents that were rejected because of their signatures.
     pub documents_rejected: AtomicU64,
     /// Relayed bodies that were aborted because they were read too slowly.

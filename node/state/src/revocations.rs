@@ -1,4 +1,4 @@
-//! Counts the requests that workers have revoked, and passes them the orders of operators to disconnect a tenant.
+//! Counts the requests that workers have revoked, and passes them orders about their requests in flight.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 #[derive(Debug, Default)]
 pub struct Revocations {
     counts: [AtomicU64; Revocation::ALL.len()],
-    workers: Mutex<Vec<mpsc::Sender<DisconnectOrder>>>,
+    workers: Mutex<Vec<mpsc::Sender<ReviewOrder>>>,
 }
 
 /// The requests and connections that an operator wants to end.
@@ -21,11 +21,19 @@ pub struct Disconnection {
     pub consumer: Option<ConsumerName>,
 }
 
-/// A [`Disconnection`] for one worker.
+/// What a worker does with its requests in flight.
+#[derive(Debug, Clone)]
+pub enum ReviewTask {
+    /// It revokes them, and counts those of its own clients.
+    Disconnect(Disconnection),
+    CountWrites(TenantId),
+}
+
+/// A task for one worker.
 #[derive(Debug)]
-pub struct DisconnectOrder {
-    pub disconnection: Disconnection,
-    /// Receives the number of requests of its own clients that the worker has revoked.
+pub struct ReviewOrder {
+    pub task: ReviewTask,
+    /// Receives the worker's count.
     pub done: oneshot::Sender<u64>,
 }
 
@@ -42,7 +50,7 @@ impl Revocations {
     }
 
     /// Adds a worker, which must carry out the orders that it receives.
-    pub fn subscribe(&self) -> mpsc::Receiver<DisconnectOrder> {
+    pub fn subscribe(&self) -> mpsc::Receiver<ReviewOrder> {
         let (sender, receiver) = mpsc::channel(ORDERS_MAX);
         self.workers().push(sender);
         receiver
@@ -50,22 +58,35 @@ impl Revocations {
 
     /// Returns when every worker has revoked the requests, with the number of those whose edge this node is.
     pub async fn disconnect(&self, disconnection: &Disconnection) -> u64 {
+        self.order(ReviewTask::Disconnect(disconnection.clone())).await
+    }
+
+    /// Returns the number of a tenant's writes that this node has admitted to its backends, and that have not ended.
+    ///
+    /// If the snapshot had a hold before the call, no further write starts while that lasts: on a worker, checking the
+    /// snapshot and marking a write are one step, which comes before or after the count.
+    pub async fn writes_in_flight(&self, tenant: &TenantId) -> u64 {
+        self.order(ReviewTask::CountWrites(tenant.clone())).await
+    }
+
+    /// Returns the sum of the workers' counts.
+    async fn order(&self, task: ReviewTask) -> u64 {
         let workers = self.workers().clone();
         let mut replies = Vec::new();
         for worker in workers {
             let (done, reply) = oneshot::channel();
             // A worker that has stopped has no requests, and its reply fails.
-            drop(worker.send(DisconnectOrder { disconnection: disconnection.clone(), done }).await);
+            drop(worker.send(ReviewOrder { task: task.clone(), done }).await);
             replies.push(reply);
         }
-        let mut revoked = 0;
+        let mut sum = 0;
         for reply in replies {
-            revoked += reply.await.unwrap_or_default();
+            sum += reply.await.unwrap_or_default();
         }
-        revoked
+        sum
     }
 
-    fn workers(&self) -> MutexGuard<'_, Vec<mpsc::Sender<DisconnectOrder>>> {
+    fn workers(&self) -> MutexGuard<'_, Vec<mpsc::Sender<ReviewOrder>>> {
         self.workers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

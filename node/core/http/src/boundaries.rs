@@ -99,10 +99,18 @@ impl Boundaries {
     }
 }
 
-/// Returns a Close frame with the status 1008, "policy violation". Frames to a server need a `mask`. `reason` is ASCII,
-/// and is cut to what fits into a control frame.
-pub fn websocket_close(reason: &str, mask: Option<[u8; 4]>) -> Vec<u8> {
-    let mut payload = [&POLICY_VIOLATION.to_be_bytes(), reason.as_bytes()].concat();
+/// The status of a WebSocket's Close frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CloseStatus {
+    PolicyViolation = 1008,
+    /// Invites the client to reconnect.
+    ServiceRestart = 1012,
+}
+
+/// Returns a Close frame. Frames to a server need a `mask`. `reason` is ASCII, and is cut to what fits into a control
+/// frame.
+pub fn websocket_close(status: CloseStatus, reason: &str, mask: Option<[u8; 4]>) -> Vec<u8> {
+    let mut payload = [&(status as u16).to_be_bytes(), reason.as_bytes()].concat();
     payload.truncate(CONTROL_BYTES_MAX);
     let mut frame = vec![CLOSE, payload.len() as u8];
     if let Some(mask) = mask {
@@ -150,7 +158,6 @@ const HEADER_BYTES_MAX: usize = 14;
 /// The first byte of a Close frame.
 const CLOSE: u8 = 0x88;
 const MASKED: u8 = 0x80;
-const POLICY_VIOLATION: u16 = 1008;
 const CONTROL_BYTES_MAX: usize = 125;
 const GRPC_WEB_TRAILERS: u8 = 0x80;
 
@@ -198,11 +205,17 @@ mod tests {
 
     #[test]
     fn last_messages_are_whole_and_close_the_stream() {
-        assert_eq!(websocket_close("no", None), b"\x88\x04\x03\xf0no");
-        assert_eq!(websocket_close("bye", Some([1, 0, 0, 1])), b"\x88\x85\x01\0\0\x01\x02\xf0bxd");
+        assert_eq!(websocket_close(CloseStatus::PolicyViolation, "no", None), b"\x88\x04\x03\xf0no");
+        assert_eq!(
+            websocket_close(CloseStatus::PolicyViolation, "bye", Some([1, 0, 0, 1])),
+            b"\x88\x85\x01\0\0\x01\x02\xf0bxd"
+        );
         assert_eq!(grpc_web_trailers(7, "no"), b"\x80\0\0\0\x20grpc-status:7\r\ngrpc-message:no\r\n");
         for (format, last) in [
-            (StreamFormat::WebSocket, websocket_close(&"x".repeat(200), Some([9; 4]))),
+            (
+                StreamFormat::WebSocket,
+                websocket_close(CloseStatus::PolicyViolation, &"x".repeat(200), Some([9; 4])),
+            ),
             (StreamFormat::Grpc, grpc_web_trailers(14, "")),
         ] {
             let mut boundaries = Boundaries::new(format);

@@ -37,6 +37,9 @@ pub(super) fn write_events(shared: &NodeState, page: &mut Exposition) {
     let help = "Requests in flight and open connections that were ended because they were no longer permitted, by cause.";
     page.family("graticule_requests_revoked_total", Kind::Counter, help);
     page.samples("cause", shared.revocations.counts());
+    let help = "Requests that wait for a hold or a move of their tenant's primary.";
+    let waiting = shared.counters.requests_held.load(Ordering::Relaxed);
+    page.single("graticule_requests_held", Kind::Gauge, help, waiting as f64);
     let help = "Stalled requests that were evicted to free their slots, by what they were waiting for.";
     page.family("graticule_requests_evicted_total", Kind::Counter, help);
     page.samples("stalled", shared.capacity.slots.evictions.counts());

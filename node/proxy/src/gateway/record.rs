@@ -183,6 +183,11 @@ impl RequestRecord {
         }
     }
 
+    /// Returns the time since the request has arrived.
+    pub(crate) fn age(&self) -> std::time::Duration {
+        self.recorder.clock.now().since(self.started_at)
+    }
+
     /// Returns the slots that the request holds until this is dropped.
     pub(crate) fn slot(&self) -> &Slot {
         &self.slot

@@ -4,25 +4,29 @@
 //! itself.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::Revocation;
-use graticule_node_state::{DisconnectOrder, Disconnection};
+use graticule_node_routing::placement::Placements;
+use graticule_node_state::{Disconnection, ReviewOrder, ReviewTask};
 use tokio::sync::mpsc;
 
 use super::Gateway;
-use super::terms::Terms;
+use super::terms::{Stage, Terms};
 
 /// The task of one worker that ends what is no longer permitted.
 #[derive(Debug)]
 pub struct Reviewer {
     gateway: Rc<Gateway>,
-    orders: mpsc::Receiver<DisconnectOrder>,
+    orders: mpsc::Receiver<ReviewOrder>,
+    /// Those at the start of the last review.
+    placements: Arc<Placements>,
 }
 
 impl Reviewer {
     pub fn new(gateway: Rc<Gateway>) -> Self {
-        Self { orders: gateway.shared.revocations.subscribe(), gateway }
+        Self { orders: gateway.shared.revocations.subscribe(), placements: Arc::default(), gateway }
     }
 
     /// Reviews when the documents change, and with every sample of the slots. The samples find expired keys and confirmations, and requests
@@ -31,9 +35,9 @@ impl Reviewer {
         loop {
             tokio::select! {
                 biased;
-                Some(DisconnectOrder { disconnection, done }) = self.orders.recv() => {
+                Some(ReviewOrder { task, done }) = self.orders.recv() => {
                     // The caller may have given up.
-                    let _ = done.send(self.disconnect(disconnection).await);
+                    let _ = done.send(self.carry_out(task).await);
                 }
                 () = self.gateway.snapshots.policy_changed() => {}
                 () = self.gateway.slots.sampled.notified() => {}
@@ -42,7 +46,21 @@ impl Reviewer {
         }
     }
 
-    async fn review(&self) {
+    async fn carry_out(&mut self, task: ReviewTask) -> u64 {
+        match task {
+            ReviewTask::Disconnect(disconnection) => self.disconnect(disconnection).await,
+            ReviewTask::CountWrites(tenant) => {
+                // This finds the writes that began before the tenant had a primary.
+                self.review().await;
+                self.gateway.slots.count(|terms| terms.is_write_of(&tenant)) as u64
+            }
+        }
+    }
+
+    async fn review(&mut self) {
+        let placements = Arc::clone(&self.gateway.snapshot().placements);
+        let has_new_placements = !Arc::ptr_eq(&self.placements, &placements);
+        self.placements = placements;
         let gateway = &self.gateway;
         let now = gateway.world.clock.wall();
         self.for_each(|| {
@@ -51,10 +69,14 @@ impl Reviewer {
             let active = gateway.snapshots.active(&snapshot);
             let confirmations = &gateway.shared.confirmations;
             let moment = gateway.world.clock.now();
-            move |terms: &mut Terms| {
-                terms
-                    .is_due(&active, now, moment)
-                    .then(|| terms.review(&snapshot, &active, confirmations, now, moment))
+            move |terms: &mut Terms, stage: Stage| {
+                let is_due = terms.is_due(&active, now, moment);
+                (is_due || terms.is_primary_due(has_new_placements)).then(|| {
+                    if is_due {
+                        terms.review(&snapshot, &active, confirmations, now, moment)?;
+                    }
+                    terms.review_primary(&snapshot, stage, moment)
+                })
             }
         })
         .await;
@@ -64,7 +86,7 @@ impl Reviewer {
     async fn disconnect(&self, disconnection: Disconnection) -> u64 {
         let revoked = std::cell::Cell::new(0);
         self.for_each(|| {
-            |terms: &mut Terms| {
+            |terms: &mut Terms, _: Stage| {
                 terms.is_covered_by(&disconnection).then(|| {
                     revoked.set(revoked.get() + u64::from(terms.is_of_own_client()));
                     Err(Revocation::Operator)
@@ -84,7 +106,7 @@ impl Reviewer {
     /// nothing to do.
     async fn for_each<R>(&self, begin_turn: impl Fn() -> R)
     where
-        R: Fn(&mut Terms) -> Option<Result<(), Revocation>>,
+        R: Fn(&mut Terms, Stage) -> Option<Result<(), Revocation>>,
     {
         let Gateway { slots, world, .. } = &*self.gateway;
         let mut ids = slots.ids().peekable();
@@ -94,8 +116,8 @@ impl Reviewer {
             let mut ended = 0;
             for id in ids.by_ref().take(TURN_REQUESTS_MAX) {
                 let mut has_worked = false;
-                ended += usize::from(slots.review(id, started, |terms| {
-                    let reviewed = review(terms);
+                ended += usize::from(slots.review(id, started, |terms, stage| {
+                    let reviewed = review(terms, stage);
                     has_worked = reviewed.is_some();
                     reviewed.unwrap_or(Ok(()))
                 }));

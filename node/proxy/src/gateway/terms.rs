@@ -21,6 +21,11 @@ use super::snapshots::ActivePolicy;
 use crate::ingress::TlsInfo;
 use crate::message::UpstreamRequest;
 
+mod primary;
+
+pub(crate) use primary::PrimaryTerms;
+pub(super) use primary::Stage;
+
 /// What is needed to decide about a request again. Most requests end before their first review, so this holds only
 /// references, and derives nothing.
 #[derive(Debug)]
@@ -73,6 +78,7 @@ pub(crate) struct Details {
     pub(crate) port: Option<u16>,
     /// When the confirmation of the tenant's rules expires, as of the last review.
     pub(crate) confirmed_until: Option<Moment>,
+    pub(crate) primary: Option<PrimaryTerms>,
 }
 
 impl HeldHead {

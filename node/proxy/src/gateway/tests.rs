@@ -33,6 +33,7 @@ mod at_most_once;
 mod heads;
 mod identity;
 mod portals;
+mod primary;
 mod readiness;
 mod relaying;
 mod shared_pools;

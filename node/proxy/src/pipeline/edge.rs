@@ -130,8 +130,10 @@ fn refuse(edge: &mut EdgeRequest, error_format: ErrorFormat, reason: Reason) -> 
         edge.gate.add_challenge(reason, &edge.facts.request, &mut response);
     }
     // These reasons end requests that a backend may already have.
-    if matches!(reason, Reason::RulesChanged | Reason::Disconnected | Reason::WafInterrupted)
-        && !edge.facts.request.is_repeatable()
+    if matches!(
+        reason,
+        Reason::RulesChanged | Reason::Disconnected | Reason::WafInterrupted | Reason::PrimaryChanged
+    ) && !edge.facts.request.is_repeatable()
     {
         response.headers_mut().remove("retry-after");
     }

@@ -241,6 +241,13 @@ impl Failover {
         }
     }
 
+    /// Lets a request that has waited for its tenant's primary go to any node again.
+    pub(super) fn forget_tried(&mut self) {
+        self.tried_regions = RegionSet::EMPTY;
+        self.tried_peers.clear();
+        self.has_tried_here = false;
+    }
+
     pub(super) fn tried_peers(&self) -> &[PeerId] {
         &self.tried_peers
     }

@@ -12,6 +12,7 @@ use super::{AttemptResult, idempotency};
 mod attempt;
 mod relay;
 mod spilled;
+mod to_primary;
 
 use attempt::{attempt, attempt_with_options, has_options};
 
@@ -31,17 +32,26 @@ pub(super) async fn forward(edge: &mut EdgeRequest, routed: &mut Routed, caching
                 .map_err(|reason| edge.refusal(reason))?;
         }
 
-        edge.record_attempt(routed);
-        let observation = edge.observe(routed);
-        let mut result = if let Some(destination) = routed.explained.rationale.spilled_to() {
-            Box::pin(spilled::attempt(edge, routed, destination, caching)).await
-        } else if has_options(edge, routed) {
-            Box::pin(attempt_with_options(edge, routed, caching)).await
+        let mut result;
+        if let Some(usage) = routed.explained.rationale.primary
+            && routed.is_forwarded()
+        {
+            let attempted = Box::pin(to_primary::attempt(edge, routed, usage, caching)).await?;
+            let Some(attempted) = attempted else { continue };
+            result = attempted;
         } else {
-            attempt(edge, routed, caching, None).await
-        };
-        if let Some(observation) = observation {
-            observation.finish(result.as_mut().map_err(|failure| *failure));
+            edge.record_attempt(routed);
+            let observation = edge.observe(routed);
+            result = if let Some(destination) = routed.explained.rationale.spilled_to() {
+                Box::pin(spilled::attempt(edge, routed, destination, caching)).await
+            } else if has_options(edge, routed) {
+                Box::pin(attempt_with_options(edge, routed, caching)).await
+            } else {
+                attempt(edge, routed, caching, None).await
+            };
+            if let Some(observation) = observation {
+                observation.finish(result.as_mut().map_err(|failure| *failure));
+            }
         }
         if caching == Caching::InOutage {
             return result.map_err(|failure| edge.failover.note_failure(failure));
@@ -55,7 +65,9 @@ pub(super) async fn forward(edge: &mut EdgeRequest, routed: &mut Routed, caching
                     .inspect_err(|reason| edge.failover.note_doubt(*reason))?;
                 return Ok(response);
             }
-            (Err(failure), Step::Stop) => return Err(edge.refusal(failure.reason)),
+            (Err(failure), Step::Stop) => {
+                return Err(routed.explained.rationale.refusal(edge.refusal(failure.reason)));
+            }
             (Err(_), Step::Retry { pause, .. }) => pause,
         };
         if let Some(pause) = pause {

@@ -9,7 +9,9 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use graticule_node_base::{BodyError, Reason};
-use graticule_node_http::boundaries::{Boundaries, StreamFormat, grpc_web_trailers, websocket_close};
+use graticule_node_http::boundaries::{
+    Boundaries, CloseStatus, StreamFormat, grpc_web_trailers, websocket_close,
+};
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_link::tunnel::ReadError;
@@ -114,9 +116,14 @@ impl LastMessage {
     fn frame(self, reason: Reason) -> Option<Frame<Bytes>> {
         let row = reason.row();
         let message = format!("{}: {}", row.label, row.title);
+        let status = if reason == Reason::PrimaryChanged {
+            CloseStatus::ServiceRestart
+        } else {
+            CloseStatus::PolicyViolation
+        };
         let data = match self {
-            Self::CloseToClient => websocket_close(row.label, None),
-            Self::CloseToBackend { mask } => websocket_close(row.label, Some(mask)),
+            Self::CloseToClient => websocket_close(status, row.label, None),
+            Self::CloseToBackend { mask } => websocket_close(status, row.label, Some(mask)),
             Self::GrpcTrailers => {
                 let mut trailers = HeaderMap::new();
                 trailers.insert("grpc-status", u16::from(row.grpc_status).into());

@@ -25,8 +25,9 @@ pub(super) async fn send(
         return Err(first);
     }
     let position = regional.content_rule.and_then(|find| find());
-    let rule = position.and_then(|at| snapshot.policy.tenant(own.tenant)?.content.get(at));
-    let Some(rule) = rule else { return Err(first) };
+    let document = snapshot.policy.tenant(own.tenant).ok_or(first)?;
+    let rule = position.and_then(|at| document.content.get(at)).ok_or(first)?;
+    let split = snapshot.in_cell(document, &rule.split);
     let mut tried: SmallVec<[PoolIndex; POOLS_MAX]> = smallvec![own.index];
     while tried.len() < POOLS_MAX && outgoing.body.replay(false) != Replay::Never {
         // After a wait, the pools of the request's own snapshot are outdated.
@@ -36,7 +37,7 @@ pub(super) async fn send(
             let state = locate(index).and_then(|(tenant, index)| newest.pools.pool(tenant, index));
             !tried.contains(&index) && state.is_some_and(|state| state.has_usable_backend())
         };
-        let Some(drawn) = rule.split.draw(is_able, gateway.random.next_u32()) else { break };
+        let Some(drawn) = split.draw(is_able, gateway.random.next_u32()) else { break };
         tried.push(drawn);
         let headers = &outgoing.request.headers;
         let found =

@@ -21,7 +21,7 @@ use super::cache::region::CachedInRegion;
 use super::fields::{FieldStage, Next};
 use super::models::{ModelStage, own_responses};
 use super::regional::{CacheDuty, RegionalHead, RegionalRequest, RegionalScope};
-use super::{evidence, in_region, last_message, parse, pool, portal, spill};
+use super::{evidence, in_region, last_message, parse, pool, portal, primary, spill};
 use crate::body::RequestBody;
 use crate::gateway::{
     Gateway, HeldHead, LoggedHead, Observation, Origin, RequestRecord, SampledAttempt, SharedSnapshot,
@@ -179,8 +179,9 @@ impl RelayHandler for Gateway {
     fn admit(self: &Rc<Self>, head: &RequestHead, edge: &EdgeNode) -> Result<AdmittedRelay, Reason> {
         admit::relayed(self, head, edge).inspect_err(|reason| {
             let tenant = |snapshot: &Snapshot| snapshot.policy.tenant_by_id(&head.tenant);
-            // A declined request returns to its first region, so it must raise no alarm about this one.
-            if *reason != Reason::Overloaded || !spill::is_announced(&head.headers) {
+            // A declined request returns to its first region, and a held one waits. Neither must raise an alarm.
+            let is_declined = *reason == Reason::Overloaded && spill::is_announced(&head.headers);
+            if !is_declined && *reason != Reason::PrimaryHeld {
                 self.recorder.record_early_refusal(Protocol::Tunnel, tenant, *reason);
             }
             if let Some(witness) = &self.witness {
@@ -207,6 +208,7 @@ impl RelayHandler for Gateway {
             content_rule,
             is_deduplicated,
             destination,
+            primary,
             mut record,
         } = admission;
         record.set_traffic(body.traffic());
@@ -230,6 +232,11 @@ impl RelayHandler for Gateway {
             Some(_) => HeldHead::Target(Box::new(request.target.clone())),
         };
         record.bind(Origin { head: kept, address: client, edge: Some(edge) });
+        if let Some(usage) = primary {
+            let epoch = primary::epoch(&snapshot, tenant);
+            primary::attest(&mut Rc::make_mut(&mut request).headers, epoch);
+            primary::mark(record.slot(), usage, epoch, &request.method, &request.headers);
+        }
         if request.is_upgrade {
             last_message::prepare_upgrade(&self, record.slot(), &request.headers, &body);
         }

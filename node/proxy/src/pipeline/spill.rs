@@ -1,6 +1,7 @@
 //! Marks the requests that are spilled from a degraded region, and admits them only to spare capacity.
 
 use graticule_node_http::headers::{Headers, tenant_header};
+use graticule_node_mesh::framing::{BodyLength, RequestHead};
 use graticule_node_policy::policy::{Content, PoolIndex, SpillScope, Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{Condition, Fault, Member};
@@ -38,7 +39,10 @@ pub(super) fn destination_of_relayed(
     received: &Headers,
 ) -> Option<Destination> {
     let split = tenant.split_for(content);
-    let pool = split.shares().first()?.pool;
+    let mut pool = split.shares().first()?.pool;
+    if tenant.primary.is_some() {
+        pool = snapshot.in_cell(tenant, split).shares().first()?.pool;
+    }
     if tenant.spill == SpillScope::Off
         || split.without_backends().is_some()
         || tenant.regions_of(pool).len() < 2
@@ -49,7 +53,18 @@ pub(super) fn destination_of_relayed(
     Some(Destination { pool: RegionalPool { region: snapshot.here.region, pool }, placement })
 }
 
-impl Offer<'_> {
+impl<'a> Offer<'a> {
+    pub(super) fn of_relayed(
+        tenant: TenantIndex,
+        pool: PoolIndex,
+        destination: Destination,
+        head: &'a RequestHead,
+    ) -> Self {
+        let has_long_body =
+            !matches!(head.body, BodyLength::None | BodyLength::Known(..=KEPT_BODY_BYTES_MAX));
+        Self { tenant, pool, destination, headers: &head.headers, has_long_body }
+    }
+
     /// Returns whether the request can be served without displacing those whose first choice this region is.
     #[cold]
     pub(super) fn is_accepted(&self, gateway: &Gateway, snapshot: &Snapshot) -> bool {

@@ -8,7 +8,7 @@ use graticule_node_routing::slots::{Sample, Stalled, Turn};
 
 use super::signal::RevocationSignal;
 use crate::body::Traffic;
-use crate::gateway::Terms;
+use crate::gateway::terms::{Stage, Terms};
 
 /// The progress of one request in flight.
 #[derive(Debug, Default)]
@@ -73,6 +73,16 @@ impl Flow {
 
     pub(super) fn has_response(&self) -> bool {
         self.response.is_some()
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        if !self.has_response() {
+            Stage::Unanswered
+        } else if self.signal.as_ref().is_some_and(|signal| signal.is_graceful.get()) {
+            Stage::Streaming
+        } else {
+            Stage::Responding
+        }
     }
 
     /// Records that the response body is polled for more data.

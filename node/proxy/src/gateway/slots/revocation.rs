@@ -23,7 +23,7 @@ use pin_project_lite::pin_project;
 use super::flow::Flow;
 use super::signal::{RevocationSignal, Standing};
 use super::{Slot, Slots};
-use crate::gateway::terms::{Details, Origin, Placement, Terms};
+use crate::gateway::terms::{Details, Origin, Placement, Stage, Terms};
 
 pin_project! {
     /// The future of [`Revocable::unless_revoked`]. Not an async block, which would hold `response` twice.
@@ -134,13 +134,21 @@ impl Slots {
         self.requests.borrow().ids()
     }
 
+    /// Returns the number of requests with such terms, including those that are ending.
+    pub(in crate::gateway) fn count(&self, matches: impl Fn(&Terms) -> bool) -> usize {
+        let ids = self.ids();
+        let mut requests = self.requests.borrow_mut();
+        ids.filter(|id| requests.get_mut(*id).and_then(|flow| flow.terms.as_ref()).is_some_and(&matches))
+            .count()
+    }
+
     /// Reviews a request, and takes the next step to end it if it is no longer permitted. Returns whether that has woken its
     /// task. `review` must not use the slots.
     pub(in crate::gateway) fn review(
         &self,
         id: RequestId,
         now: Moment,
-        review: impl FnOnce(&mut Terms) -> Result<(), Revocation>,
+        review: impl FnOnce(&mut Terms, Stage) -> Result<(), Revocation>,
     ) -> bool {
         let mut requests = self.requests.borrow_mut();
         let Some(flow) = requests.get_mut(id) else { return false };
@@ -148,17 +156,19 @@ impl Slots {
         if let Standing::Revoked { deadline, .. } = standing {
             return deadline.is_some_and(|deadline| now >= deadline) && abort(flow);
         }
-        let (cause, until) = match (flow.terms.as_mut().map_or(Ok(()), review), standing) {
-            // The operator is told that the requests have ended.
-            (Err(cause @ Revocation::Operator), Standing::Permitted)
-            | (Err(Revocation::Operator), Standing::Reprieved { cause, .. }) => (cause, now),
-            (Err(cause @ Revocation::Residency), Standing::Reprieved { until, .. })
-            | (_, Standing::Reprieved { cause, until }) => (cause, until),
-            (Err(cause), _) => (cause, now + REPRIEVE),
-            (Ok(()), _) => return false,
-        };
+        let stage = flow.stage();
+        let (cause, until) =
+            match (flow.terms.as_mut().map_or(Ok(()), |terms| review(terms, stage)), standing) {
+                // The operator is told that the requests have ended.
+                (Err(cause @ Revocation::Operator), Standing::Permitted)
+                | (Err(Revocation::Operator), Standing::Reprieved { cause, .. }) => (cause, now),
+                (Err(cause @ Revocation::Residency), Standing::Reprieved { until, .. })
+                | (_, Standing::Reprieved { cause, until }) => (cause, until),
+                (Err(cause), _) => (cause, now + REPRIEVE),
+                (Ok(()), _) => return false,
+            };
         let signal = Rc::clone(flow.signal.get_or_insert_default());
-        let ends_itself = flow.has_response() && signal.is_graceful.get();
+        let ends_itself = stage == Stage::Streaming;
         if now < until && !ends_itself {
             signal.standing.set(Standing::Reprieved { cause, until });
             return false;

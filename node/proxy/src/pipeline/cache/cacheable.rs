@@ -9,7 +9,7 @@ use graticule_node_cache_core::{
     Caller, KeptCookies, Lookup, Profile, Signature, bypass, has_bypassing_cookie, remove_conditions,
 };
 use graticule_node_policy::policy::{Cache, Content, Inherited, Privacy, Tenant};
-use graticule_node_routing::decide::{Snapshot, permitted_regions};
+use graticule_node_routing::decide::{PrimaryUse, Snapshot, permitted_regions};
 
 use super::request::{reduced, view};
 use crate::message::UpstreamRequest;
@@ -32,7 +32,7 @@ impl<'a> Cacheable<'a> {
         let privacy = applied.privacy();
         if !routed.explained.rationale.record_here
             || applied.is_cached_after_guards()
-            || bypass_reason(edge, &settings.table, privacy).is_some()
+            || bypass_reason(edge, routed, &settings.table, privacy).is_some()
         {
             return None;
         }
@@ -108,10 +108,19 @@ pub(super) fn without_ignored_cookies(
 
 /// Returns why no cache responds to the request, if so. `privacy` is that of its header rules.
 #[inline]
-pub(super) fn bypass_reason(edge: &EdgeRequest, settings: &Cache, privacy: Privacy) -> Option<CacheReason> {
+pub(super) fn bypass_reason(
+    edge: &EdgeRequest,
+    routed: &Routed,
+    settings: &Cache,
+    privacy: Privacy,
+) -> Option<CacheReason> {
     let request = &edge.facts.request;
-    bypass(&request.method, &request.headers, request.is_upgrade, !edge.body.stream.is_empty())
-        .or_else(|| personal_reason(settings, privacy, request))
+    bypass(&request.method, &request.headers, request.is_upgrade, !edge.body.stream.is_empty()).or_else(
+        || match routed.explained.rationale.primary {
+            Some(PrimaryUse::Write | PrimaryUse::ReadAfterWrite) => Some(CacheReason::Primary),
+            Some(PrimaryUse::Read) | None => personal_reason(settings, privacy, request),
+        },
+    )
 }
 
 /// Returns why the tenant's document takes the response to a request for that of one client, if it does.

@@ -164,8 +164,10 @@ async fn miss(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) 
 
 /// Forwards a request that bypasses caches, or that the serving node caches.
 async fn pass_on(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) -> EdgeResult {
-    let reason =
-        edge.gate.applied().and_then(|gate| bypass_reason(edge, &gate.cache()?.table, gate.privacy()));
+    let reason = edge
+        .gate
+        .applied()
+        .and_then(|gate| bypass_reason(edge, routed, &gate.cache()?.table, gate.privacy()));
     let Some(reason) = reason else {
         return match Box::pin(forward(edge, &mut routed.clone(), Caching::InRegion)).await {
             Err(Reason::NoCompliantRegion) => Box::pin(outage::ask_live_nodes(edge, routed, forward)).await,

@@ -15,8 +15,9 @@ pub(in crate::pipeline) fn applies(edge: &EdgeRequest, routed: &Routed) -> bool 
     let gate = routed.tenant().filter(|_| !routed.is_portal()).and_then(|tenant| tenant.gate.as_deref());
     gate.is_some_and(|gate| {
         let matched = gate.match_request(&edge.facts.content());
-        let is_cached =
-            |cache: &Inherited<Cache>| bypass_reason(edge, &cache.table, gate.privacy(&matched)).is_none();
+        let is_cached = |cache: &Inherited<Cache>| {
+            bypass_reason(edge, routed, &cache.table, gate.privacy(&matched)).is_none()
+        };
         gate.cache(&matched).is_some_and(is_cached)
     })
 }
@@ -73,6 +74,7 @@ fn next_decision(
     let snapshot = &routed.snapshot;
     let tenant = routed.tenant()?;
     let here = snapshot.here.region;
+    let split = &*snapshot.in_cell(tenant, split);
     if regions.contains(here)
         && let Some(pool) = region::any_pool(tenant, split, here)
     {

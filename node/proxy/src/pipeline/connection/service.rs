@@ -10,11 +10,13 @@ use graticule_node_http::headers::Headers;
 use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_policy::gate::Answer;
 use graticule_node_policy::policy::{Tenant, TenantIndex};
-use graticule_node_routing::decide::{Decision, Snapshot, connection_pool, peers, serves_connection};
+use graticule_node_routing::decide::{
+    Decision, PrimaryUse, Snapshot, connection_pool, peers, serves_connection,
+};
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use graticule_node_routing::slots::Admission;
 use graticule_node_state::Handling;
-use http::StatusCode;
+use http::{Method, StatusCode};
 
 use super::head;
 use super::recorded::Recorded;
@@ -23,6 +25,7 @@ use crate::ingress::OpaqueConnection;
 use crate::pipeline::budgets::{BudgetStop, Charging, EdgeBudgets};
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::{self, RequestFacts};
+use crate::pipeline::primary::{self, Awaited};
 use crate::pipeline::{evidence, pool};
 use crate::relay::{ConnectionAttempt, ConnectionOffer, ConnectionStream, open_connection};
 use crate::splice::{Socket, splice};
@@ -79,8 +82,11 @@ async fn admit_forwarded(
     let connecting = async {
         let tenant = serves_connection(&snapshot, head).ok_or(Reason::PolicySkew)?;
         gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
+        let document = snapshot.policy.tenant(tenant).ok_or(Reason::PolicySkew)?;
+        let usage = PrimaryUse::of_relayed(&snapshot, document, &facts.content(), head.client)?;
         record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
         record.bind(Origin { edge: Some(edge), ..facts.origin() });
+        mark_for_primary(&record, &snapshot, tenant, usage);
         evidence::connection_routed(gateway, &mut record, &snapshot, Some(tenant), head.client);
         record.witness(|| Some(Handling::ConnectionServed));
         record.slot().assign(&snapshot, tenant)?;
@@ -88,6 +94,23 @@ async fn admit_forwarded(
     };
     let backend = revocable.unless_revoked(connecting).await.inspect_err(|reason| record.refused(*reason))?;
     Ok((backend, record))
+}
+
+fn mark_for_primary(
+    record: &RequestRecord,
+    snapshot: &Snapshot,
+    tenant: TenantIndex,
+    usage: Option<PrimaryUse>,
+) {
+    if let Some(usage) = usage {
+        primary::mark(
+            record.slot(),
+            usage,
+            primary::epoch(snapshot, tenant),
+            &Method::CONNECT,
+            &Headers::new(),
+        );
+    }
 }
 
 /// Takes one of the worker's request slots, or records the refusal.
@@ -152,7 +175,8 @@ impl EdgeConnection<'_> {
                 Decision::Refuse(reason @ Reason::NoCompliantRegion) => {
                     let until =
                         self.failover.await_suspect_until(gateway, &snapshot, &self.facts, &routed, None);
-                    gateway.snapshots.replaced(&snapshot, until.ok_or(reason)?).await;
+                    let until = until.ok_or_else(|| rationale.refusal(self.failover.refusal(reason)))?;
+                    gateway.snapshots.replaced(&snapshot, until).await;
                     continue;
                 }
                 Decision::Refuse(reason) => return Err(reason),
@@ -167,6 +191,11 @@ impl EdgeConnection<'_> {
                 // The rules may have changed while it waited for a quota.
                 continue;
             }
+            let tenant = snapshot.policy.tenant(index).ok_or(Reason::UnknownTenant)?;
+            if snapshot.placement(tenant).is_some_and(|placement| placement.is_held) {
+                self.await_primary(&snapshot, tenant, Awaited::Release).await?;
+                continue;
+            }
             self.record.begin_attempt(&snapshot, summary);
             let is_local = matches!(routed.decision, Decision::Local { .. });
             self.record.witness(|| {
@@ -174,7 +203,7 @@ impl EdgeConnection<'_> {
             });
             self.record.bind(self.facts.origin());
             self.record.slot().add_terms(|terms| terms.port = Some(self.connection.port));
-            let tenant = snapshot.policy.tenant(index).ok_or(Reason::UnknownTenant)?;
+            mark_for_primary(&self.record, &snapshot, index, rationale.primary);
             let head = head::of(&self.connection, &snapshot, tenant, routed.rationale.client);
             let result = if is_local {
                 let may_wait = || !self.failover.has_other_region(gateway, &self.facts, here);
@@ -182,6 +211,16 @@ impl EdgeConnection<'_> {
             } else {
                 self.forward(&snapshot, tenant, region, &head).await
             };
+            if rationale.primary.is_some()
+                && let Err(failure) = &result
+            {
+                primary::unmark(self.record.slot());
+                // The refusal of a connection has only the reasons of the first release.
+                if failure.reason == Reason::PrimaryHeld.closest_in_0_1_0() {
+                    self.await_primary(&snapshot, tenant, Awaited::Agreement).await?;
+                    continue;
+                }
+            }
             let outcome =
                 result.as_ref().map(|_| StatusCode::SWITCHING_PROTOCOLS.as_u16()).map_err(|failure| *failure);
             let step = self.failover.step_after(
@@ -197,6 +236,16 @@ impl EdgeConnection<'_> {
             }
             self.record.slot().leave_pool();
         }
+    }
+
+    async fn await_primary(
+        &mut self,
+        snapshot: &Snapshot,
+        tenant: &Tenant,
+        awaited: Awaited,
+    ) -> Result<(), Reason> {
+        self.failover.forget_tried();
+        primary::wait(self.gateway, snapshot, tenant, &self.record, awaited, None).await
     }
 
     async fn admit(&mut self, snapshot: &Snapshot, tenant: TenantIndex) -> Result<(), Reason> {

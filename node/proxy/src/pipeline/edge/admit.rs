@@ -86,7 +86,7 @@ fn apply_limits(edge: &mut EdgeRequest, routed: &Routed, is_served: bool) -> Res
 
 fn refuse(edge: &mut EdgeRequest, routed: &Routed, reason: Reason) -> Reason {
     edge.record_decision(routed);
-    reason
+    routed.explained.rationale.refusal(reason)
 }
 
 /// Lets a request wait for the allowance of a quota.

@@ -8,18 +8,18 @@ use graticule_node_base::Reason;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_http::{headers, path};
-use graticule_node_mesh::framing::{BodyLength, RequestHead};
+use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{Content, PoolIndex, TenantIndex};
-use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve, serve_portal};
+use graticule_node_routing::decide::{PrimaryUse, RelayedRequest, Snapshot, serve, serve_portal};
 use graticule_node_routing::spill::{Destination, Placement};
 use graticule_node_state::AppliedRule;
 
 use super::gate::RelayedGate;
-use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot, Slot};
+use crate::gateway::{DecisionSummary, Gateway, HeldHead, Origin, RequestRecord, SharedSnapshot, Slot};
 use crate::pipeline::parse::is_for_another_life;
 use crate::pipeline::regional::CacheDuty;
-use crate::pipeline::spill::{self, KEPT_BODY_BYTES_MAX, Offer};
-use crate::pipeline::{cache, evidence, firewall, idempotency, portal};
+use crate::pipeline::spill::{self, Offer};
+use crate::pipeline::{cache, evidence, firewall, idempotency, portal, primary};
 use crate::relay::EdgeNode;
 
 /// A relayed request that this node has accepted.
@@ -41,6 +41,7 @@ pub struct AdmittedRelay {
     pub(super) is_deduplicated: bool,
     /// The pool whose health the request shows.
     pub(super) destination: Option<Destination>,
+    pub(super) primary: Option<PrimaryUse>,
     pub(super) record: Box<RequestRecord>,
 }
 
@@ -51,12 +52,7 @@ pub(super) fn relayed(
     head: &RequestHead,
     edge: &EdgeNode,
 ) -> Result<AdmittedRelay, Reason> {
-    // This is the address that is forwarded to backends. If the edge does not send it, all clients
-    // of the edge count as one.
-    let rule = &gateway.settings.client_address;
-    let client = headers::forwarded_client_address(&head.headers, rule);
-    let address = client.or_else(|| headers::forwarded_peer_address(&head.headers, rule));
-    let client_key = ClientKey::of(address.unwrap_or(edge.address));
+    let (client, client_key) = client_of(gateway, head, edge);
     let guard = gateway.slots.acquire(|| client_key).map_err(|_| Reason::Overloaded)?;
     // In this order: see `Drain`.
     if !gateway.shared.drain.admits() {
@@ -93,6 +89,8 @@ pub(super) fn relayed(
     let completed = RelayedGate::headers_for_rules(document, head);
     let content = Content { headers: completed.as_ref().unwrap_or(&head.headers), ..content };
     let relayed = RelayedRequest { content, ..relayed };
+    // This comes before the state of pools, which may be down or missing until the move has reached this node.
+    let primary = PrimaryUse::of_relayed(&snapshot, document, &content, head.client)?;
     let (_, pool) = if completed.is_some() { select(&relayed)? } else { selected? };
     let is_portal_here =
         document.portal_host.is_some() && document.is_portal_host(headers::without_port(&head.authority));
@@ -119,14 +117,10 @@ pub(super) fn relayed(
         return Err(Reason::NoCompliantRegion);
     }
     let destination = spill::destination_of_relayed(&snapshot, document, &content, &head.headers);
-    if let Some(destination @ Destination { placement: Placement::SpilledByPeer, .. }) = destination {
-        let has_long_body =
-            !matches!(head.body, BodyLength::None | BodyLength::Known(..=KEPT_BODY_BYTES_MAX));
-        if !(Offer { tenant, pool, destination, headers: &head.headers, has_long_body })
-            .is_accepted(gateway, &snapshot)
-        {
-            return Err(Reason::Overloaded);
-        }
+    if let Some(destination @ Destination { placement: Placement::SpilledByPeer, .. }) = destination
+        && !Offer::of_relayed(tenant, pool, destination, head).is_accepted(gateway, &snapshot)
+    {
+        return Err(Reason::Overloaded);
     }
     let slot = gateway.slots.take(client_key, guard);
     slot.assign(&snapshot, tenant)?;
@@ -137,6 +131,9 @@ pub(super) fn relayed(
     if let Some(witness) = &gateway.witness {
         let rule = AppliedRule::of(document, &path.path, head.client);
         evidence::admitted(witness, &mut record, &snapshot, tenant, rule);
+    }
+    if let Some(usage) = primary {
+        mark_for_primary(&record, usage, primary::epoch(&snapshot, tenant), head, edge);
     }
     Ok(AdmittedRelay {
         snapshot,
@@ -149,8 +146,32 @@ pub(super) fn relayed(
         content_rule,
         is_deduplicated,
         destination,
+        primary,
         record,
     })
+}
+
+/// Returns the address that is forwarded to backends. If the edge does not send it, all clients of the edge count as one.
+#[inline]
+fn client_of(gateway: &Gateway, head: &RequestHead, edge: &EdgeNode) -> (Option<IpAddr>, ClientKey) {
+    let rule = &gateway.settings.client_address;
+    let client = headers::forwarded_client_address(&head.headers, rule);
+    let address = client.or_else(|| headers::forwarded_peer_address(&head.headers, rule));
+    (client, ClientKey::of(address.unwrap_or(edge.address)))
+}
+
+/// Counts an admitted request for holds, and gives it preliminary terms: the full ones follow after a wait for the tunnel.
+#[cold]
+fn mark_for_primary(
+    record: &RequestRecord,
+    usage: PrimaryUse,
+    epoch: u64,
+    head: &RequestHead,
+    edge: &EdgeNode,
+) {
+    let target = HeldHead::Target(Box::new(head.target.clone()));
+    record.bind(Origin { head: target, address: None, edge: Some(Rc::clone(&edge.region)) });
+    primary::mark(record.slot(), usage, epoch, &head.method, &head.headers);
 }
 
 /// Admits a request that the edge has taken for one to a portal, if this node's documents agree.
@@ -188,6 +209,7 @@ fn for_portal(
         content_rule: None,
         is_deduplicated: false,
         destination: None,
+        primary: None,
         record,
     })
 }
@@ -197,5 +219,6 @@ fn for_portal(
 fn unusable_pool(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Option<(TenantIndex, PoolIndex)> {
     let index = snapshot.policy.tenant_by_id(relayed.tenant)?;
     let tenant = snapshot.policy.tenant(index)?;
-    Some((index, cache::region::any_pool(tenant, tenant.split_for(&relayed.content), snapshot.here.region)?))
+    let split = snapshot.in_cell(tenant, tenant.split_for(&relayed.content));
+    Some((index, cache::region::any_pool(tenant, &split, snapshot.here.region)?))
 }

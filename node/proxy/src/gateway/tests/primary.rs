@@ -1,0 +1,220 @@
+//! Tests of tenants with a primary, at an edge in `us` and a node in `eu`.
+
+use std::sync::atomic::Ordering;
+
+use graticule_node_mesh::mesh::Cost;
+use graticule_node_routing::placement::Placements;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
+
+use super::*;
+
+const PRIMARY: &str = "primary.region = 'eu'";
+const WRITE: &str = "content-length: 3\r\n\r\nrow";
+
+fn documents(keys: &str, us: SocketAddr, eu: SocketAddr) -> Policy {
+    policy(&[format!("{keys}\n{}", tenant("acme", &["DE", "US"], &[("eu", eu), ("us", us)]))])
+}
+
+async fn start(keys: &str, us: SocketAddr, eu: SocketAddr) -> Fleet {
+    let mut fleet = Box::pin(Fleet::new(documents(keys, us, eu), documents(keys, us, eu))).await;
+    fleet.edge.gateway.shared.update(|snapshot| {
+        Arc::make_mut(&mut snapshot.mesh).regions[snapshot.here.region.position()].cost = Cost(0);
+    });
+    for node in [&mut fleet.edge, &mut fleet.node] {
+        node.tasks.push(task::spawn("reviewer", Reviewer::new(Rc::clone(&node.gateway)).run()));
+    }
+    fleet
+}
+
+/// `order` has the epoch, revision, region, pool and phase.
+fn place(node: &TestNode, order: &str) {
+    let placements = Placements::default().merged([format!("acme first {order}").parse().unwrap()]);
+    node.gateway.shared.update(|snapshot| snapshot.placements = Arc::new(placements));
+}
+
+async fn writes(node: &TestNode) -> u64 {
+    node.gateway.shared.revocations.writes_in_flight(&"acme".parse().unwrap()).await
+}
+
+async fn until_waiting(node: &TestNode) {
+    eventually("it waits", || node.gateway.shared.counters.requests_held.load(Ordering::Relaxed) == 1).await;
+}
+
+/// Returns the region that has responded, and the epoch that its backend has got.
+fn served(answer: &str) -> String {
+    assert_eq!(status(answer), 200, "{answer}");
+    let epochs = body(answer).lines().filter_map(|line| line.strip_prefix("x-graticule-epoch: "));
+    values(answer, "x-graticule-region").into_iter().chain(epochs).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn method_and_rules_decide_what_goes_to_the_primary_with_its_epoch() {
+    run(async {
+        let backend = Backend::on_loopback(echo).await;
+        let rules = "content = [{ path = '/query', primary = false }, { path = '/login', primary = true }]";
+        for (requests, read) in [("writes", "us"), ("all", "eu 0")] {
+            let keys = format!("{PRIMARY}\nprimary.requests = '{requests}'\n{rules}");
+            let fleet = start(&keys, backend.address, backend.address).await;
+            for (method, path, expected) in [
+                ("GET", "/", read),
+                ("DELETE", "/", "eu 0"),
+                ("POST", "/query", "us"),
+                ("GET", "/login", "eu 0"),
+            ] {
+                let answer = fleet.edge.ask(method, path, "x-graticule-epoch: 9\r\n").await;
+                assert_eq!(served(&answer), expected, "{requests}: {method} {path}");
+            }
+        }
+    });
+}
+
+#[test]
+fn write_never_fails_over_to_a_standby() {
+    run(async {
+        let standby = Backend::on_loopback(echo).await;
+        let fleet = start(PRIMARY, standby.address, nowhere()).await;
+        assert_refused(&fleet.edge.ask("PUT", "/", WRITE).await, Reason::BackendUnreachable);
+        fleet.edge.gateway.shared.update(|snapshot| {
+            Arc::make_mut(&mut snapshot.mesh).regions.iter_mut().for_each(|region| region.peers.clear());
+        });
+        assert_refused(&fleet.edge.ask("PUT", "/", WRITE).await, Reason::PrimaryUnavailable);
+        assert_eq!(standby.seen.requests.get(), 0);
+    });
+}
+
+#[test]
+fn client_reads_its_write_past_the_cache_where_residency_permits() {
+    run(async {
+        let backend = Backend::on_loopback(echo).await;
+        let route = "route = [{ path_prefix = '/us', residency.allow = ['country:US'] }]";
+        let keys = format!("{PRIMARY}\ncache.default_ttl = '1m'\n{route}");
+        let fleet = start(&keys, backend.address, backend.address).await;
+        assert_eq!(served(&fleet.edge.get("/list", "").await), "us");
+        let written = fleet.edge.ask("POST", "/", WRITE).await;
+        assert_eq!(values(&written, "set-cookie"), ["graticule-primary=0; Max-Age=5; Path=/; HttpOnly"]);
+        let cookie = "cookie: graticule-primary=0\r\n";
+        let read = fleet.edge.get("/list", cookie).await;
+        assert_eq!(served(&read), "eu 0");
+        assert!(values(&read, "cache-status").concat().contains("primary"), "{read}");
+        assert!(values(&read, "set-cookie").is_empty());
+        assert_eq!(served(&fleet.edge.get("/us", cookie).await), "us");
+        assert_refused(&fleet.edge.ask("POST", "/us", "").await, Reason::PrimaryUnavailable);
+    });
+}
+
+#[test]
+fn request_waits_for_the_move_whichever_node_knows_of_the_hold() {
+    run(async {
+        let (us, eu) = (Backend::on_loopback(echo).await, Backend::on_loopback(echo).await);
+        let long = format!("content-length: 200000\r\n\r\n{}", "x".repeat(200_000));
+        for (method, more) in [("POST", long.as_str()), ("GET", "cookie: graticule-primary=1\r\n")] {
+            for is_known_to_edge in [true, false] {
+                let fleet = start(PRIMARY, us.address, eu.address).await;
+                place(if is_known_to_edge { &fleet.edge } else { &fleet.node }, "0 1 eu - held:20");
+                let (answer, ()) = tokio::join!(fleet.edge.ask(method, "/", more), async {
+                    until_waiting(&fleet.edge).await;
+                    assert_eq!(served(&fleet.edge.get("/", "").await), "us");
+                    assert_eq!(writes(&fleet.node).await, 0);
+                    tokio::time::sleep(BODY_TIMEOUT * 2).await;
+                    place(&fleet.edge, "1 2 us - open");
+                });
+                assert_eq!(served(&answer), "us 1");
+            }
+        }
+        assert_eq!(eu.seen.requests.get(), 0);
+    });
+}
+
+#[test]
+fn write_waits_until_the_serving_node_knows_the_new_cell() {
+    run(async {
+        let cell = Backend::on_loopback(echo).await;
+        let keys = format!("{PRIMARY}\nnamed_pools.b.eu.backends = ['{}']", cell.address);
+        let fleet = start(&keys, nowhere(), nowhere()).await;
+        place(&fleet.edge, "1 2 eu =b open");
+        let (answer, ()) = tokio::join!(fleet.edge.ask("POST", "/", WRITE), async {
+            until_waiting(&fleet.edge).await;
+            place(&fleet.node, "1 2 eu =b open");
+        });
+        assert_eq!(served(&answer), "eu 1");
+        assert_eq!(served(&fleet.edge.get("/", "").await), "eu");
+    });
+}
+
+#[test]
+fn waiting_is_limited_in_time_and_number() {
+    run(async {
+        let fleet = start(&format!("{PRIMARY}\nlimits.request_timeout = '1s'"), nowhere(), nowhere()).await;
+        place(&fleet.edge, "0 1 eu - held:20");
+        assert_refused(&fleet.edge.ask("POST", "/", "").await, Reason::PrimaryHeld);
+        let enter = |tenant: &str| fleet.edge.gateway.held.enter(&tenant.parse().unwrap());
+        let permits: Vec<_> = std::iter::from_fn(|| enter("acme")).collect();
+        assert_eq!((permits.len(), enter("other").is_some()), (20, true));
+    });
+}
+
+#[test]
+fn hold_counts_a_write_until_it_has_finished() {
+    run(async {
+        let commit = Rc::new(Notify::new());
+        let committed = Rc::clone(&commit);
+        let backend = Backend::on_loopback(move |request: Request<Incoming>| {
+            let committed = Rc::clone(&committed);
+            async move {
+                committed.notified().await;
+                echo(request).await
+            }
+        })
+        .await;
+        let fleet = start(PRIMARY, nowhere(), backend.address).await;
+        for (site, requests) in [(&fleet.edge, 1), (&fleet.node, 2)] {
+            place(&fleet.node, "0 0 eu - open");
+            let (answer, ()) = tokio::join!(site.ask("POST", "/", WRITE), async {
+                eventually("it has arrived", || backend.seen.requests.get() == requests).await;
+                place(&fleet.node, "0 1 eu - draining:20");
+                assert_eq!((writes(&fleet.edge).await, writes(&fleet.node).await), (0, 1));
+                commit.notify_one();
+            });
+            assert_eq!(served(&answer), "eu 0");
+            assert_eq!(writes(&fleet.node).await, 0);
+        }
+    });
+}
+
+async fn read_until(stream: &mut TcpStream, end: &[u8]) {
+    let mut read = Vec::new();
+    while !read.ends_with(end) {
+        read.push(stream.read_u8().await.unwrap());
+    }
+}
+
+#[test]
+fn hold_closes_a_websocket_with_1012_even_if_it_is_older_than_the_primary() {
+    run(async {
+        let listener = TcpListener::bind(LOOPBACK).await.unwrap();
+        let (us, eu) = (nowhere(), listener.local_addr().unwrap());
+        for keys in [PRIMARY, ""] {
+            let fleet = start(keys, us, eu).await;
+            let upgrade = "connection: upgrade\r\nupgrade: websocket\r\n";
+            let mut client = TcpStream::connect(fleet.edge.address).await.unwrap();
+            let request = format!("GET / HTTP/1.1\r\nhost: acme.example\r\n{upgrade}\r\n");
+            client.write_all(request.as_bytes()).await.unwrap();
+            let (mut backend, _) = listener.accept().await.unwrap();
+            read_until(&mut backend, b"\r\n\r\n").await;
+            let response = format!("HTTP/1.1 101 OK\r\n{upgrade}sec-websocket-accept: a\r\n\r\n");
+            backend.write_all(response.as_bytes()).await.unwrap();
+            read_until(&mut client, b"\r\n\r\n").await;
+
+            fleet
+                .node
+                .gateway
+                .shared
+                .update(|snapshot| snapshot.policy = Arc::new(documents(PRIMARY, us, eu)));
+            assert_eq!(writes(&fleet.node).await, 1);
+            place(&fleet.node, "0 1 eu - draining:20");
+            read_until(&mut client, b"\x03\xf4primary-changed").await;
+            assert_eq!(backend.read_u8().await.unwrap(), 0x88);
+        }
+    });
+}

@@ -1,0 +1,75 @@
+//! Marks the requests that go to a tenant's primary, and lets them wait for a hold or a move.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_base::Reason;
+use graticule_node_http::headers::{Headers, tenant_header};
+use graticule_node_policy::policy::{Tenant, TenantIndex};
+use graticule_node_routing::decide::{PrimaryUse, Snapshot};
+use http::Method;
+use tokio::time::Instant;
+
+use crate::gateway::{Gateway, PrimaryTerms, RequestRecord, Slot};
+
+/// What a request waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    /// This node knows of the hold, and will learn of its end.
+    Release,
+    /// A serving node has another placement, and either node may be the one that is behind.
+    Agreement,
+}
+
+/// Subjects a request that has terms to later holds and moves. The task must not have waited since it has loaded the
+/// snapshot that admits the request, or else a hold could miss a write.
+#[cold]
+pub(super) fn mark(slot: &Slot, usage: PrimaryUse, epoch: u64, method: &Method, headers: &Headers) {
+    slot.add_terms(|terms| terms.primary = Some(PrimaryTerms::new(usage, epoch, method, headers)));
+}
+
+/// Undoes [`mark`] after an attempt that has failed.
+pub(super) fn unmark(slot: &Slot) {
+    slot.add_terms(|terms| terms.primary = None);
+}
+
+/// Returns the epoch of a tenant that has a primary.
+pub(super) fn epoch(snapshot: &Snapshot, tenant: TenantIndex) -> u64 {
+    let placement = snapshot.policy.tenant(tenant).and_then(|tenant| snapshot.placement(tenant));
+    placement.map_or(0, |placement| placement.epoch)
+}
+
+/// Tells the serving node or the backend the epoch.
+pub(super) fn attest(headers: &mut Headers, epoch: u64) {
+    headers.insert(tenant_header::EPOCH, epoch.to_string());
+}
+
+/// Returns whether a decision about a primary that was made with `decided` is still that of `newest`.
+pub(super) fn is_current(decided: &Snapshot, newest: &Snapshot) -> bool {
+    Arc::ptr_eq(&decided.placements, &newest.placements) && Arc::ptr_eq(&decided.policy, &newest.policy)
+}
+
+/// Returns when a request that was decided with `decided` should be routed again. Fails if it may not wait that long.
+pub(super) async fn wait(
+    gateway: &Gateway,
+    decided: &Snapshot,
+    tenant: &Tenant,
+    record: &RequestRecord,
+    awaited: Awaited,
+    deadline: Option<Instant>,
+) -> Result<(), Reason> {
+    let _permit = gateway.held.enter(&tenant.id).ok_or(Reason::PrimaryHeld)?;
+    let own_limit = Instant::now() + WAIT_MAX.saturating_sub(record.age());
+    let limit = deadline.map_or(own_limit, |deadline| deadline.min(own_limit));
+    let until = if awaited == Awaited::Release { limit } else { limit.min(Instant::now() + RETRY_INTERVAL) };
+    let mut newest = gateway.snapshot();
+    while is_current(decided, &newest) && Instant::now() < until {
+        gateway.snapshots.replaced(&newest, until).await;
+        newest = gateway.snapshot();
+    }
+    if Instant::now() < limit { Ok(()) } else { Err(Reason::PrimaryHeld) }
+}
+
+/// The age up to which a request waits.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
