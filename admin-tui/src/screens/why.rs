@@ -48,7 +48,9 @@ fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
 
 fn row(candidate: &Candidate) -> Row {
     let level = match candidate.verdict.as_str() {
-        "chosen" | "forbidden" | "costs-more" | "later-tier" if candidate.moved.is_empty() => Level::Normal,
+        "chosen" | "forbidden" | "costs-more" | "later-tier" | "standby" if candidate.moved.is_empty() => {
+            Level::Normal
+        }
         _ => Level::Warning,
     };
     let cells = vec![

@@ -78,6 +78,7 @@ mod why_gate;
 mod why_model;
 mod why_pool;
 mod why_portal;
+mod why_primary;
 mod why_url;
 
 pub use access::ApiAccess;

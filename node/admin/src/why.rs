@@ -16,7 +16,8 @@ use super::problems::decode_query;
 use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{
-    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_pool, why_portal, why_url,
+    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_pool, why_portal,
+    why_primary, why_url,
 };
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
@@ -127,10 +128,9 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     {
         decided.decision = Decision::Refuse(reason);
     }
-    gate.locate_cache(
-        decided.rationale.record_here,
-        document.split_for(&request.content()).shares().len() > 1,
-    );
+    let split = snapshot.in_cell(document, document.split_for(&request.content()));
+    gate.locate_cache(decided.rationale.record_here, split.shares().len() > 1);
+    gate.stages.extend(why_primary::stage(&snapshot, document, decided.rationale.primary));
     if let Decision::Local { pool, .. } = decided.decision
         && snapshot.pools.pool(tenant, pool).is_some_and(|pool| !pool.has_usable_backend())
     {
@@ -144,7 +144,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     if let (Decision::Local { .. } | Decision::Relay { .. }, Some(region)) =
         (decided.decision, decided.rationale.chosen())
     {
-        gate.stages.extend(why_pool::stages(document, region, &request.content()));
+        gate.stages.extend(why_pool::stages(document, region, &split));
     }
     let limiters = snapshot.budgets.of(tenant).iter();
     let leases = state.shared.leases.status();
@@ -296,7 +296,8 @@ fn describe(
     request: &Request<'_>,
 ) -> Why {
     let ExplainedDecision { decision, rationale, .. } = decided;
-    let refusal = if let Decision::Refuse(reason) = decision { Some(reason.row()) } else { None };
+    let refusal =
+        if let Decision::Refuse(reason) = decision { Some(rationale.refusal(*reason).row()) } else { None };
     Why {
         edge: names.snapshot.here.node.clone(),
         edge_region: names.here(),

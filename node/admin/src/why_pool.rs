@@ -2,12 +2,12 @@
 
 use graticule_node_api::WhyStage;
 use graticule_node_base::RegionIndex;
-use graticule_node_policy::policy::{BackendAuthorities, Content, Pool, Tenant};
+use graticule_node_policy::policy::{BackendAuthorities, Pool, Tenant, TrafficSplit};
 use graticule_node_reader::value_readers::shown_duration;
 
 /// Returns the stages of the pools that may get a request in `region`.
-pub(super) fn stages(tenant: &Tenant, region: RegionIndex, content: &Content<'_>) -> Vec<WhyStage> {
-    let shares = tenant.split_for(content).shares().iter();
+pub(super) fn stages(tenant: &Tenant, region: RegionIndex, split: &TrafficSplit) -> Vec<WhyStage> {
+    let shares = split.shares().iter();
     let mut all: Vec<_> =
         shares.filter_map(|share| tenant.pool_at(region, share.pool)).flat_map(settings).collect();
     all.sort();
