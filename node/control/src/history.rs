@@ -355,7 +355,8 @@ impl HistoryHandle {
 
     /// Makes one attempt. Returns `None` if another node has become the leader, and the request can be repeated.
     async fn ask_leader(&self, request: &Request) -> Option<Response> {
-        let is_repeatable = matches!(request, Request::Submit(Entry::Change(_)) | Request::Confirm);
+        let is_repeatable =
+            matches!(request, Request::Submit(Entry::Change(_) | Entry::Placements(_)) | Request::Confirm);
         let leader = self.state().status.leader.clone();
         let has_other_leader =
             |state: &HistoryState| state.status.leader.is_some() && state.status.leader != leader;

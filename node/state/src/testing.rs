@@ -88,6 +88,7 @@ pub fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[PeerTarge
         budgets: Arc::default(),
         cordons: Arc::default(),
         dials: Arc::default(),
+        placements: Arc::default(),
         weights: Arc::default(),
         feeds: Arc::default(),
         here: LocalNode { node: node.parse().unwrap(), region: here },

@@ -199,7 +199,7 @@ impl Requests {
                 }
                 Ok(Accepted::of(&Entry::Memo(memo)))
             }
-            entry @ Entry::Counts(_) => Ok(Accepted::of(&entry)),
+            entry @ (Entry::Counts(_) | Entry::Placements(_)) => Ok(Accepted::of(&entry)),
             Entry::Stage(_) | Entry::Voter(_) | Entry::Holders(_) => {
                 Err("only the leader writes such entries".to_owned())
             }

@@ -48,7 +48,7 @@ pub use catalogue::{
 pub use claim_index::ClaimIndex;
 pub use contents::Contents;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
-pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
+pub use entry::{Change, Entry, Halt, PlacementStep, Revision, Scope, Stage, VoterChange};
 pub use erasures::{Erasure, Erasures};
 pub use file_limits::{ALL_FILES_BYTES_MAX, FILE_BYTES_MAX, check_size_for};
 pub use in_force::DocumentsInForce;

@@ -100,6 +100,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         budgets: Arc::default(),
         cordons: Arc::default(),
         dials: Arc::default(),
+        placements: Arc::default(),
         weights: Arc::default(),
         feeds: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: region(0) },

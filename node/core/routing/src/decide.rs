@@ -22,6 +22,7 @@ use graticule_node_shared::{Moment, PeerId};
 use http::Method;
 
 use crate::budget::Budgets;
+use crate::placement::{Placement, Placements};
 use crate::pool::{Availability, PoolStates, SessionPlace};
 use crate::request_counters::RequestCounters;
 use crate::spill::Weights;
@@ -456,6 +457,8 @@ pub struct Snapshot {
     pub cordons: Arc<Cordons>,
     /// The shares of requests for which operators have cordoned regions.
     pub dials: Arc<DialPositions>,
+    /// Where the primaries of tenants are; see [`Snapshot::placement`].
+    pub placements: Arc<Placements>,
     /// How much traffic degraded regions keep.
     pub weights: Arc<Weights>,
     /// The lists of networks that this node has fetched.
@@ -471,6 +474,11 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns where the writes of a tenant go; `None` if it has no primary.
+    pub fn placement<'s>(&'s self, tenant: &'s Tenant) -> Option<Placement<'s>> {
+        self.placements.resolve(&self.policy, tenant)
+    }
+
     /// Returns whether `node` of `region`, which is this node or a peer, is cordoned by its name or with its region.
     /// Such a node works, but gets only the traffic that no other one can take.
     #[inline]

@@ -7,6 +7,7 @@ pub mod decide;
 pub mod fair;
 pub mod forecast;
 pub mod health_monitor;
+pub mod placement;
 pub mod pool;
 pub mod providers;
 pub mod quota;

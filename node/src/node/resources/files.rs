@@ -95,6 +95,7 @@ impl Loader {
             budgets,
             cordons: Arc::default(),
             dials: Arc::default(),
+            placements: Arc::default(),
             weights: Arc::default(),
             feeds: Arc::default(),
             here: LocalNode { node: own.node, region },

@@ -27,6 +27,7 @@ mod kept_text;
 mod lineage;
 mod lookup;
 mod memos;
+mod placements;
 mod reconciliation;
 mod record;
 mod recovery;

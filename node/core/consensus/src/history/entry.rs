@@ -1,6 +1,7 @@
 //! The entries of the log.
 
 use graticule_gossip_core::NodeName;
+use graticule_node_routing::placement::PlacementOrder;
 use minicbor::{Decode, Encode};
 
 use super::memo::Memo;
@@ -33,6 +34,18 @@ pub enum Entry {
     /// Counts of quotas. Only written while all nodes read documents of format 4.
     #[n(5)]
     Counts(#[n(0)] Checkpoint),
+    /// New placements of tenants. Only written while all nodes read documents of format 7.
+    #[n(10)]
+    Placements(#[n(0)] Vec<PlacementStep>),
+}
+
+/// Replaces the placement of a tenant, unless the history has a later one than `previous`.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct PlacementStep {
+    #[cbor(n(0), with = "codec::text")]
+    pub previous: PlacementOrder,
+    #[cbor(n(1), with = "codec::text")]
+    pub next: PlacementOrder,
 }
 
 /// New versions of documents that take effect together.

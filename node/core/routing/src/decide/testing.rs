@@ -36,6 +36,7 @@ pub fn snapshot(policy: Policy, here: usize) -> Snapshot {
         budgets: Arc::default(),
         cordons: Arc::default(),
         dials: Arc::default(),
+        placements: Arc::default(),
         weights: Arc::default(),
         feeds: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: here },

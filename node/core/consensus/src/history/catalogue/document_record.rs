@@ -1,6 +1,9 @@
 //! The record of one document: which of its versions are in force where, and which may replace them.
 
+use std::sync::Arc;
+
 use graticule_gossip_core::NodeName;
+use graticule_node_routing::placement::PlacementOrder;
 use minicbor::{Decode, Encode};
 
 use super::failure::Failure;
@@ -49,6 +52,22 @@ pub(in crate::history) struct DocumentRecord {
     /// The last erasure of a tenant with this id.
     #[n(8)]
     pub(super) erasure: Option<Box<Erasure>>,
+    #[n(12)]
+    pub(super) placement: Option<RecordedPlacement>,
+}
+
+/// The last order for a tenant with this id. It shares its memory with the snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(super) struct RecordedPlacement(
+    #[cbor(n(0), encode_with = "codec::text::encode", decode_with = "decode_order")]
+    pub(super)  Arc<PlacementOrder>,
+);
+
+fn decode_order<C>(
+    decoder: &mut minicbor::Decoder<'_>,
+    context: &mut C,
+) -> Result<Arc<PlacementOrder>, minicbor::decode::Error> {
+    codec::text::decode(decoder, context).map(Arc::new)
 }
 
 /// A version that a halted change has left in force on some nodes, until a later change replaces it on all.
@@ -123,6 +142,7 @@ impl DocumentRecord {
             failure: None,
             texts: None,
             erasure: None,
+            placement: None,
         }
     }
 

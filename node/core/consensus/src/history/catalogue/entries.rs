@@ -30,6 +30,9 @@ pub enum Rejection {
     /// There is no such rollout.
     #[error("change {0} is not being rolled out")]
     NoRollout(u64),
+    /// Another placement was recorded first, or the tenant is gone.
+    #[error("the placement of the tenant has changed")]
+    PlacementChanged,
 }
 
 impl Catalogue {
@@ -40,6 +43,7 @@ impl Catalogue {
             Entry::Change(change) => self.change(change).map(|()| self.keep_texts(index)),
             Entry::Stage(stage) => self.stage(stage).map(|()| self.keep_texts(stage.change)),
             Entry::Halt(halt) => self.halt(halt),
+            Entry::Placements(steps) => self.place(steps).then_some(()).ok_or(Rejection::PlacementChanged),
             Entry::Holders(nodes) => {
                 self.put(Record::Holders { modified: index, nodes: nodes.clone() });
                 Ok(())

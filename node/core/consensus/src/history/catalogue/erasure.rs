@@ -55,11 +55,14 @@ impl Catalogue {
             let version = record.active.as_ref().map_or(0, |active| active.version);
             self.erase_until(record, version, origin);
             record.memory = None;
+            record.placement = None;
         } else if origin.note.starts_with(Self::PREDECESSORS_NOTE)
             && let Some(version) = last_version_of_predecessors(record)
         {
             self.erase_until(record, version, origin);
             record.previous.take_if(|previous| previous.version <= version);
+            let kept: Vec<_> = lives(record).map(|(_, life)| life.unwrap_or_default()).collect();
+            record.placement.take_if(|placement| !kept.contains(&placement.0.life));
         }
     }
 
