@@ -19,6 +19,7 @@ pub mod missing_endpoints;
 pub mod own_certificates;
 pub mod peer_calls;
 pub mod peers;
+pub mod placements;
 pub mod problems;
 pub mod quotas;
 pub mod regional;

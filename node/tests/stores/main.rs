@@ -42,6 +42,7 @@ fn sample(kind: StoreKind) -> (&'static str, Marker) {
         | K::Disks
         | K::Cordons
         | K::Dials
+        | K::Placements
         | K::Lives
         | K::Erased
         | K::Accounts
@@ -385,6 +386,7 @@ async fn prepare() -> Machine {
     fs::write(machine.path("owner"), "graticule-owner 1\nexample eu-1\n").unwrap();
     fs::write(machine.path("disk"), "graticule-disk 1\n00000000000000d1\n").unwrap();
     fs::write(machine.path("dials"), "graticule-cordons 1\n").unwrap();
+    fs::write(machine.path("placements"), "graticule-placements 1\nacme first 1 2 eu - open\n").unwrap();
     fs::write(machine.path("disks"), r#"{"format":1,"disks":{},"losses":[]}"#).unwrap();
     for kind in StoreKind::ALL {
         assert!(machine.path(sample(*kind).0).is_file(), "there is no sample of {kind:?}");
