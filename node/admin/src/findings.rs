@@ -17,7 +17,7 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 use graticule_node_tls::certificates::Certificates;
 
-use super::{AdminState, models, name_servers, pools, responses, unconfirmed_rules};
+use super::{AdminState, models, name_servers, pools, primaries, responses, unconfirmed_rules};
 
 /// Takes a while with many tenants: call this on the background thread.
 pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
@@ -62,6 +62,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         Some(local::feed(name.as_str(), status.error.as_ref()?, age))
     }));
     findings.extend(unconfirmed_rules::finding(state));
+    findings.extend(primaries::findings(state));
     findings.extend(local::budgets(budgets));
     findings.extend(models::findings(
         &state.shared.models,

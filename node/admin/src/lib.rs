@@ -58,6 +58,7 @@ mod name_servers;
 mod paced;
 mod peer_calls;
 mod pools;
+mod primaries;
 mod problems;
 mod purge;
 mod quotas;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use graticule_node_control::peer_calls::CallRouter;
 use graticule_node_control::{
-    current_rules, disks, history_position, history_use, key_uses, missing_endpoints, snapshots,
+    current_rules, disks, history_position, history_use, key_uses, missing_endpoints, placements, snapshots,
 };
 
 use super::{AdminState, cordon, demand, disconnect, drain, forget, lists, survey, waf_blocks, why};
@@ -30,6 +30,7 @@ pub fn call_router(state: &Arc<AdminState>) -> CallRouter {
     snapshots::add_calls(&mut router, peers, history.as_ref());
     key_uses::add_calls(&mut router, shared);
     missing_endpoints::add_calls(&mut router, shared, Arc::clone(&state.background));
+    placements::add_calls(&mut router, &state.tenants.placements);
 
     graticule_node_tenant_api::add_calls(&mut router, &state.tenants);
     graticule_node_calls::fleet::add_calls(&mut router, &state.tenants.calls);

@@ -123,6 +123,8 @@ fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Backgroun
         background: Arc::clone(background),
         history: None,
         publisher: None,
+        placements: graticule_node_control::placements::PlacementStore::open(peers.clone(), None, &no_data()),
+        placement_calls: Arc::default(),
         domains: Arc::new(ServedDomains {
             shared: Arc::clone(shared),
             background: Arc::clone(background),

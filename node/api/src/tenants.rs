@@ -6,6 +6,7 @@ mod calls;
 mod certificate;
 mod description;
 mod erasure;
+mod placement;
 mod portal;
 mod routes;
 mod types;
@@ -21,6 +22,10 @@ pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;
 pub use erasure::ErasureResource;
+pub use placement::{
+    Failover, MoveStep, NewFailover, NewHold, NewMove, NewRelease, PlacementChange, PlacementResource,
+    PlacementSpread, PlacementSummary,
+};
 pub use portal::{NewPortalLink, PortalLink, PortalRole};
 pub use routes::{Parameter, TenantRoute};
 pub use types::{

@@ -46,6 +46,11 @@ pub(super) async fn start(
     if has_history {
         resources
             .shared
+            .update(|snapshot| snapshot.placements = snapshot.placements.with_outdated(true).into());
+    }
+    if has_history {
+        resources
+            .shared
             .confirmations
             .replace(graticule_node_routing::confirmations::Confirmations::default());
     }

@@ -17,6 +17,7 @@ use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_control::key_uses;
 use graticule_node_control::peer_calls::{CallRouter, Peers};
+use graticule_node_control::placements::PlacementStore;
 use graticule_node_control::problems::no_history;
 use graticule_node_control::service::supervise;
 use graticule_node_control::usage::UsageLog;
@@ -46,6 +47,7 @@ pub mod long_bodies;
 mod lookups;
 mod new_hosts;
 mod owners;
+mod placement;
 mod portal;
 mod portal_edits;
 mod proof_draft;
@@ -71,6 +73,7 @@ use batches::Batches;
 use call::Call;
 use caller::Caller;
 use draft::Signer;
+pub use placement::PlacementCalls;
 use refusal::Refusal;
 use repetitions::Repetition;
 use served_domains::ServedDomains;
@@ -93,6 +96,8 @@ pub struct TenantApiState {
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
     pub disks: Arc<Disks>,
+    pub placements: Arc<PlacementStore>,
+    pub placement_calls: Arc<PlacementCalls>,
     pub calls: Arc<FleetCalls>,
     pub evidence: Arc<Evidence>,
     pub portal_secrets: Arc<PortalSecrets>,
@@ -233,6 +238,14 @@ async fn dispatch(
         TenantRoute::ListTexts => return Box::pin(reads::texts(&state, history, call)).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,
         TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,
+        TenantRoute::GetPlacement => return placement::show(&state, &call),
+        TenantRoute::ListPlacements => return placement::list(&state, &call).await,
+        TenantRoute::HoldTenant
+        | TenantRoute::MoveTenant
+        | TenantRoute::ReleaseTenant
+        | TenantRoute::FailOver => {
+            return Box::pin(placement::change(Arc::clone(&state), call, body)).await;
+        }
         TenantRoute::ListQuotas | TenantRoute::ResetQuota => {
             let tenant = call.tenant()?.as_str();
             let consumer = call.options.consumer.as_deref();

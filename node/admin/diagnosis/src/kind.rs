@@ -59,6 +59,8 @@ kinds! {
         "Start the engine with the files of `graticule waf config`, and name it in `[waf]` of node.toml.";
     RulesUnconfirmed: "rules-unconfirmed", "rules-unconfirmed",
         "Restore the node's links and a majority of the voters; meanwhile, send its clients to other nodes.";
+    PrimaryUnusable: "primary-unusable", "primary-unusable",
+        "Restore the region, its pool or its permission, or promote a standby and run `graticule tenant failover`.";
     NameServerFailing: "name-server-failing", "name-server-fails",
         "Run `graticule domains` for the delegation, and `graticule why` on the name server for its answers.";
     TenantFailing: "tenant-failing", "tenant-failing",

@@ -338,6 +338,17 @@ pub fn webhook(status: &WebhookStatus, now_s: u64) -> Option<Finding> {
     is_lasting.then(|| Kind::WebhookFailing.finding(Severity::Warning, &status.destination, summary, cause))
 }
 
+/// Returns the problem of `tenants`, whose writes cannot go to their primary in `region`.
+pub fn unusable_primary(region: &str, mut tenants: Vec<String>, cause: String) -> Finding {
+    let summary = format!("writes of {} cannot go to their primary in {region}", listed(&tenants));
+    tenants.truncate(NAMES_MAX);
+    Finding {
+        tenants,
+        region: Some(region.to_owned()),
+        ..Kind::PrimaryUnusable.finding(Severity::Critical, region, summary, cause)
+    }
+}
+
 /// Returns the problem of a node that refuses `tenants` because of their `unconfirmed_max`.
 pub fn unconfirmed_rules(node: &str, region: &str, mut tenants: Vec<String>, cause: String) -> Finding {
     let summary =

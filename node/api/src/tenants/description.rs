@@ -56,7 +56,9 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
         };
         json!({ "name": name, "in": "path", "required": true, "schema": schema })
     });
-    let conditions = CONDITIONS.iter().filter(|_| route.query().contains(&Parameter::DryRun));
+    let has_conditions = route.query().contains(&Parameter::DryRun)
+        && !matches!(route, TenantRoute::MoveTenant | TenantRoute::FailOver);
+    let conditions = CONDITIONS.iter().filter(|_| has_conditions);
     let conditions = conditions.map(|(name, description)| {
         json!({ "name": name, "in": "header", "description": description, "schema": { "type": "string" } })
     });

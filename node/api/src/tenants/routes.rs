@@ -7,6 +7,9 @@ use super::apis::{ApiDescription, ApiList, ApiResource};
 use super::call_log::{CallPage, Locations};
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
 use super::erasure::ErasureResource;
+use super::placement::{
+    Failover, NewFailover, NewHold, NewMove, NewRelease, PlacementChange, PlacementResource, PlacementSummary,
+};
 use super::portal::{NewPortalLink, PortalLink};
 use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
@@ -168,6 +171,18 @@ routes! {
         CHANGE, => Removal;
     ErasePredecessors: DELETE "/v1/tenants/{id}/predecessors", "Erases the earlier tenants with this id from all nodes, and keeps the present one",
         &[Parameter::DryRun, Parameter::RequireAll], => Removal;
+    GetPlacement: GET "/v1/tenants/{id}/placement", "The primary region, cell and epoch of a tenant, as the called node knows them",
+        &[], => PlacementResource;
+    HoldTenant: POST "/v1/tenants/{id}/hold", "Makes the writes of a tenant wait, and responds when none is in flight",
+        &[], NewHold => PlacementChange;
+    MoveTenant: POST "/v1/tenants/{id}/move", "Moves the primary of a tenant to another region or cell; repeat the call after an interruption",
+        &[Parameter::DryRun, Parameter::Adopt, Parameter::RequireAll], NewMove => PlacementChange;
+    ReleaseTenant: POST "/v1/tenants/{id}/release", "Ends a hold without a move",
+        &[Parameter::RequireAll], NewRelease => PlacementChange;
+    ListPlacements: GET "/v1/placements", "The number of primaries in each region, and the holds; for viewers and operators",
+        &[], => PlacementSummary;
+    FailOver: POST "/v1/failovers", "Moves all primaries out of a lost region, also without a majority of the voters; for operators",
+        &[Parameter::DryRun, Parameter::RequireAll], NewFailover => Failover;
 }
 
 /// A parameter of a query.

@@ -12,6 +12,7 @@ use graticule_node_control::key_uses::KeyUseKeeper;
 use graticule_node_control::mirror;
 use graticule_node_control::missing_endpoints::EndpointWatcher;
 use graticule_node_control::own_certificates::OwnCertificates;
+use graticule_node_control::placements::PlacementStore;
 use graticule_node_control::service::supervise;
 use graticule_node_control::snapshots;
 use graticule_node_evidence::reports::{Evidence, start_checkpoints};
@@ -80,6 +81,7 @@ impl Services {
         let mut tasks = graticule_node_tenant_api::start(&self.tenants);
         tasks.extend(self.purger.start());
         tasks.extend(self.tenants.disks.start());
+        tasks.extend(self.tenants.placements.start(world.clone()));
         if let Some(usage) = &setup.usage {
             usage.attach(&self.tenants.disks);
         }
@@ -194,6 +196,8 @@ fn tenant_api(
             uploads: Arc::clone(uploads),
             name_server: Arc::clone(name_server),
         }),
+        placements: PlacementStore::open(peers.clone(), history.clone(), &setup.resources.data),
+        placement_calls: Arc::default(),
         usage: setup.usage.clone(),
         disks: Arc::clone(&disks),
         calls: Arc::new(FleetCalls {

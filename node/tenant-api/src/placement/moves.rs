@@ -1,0 +1,215 @@
+//! Moves one primary: permits the destination, checks it, switches, and forbids the origin.
+//!
+//! Each step does nothing if it has been taken, so a repeated call completes an interrupted one.
+
+use std::fmt::Display;
+
+use graticule_geo::Place;
+use graticule_gossip_core::RegionName;
+use graticule_node_api::tenants::{MoveStep, NewMove, PlacementChange, PlacementSpread};
+use graticule_node_control::snapshots::unconfirmed_archive;
+use graticule_node_policy::policy::{PoolIndex, PoolName};
+use graticule_node_routing::placement::{Misplacement, Phase, PlacementOrder};
+
+use super::residency::ResidencyChange;
+use super::steps::{Coordinator, hold_expired, invalid, no_primary, resource};
+use crate::destination;
+use crate::refusal::Refusal;
+
+struct Move<'m> {
+    coordinator: &'m Coordinator<'m>,
+    wanted: &'m NewMove,
+    origin: PlacementOrder,
+    /// Equal to `origin` if the tenant is there already.
+    target: PlacementOrder,
+}
+
+pub(super) async fn run(coordinator: &Coordinator<'_>, wanted: &NewMove) -> Result<PlacementChange, Refusal> {
+    if wanted.region.is_none() && wanted.pool.is_none() {
+        return Err(invalid("/region", "expected a region, a pool or both"));
+    }
+    if wanted.force && (!wanted.allow.is_empty() || wanted.until == MoveStep::Prepared) {
+        return Err(invalid("/force", "a forced move has no preparation, and cannot change residency"));
+    }
+    let origin = origin(coordinator, wanted).await?;
+    let region: RegionName = match &wanted.region {
+        Some(name) => name.parse().map_err(|error| invalid("/region", error))?,
+        None => origin.region.clone(),
+    };
+    let pool: Option<PoolName> = match wanted.pool.as_deref() {
+        Some("default") => None,
+        Some(name) => Some(name.parse().map_err(|error| invalid("/pool", error))?),
+        None => origin.pool.clone(),
+    };
+    let target = if region == origin.region && pool == origin.pool {
+        origin.clone()
+    } else {
+        origin.moved(region, pool)
+    };
+    let planned = Move { coordinator, wanted, origin, target };
+    planned.check_plan()?;
+    if wanted.force {
+        Box::pin(planned.force()).await
+    } else if wanted.allow.is_empty() {
+        Box::pin(planned.switch()).await
+    } else {
+        Box::pin(planned.change_residency()).await
+    }
+}
+
+/// Returns where the primary is. For a change of residency, a tenant that is served in one region needs none yet.
+async fn origin(coordinator: &Coordinator<'_>, wanted: &NewMove) -> Result<PlacementOrder, Refusal> {
+    let (policy, tenant) = coordinator.tenant()?;
+    if tenant.primary.is_some() || wanted.allow.is_empty() {
+        let known = coordinator.known()?;
+        // Writes are waiting, and the switch fails anyway unless this hold is the latest order.
+        let leaves_hold = matches!(known.phase, Phase::Held { .. })
+            && wanted.region.as_ref().is_some_and(|region| region != known.region.as_str());
+        return if wanted.force || leaves_hold { Ok(known) } else { coordinator.confirmed().await };
+    }
+    let regions: Vec<_> = tenant.served_in().iter().filter_map(|index| policy.fleet.region(index)).collect();
+    let [region] = regions[..] else { return Err(no_primary(&tenant.id)) };
+    match coordinator.state.shared.snapshot().placements.get(&tenant.id, &tenant.life) {
+        Some(earlier) if earlier.region == region.name && earlier.pool.is_none() => Ok(earlier.clone()),
+        Some(_) => Err(no_primary(&tenant.id)),
+        None => Ok(PlacementOrder::initial(&tenant, region.name.clone(), None)),
+    }
+}
+
+impl Move<'_> {
+    /// Refuses what can be seen to fail before anything has changed.
+    fn check_plan(&self) -> Result<(), Refusal> {
+        let Self { coordinator, wanted, origin, target } = self;
+        if origin.phase == Phase::Expired
+            && origin != target
+            && !wanted.force
+            && wanted.until != MoveStep::Prepared
+        {
+            return Err(hold_expired(coordinator.id()));
+        }
+        let (policy, tenant) = coordinator.tenant()?;
+        match target.locate(&policy, &tenant) {
+            Ok(_) => {}
+            Err(Misplacement::Forbidden) if !wanted.allow.is_empty() => {}
+            Err(misplacement) => return Err(self.refusal(misplacement.description())),
+        }
+        let fleet = &policy.fleet;
+        let region = fleet.region_by_name(&target.region).and_then(|index| fleet.region(index));
+        let mut is_allowed = wanted.allow.is_empty();
+        for place in &wanted.allow {
+            let place: Place = place.parse().map_err(|error| invalid("/allow", error))?;
+            is_allowed |= region.is_some_and(|region| {
+                fleet.sets.includes(&place, region.country, &region.labels) == Ok(true)
+            });
+        }
+        if !is_allowed {
+            return Err(invalid("/allow", format!("none of these places includes `{}`", target.region)));
+        }
+        let is_alive = coordinator.state.peers.view.borrow().live_in(&target.region).next().is_some();
+        if is_alive { Ok(()) } else { Err(self.refusal("no node there is alive")) }
+    }
+
+    async fn force(&self) -> Result<PlacementChange, Refusal> {
+        if self.coordinator.call.options.dry_run {
+            Ok(unchanged(&self.target))
+        } else if self.origin == self.target {
+            Ok(self.coordinator.spread(&self.target).await)
+        } else {
+            self.coordinator.force(self.target.clone()).await
+        }
+    }
+
+    async fn change_residency(&self) -> Result<PlacementChange, Refusal> {
+        let Self { coordinator, wanted, origin, target } = self;
+        let residency = ResidencyChange { coordinator, allow: &wanted.allow };
+        // The last step must not turn out to be invalid after the switch.
+        let warnings = residency.narrow(target, true).await?.warnings;
+        if coordinator.call.options.dry_run {
+            let spread = PlacementSpread { warnings, ..PlacementSpread::default() };
+            return Ok(PlacementChange { placement: resource(target), spread });
+        }
+        let undo = residency.widen(origin).await?;
+        let switched = Box::pin(self.switch()).await;
+        // While the tenant is held, a switch without a response may still take effect.
+        if switched.is_err()
+            && let Some(undo) = undo
+            && coordinator
+                .confirmed()
+                .await
+                .is_ok_and(|now| now.epoch == origin.epoch && !now.phase.is_held())
+            && let Err(refusal) = residency.undo(undo).await
+        {
+            let error = &refusal.problem().detail;
+            tracing::warn!(tenant = %origin.tenant, error, "the destination of a failed move stays permitted");
+        }
+        let mut change = switched?;
+        if wanted.until == MoveStep::Finished {
+            let narrowed = residency.narrow(target, false).await?;
+            let spread = &mut change.spread;
+            spread.warnings.extend(narrowed.warnings);
+            spread.unconfirmed_nodes.extend(narrowed.unconfirmed_nodes);
+            spread.unconfirmed_nodes.sort_by(|one, other| one.node.cmp(&other.node));
+            spread.unconfirmed_nodes.dedup_by(|one, other| one.node == other.node);
+        }
+        Ok(change)
+    }
+
+    /// Checks the destination, which the rules must permit by now, and switches unless the call ends before that.
+    async fn switch(&self) -> Result<PlacementChange, Refusal> {
+        let Self { coordinator, wanted, origin, target } = self;
+        let Coordinator { state, history, call, .. } = **coordinator;
+        if origin != target {
+            tokio::try_join!(
+                Box::pin(destination::check(state, &target.tenant, &target.region, self.permitted_pool()?)),
+                Box::pin(destination::until_keys_arrive(state, &target.tenant, &target.region)),
+            )?;
+        }
+        if call.options.dry_run {
+            return Ok(unchanged(target));
+        }
+        if wanted.until == MoveStep::Prepared {
+            return Ok(unchanged(origin));
+        }
+        if origin == target {
+            return Ok(coordinator.spread(origin).await);
+        }
+        let (moved, index) =
+            Box::pin(coordinator.switch(origin.clone(), target.region.clone(), target.pool.clone())).await?;
+        let mut change = coordinator.spread(&moved).await;
+        if let Some(reason) = unconfirmed_archive(&state.peers, history, index).await {
+            change.spread.warnings.push(format!(
+                "a restore may lack this move, because the archive has not confirmed it: {reason}"
+            ));
+        }
+        Ok(change)
+    }
+
+    /// Returns the pool of the destination, unless the move would leave some requests without their primary.
+    fn permitted_pool(&self) -> Result<PoolIndex, Refusal> {
+        let (policy, tenant) = self.coordinator.tenant()?;
+        let (region, pool) = self
+            .target
+            .locate(&policy, &tenant)
+            .map_err(|misplacement| self.refusal(misplacement.description()))?;
+        if let Some(origin) = policy.fleet.region_by_name(&self.origin.region)
+            && tenant
+                .permissions()
+                .any(|permission| permission.all.contains(origin) && !permission.all.contains(region))
+        {
+            return Err(self.refusal("the residency rules of some paths or clients forbid that region"));
+        }
+        Ok(pool)
+    }
+
+    fn refusal(&self, cause: impl Display) -> Refusal {
+        let PlacementOrder { tenant, region, .. } = &self.target;
+        let detail = format!(
+            "`{tenant}` cannot move to `{region}`: {cause}; change that, or choose another destination"
+        );
+        Refusal::new(409, "destination-unavailable", "Destination unavailable", detail)
+    }
+}
+
+fn unchanged(order: &PlacementOrder) -> PlacementChange {
+    PlacementChange { placement: resource(order), spread: PlacementSpread::default() }
+}

@@ -1,0 +1,147 @@
+//! Changes the residency rules around a move, as ordinary changes of the tenant's document.
+
+use graticule_node_api::tenants::{PlacementSpread, RolloutState, TenantRoute};
+use graticule_node_consensus::history::DocumentPath;
+use graticule_node_control::problems::panicked;
+use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
+use graticule_node_routing::placement::PlacementOrder;
+use serde_json::{Value, json};
+
+use super::steps::Coordinator;
+use crate::call::random;
+use crate::refusal::{IN_PROGRESS, Refusal};
+use crate::resources::Latest;
+use crate::{rollouts, writes};
+
+pub(super) struct ResidencyChange<'r> {
+    pub(super) coordinator: &'r Coordinator<'r>,
+    /// The places that are permitted in the end.
+    pub(super) allow: &'r [String],
+}
+
+/// A merge patch for one version of the tenant's document.
+pub(super) struct Patch {
+    keys: Object,
+    version: u64,
+}
+
+/// What the latest document says.
+struct Rules {
+    version: u64,
+    /// The tenant's own table, or else that of its plan.
+    residency: Object,
+    has_own_residency: bool,
+    has_own_primary: bool,
+}
+
+impl ResidencyChange<'_> {
+    /// Permits the new places as the last tier, so that reads stay where they are. A tenant without a primary gets one for
+    /// all requests. Returns the patch that undoes this, if it has changed anything.
+    pub(super) async fn widen(&self, origin: &PlacementOrder) -> Result<Option<Patch>, Refusal> {
+        let Rules { version, mut residency, has_own_residency, has_own_primary } = self.rules().await?;
+        let mut keys = Object::new();
+        let mut undo = Object::new();
+        let allow = json!(self.allow);
+        let mut tiers = residency.get("fallback").and_then(Value::as_array).cloned().unwrap_or_default();
+        if residency.get("allow") != Some(&allow) && !tiers.contains(&allow) && !self.is_all_permitted()? {
+            tiers.push(allow);
+            let earlier = residency.insert("fallback".to_owned(), tiers.into());
+            keys.insert(RESIDENCY.to_owned(), Value::Object(residency));
+            undo.insert(
+                RESIDENCY.to_owned(),
+                if has_own_residency { json!({ "fallback": earlier }) } else { Value::Null },
+            );
+        }
+        if !has_own_primary && self.coordinator.tenant()?.1.primary.is_none() {
+            keys.insert(PRIMARY.to_owned(), json!({ "region": origin.region.as_str(), "requests": "all" }));
+            undo.insert(PRIMARY.to_owned(), Value::Null);
+        }
+        // An empty patch waits for the rollout that an interrupted call has begun.
+        if keys.is_empty()
+            && self.coordinator.history.state().catalogue.is_settled(&self.coordinator.tenant()?.1)
+        {
+            return Ok(None);
+        }
+        let (version, _) = self.publish(Patch { keys, version }, false).await?;
+        Ok((!undo.is_empty()).then_some(Patch { keys: undo, version }))
+    }
+
+    pub(super) async fn undo(&self, patch: Patch) -> Result<(), Refusal> {
+        self.publish(patch, false).await.map(drop)
+    }
+
+    /// Permits only the new places, and has the document name the new primary.
+    pub(super) async fn narrow(
+        &self,
+        target: &PlacementOrder,
+        dry_run: bool,
+    ) -> Result<PlacementSpread, Refusal> {
+        let Rules { version, mut residency, has_own_primary, .. } = self.rules().await?;
+        residency.insert("allow".to_owned(), json!(self.allow));
+        residency.insert("fallback".to_owned(), Value::Null);
+        let mut keys = Object::from_iter([(RESIDENCY.to_owned(), Value::Object(residency))]);
+        if has_own_primary {
+            let pool = target.pool.as_ref().map(ToString::to_string);
+            keys.insert(PRIMARY.to_owned(), json!({ "region": target.region.as_str(), "pool": pool }));
+        }
+        Ok(self.publish(Patch { keys, version }, dry_run).await?.1)
+    }
+
+    /// Returns whether the rules permit every region, so that a further tier would add nothing.
+    fn is_all_permitted(&self) -> Result<bool, Refusal> {
+        let (policy, tenant) = self.coordinator.tenant()?;
+        Ok(tenant.residency.permission.all.iter().count() == policy.fleet.regions.len())
+    }
+
+    async fn rules(&self) -> Result<Rules, Refusal> {
+        let Coordinator { state, history, .. } = *self.coordinator;
+        let (_, tenant) = self.coordinator.tenant()?;
+        let known = history.state();
+        let own = Latest::of(&known.catalogue, &tenant.id);
+        let plan = tenant.plan.as_ref().and_then(|plan| known.catalogue.active(&DocumentPath::plan(plan)));
+        let plan = plan.map(Latest::only).unwrap_or_default();
+        let read = move || -> Result<Rules, Refusal> {
+            let document = own.document()?.unwrap_or_default();
+            let has_own_residency = document.contains_key(RESIDENCY);
+            let has_own_primary = document.contains_key(PRIMARY);
+            let source = if has_own_residency { document } else { plan.document()?.unwrap_or_default() };
+            let mut residency = source.get(RESIDENCY).and_then(Value::as_object).cloned().unwrap_or_default();
+            // Only a plan may have this key, and it goes on applying.
+            residency.remove("binding");
+            Ok(Rules { version: own.version, residency, has_own_residency, has_own_primary })
+        };
+        state.background.run(read).await.ok_or_else(panicked)?
+    }
+
+    /// Returns the new version once the live nodes serve it.
+    async fn publish(&self, patch: Patch, dry_run: bool) -> Result<(u64, PlacementSpread), Refusal> {
+        let Coordinator { state, history, call, .. } = *self.coordinator;
+        let mut call = call.clone();
+        call.route = TenantRoute::PatchTenant;
+        call.options.wait = true;
+        call.options.dry_run = dry_run;
+        call.idempotency_key = None;
+        call.precondition.if_match = Some(entity_tag(patch.version));
+        call.nonce = Some(u64::from_le_bytes(random()?));
+        let edit = Edit { target: Target::Tenant, action: Action::Patch(patch.keys) };
+        let mut rollout = Box::pin(writes::publish(state, history, call, edit)).await?;
+        if !dry_run {
+            rollout = Box::pin(rollouts::follow(state, history, self.coordinator.id(), rollout, true)).await;
+            rollouts::check_not_failed(&rollout)?;
+            if rollout.state == RolloutState::Rolling {
+                let detail =
+                    "the new residency rules are still being rolled out; repeat the move to continue it";
+                return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
+            }
+        }
+        let spread = PlacementSpread {
+            unconfirmed_nodes: rollout.unconfirmed_nodes.unwrap_or_default(),
+            left_nodes: rollout.left_nodes,
+            warnings: rollout.warnings.iter().map(ToString::to_string).collect(),
+        };
+        Ok((rollout.version, spread))
+    }
+}
+
+const RESIDENCY: &str = "residency";
+const PRIMARY: &str = "primary";

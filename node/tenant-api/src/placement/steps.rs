@@ -1,0 +1,255 @@
+//! The steps that hold, switch and release one primary.
+//!
+//! Each step is an entry of the history that takes effect only after the one before it, and so is the expiry of a hold.
+//! A switch therefore proves that no node has resumed writing since the primary region has confirmed the hold.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_api::UnconfirmedNode;
+use graticule_node_api::tenants::{
+    FieldError, PlacementChange, PlacementResource, PlacementSpread, TenantRoute,
+};
+use graticule_node_consensus::history::{PlacementStep, SubmitError};
+use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::placements::record;
+use graticule_node_control::problems::no_history;
+use graticule_node_editing::Target;
+use graticule_node_policy::policy::{Policy, PoolName, Tenant, TenantId};
+use graticule_node_routing::placement::{Phase, PlacementOrder};
+
+use crate::TenantApiState;
+use crate::call::Call;
+use crate::refusal::Refusal;
+
+/// Takes the steps of one call. It keeps no state, so any node can continue after it.
+pub(super) struct Coordinator<'c> {
+    pub(super) state: &'c TenantApiState,
+    pub(super) history: &'c HistoryHandle,
+    pub(super) call: &'c Call,
+    /// The tenant when the call has arrived.
+    original: Tenant,
+}
+
+impl<'c> Coordinator<'c> {
+    pub(super) fn new(state: &'c TenantApiState, call: &'c Call) -> Result<Self, Refusal> {
+        let history = state
+            .history
+            .as_ref()
+            .filter(|history| history.state().catalogue.index() > 0)
+            .ok_or_else(no_history)?;
+        let id = call.tenant()?;
+        let snapshot = state.shared.snapshot();
+        let tenant = snapshot.policy.tenant_by_id(id).and_then(|index| snapshot.policy.tenant(index));
+        let original = Tenant::clone(tenant.ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?);
+        Ok(Self { state, history, call, original })
+    }
+
+    pub(super) fn id(&self) -> &TenantId {
+        &self.original.id
+    }
+
+    /// Returns the documents in force, and the tenant in them unless it has been removed or replaced.
+    pub(super) fn tenant(&self) -> Result<(Arc<Policy>, Tenant), Refusal> {
+        let policy = Arc::clone(&self.state.shared.snapshot().policy);
+        let tenant =
+            policy.tenant_in_life(self.id(), &self.original.life).and_then(|index| policy.tenant(index));
+        let tenant = Tenant::clone(tenant.ok_or_else(|| Refusal::not_found(self.id(), &Target::Tenant))?);
+        Ok((policy, tenant))
+    }
+
+    /// Returns the latest order that this node has.
+    pub(super) fn known(&self) -> Result<PlacementOrder, Refusal> {
+        let (policy, tenant) = self.tenant()?;
+        let applied = self.state.shared.snapshot().placements.order_for(&policy, &tenant);
+        let applied = applied.ok_or_else(|| no_primary(self.id()))?;
+        let known = self.history.state();
+        let recorded = known.catalogue.placement(&tenant.id, &tenant.life);
+        // At revision 0, the applied one may only stand for the document.
+        Ok(recorded
+            .filter(|recorded| applied.revision == 0 || **recorded > applied)
+            .cloned()
+            .unwrap_or(applied))
+    }
+
+    /// Like [`known`](Self::known), with all that the leader has recorded.
+    pub(super) async fn confirmed(&self) -> Result<PlacementOrder, Refusal> {
+        Box::pin(self.history.confirmed_state()).await?;
+        self.known()
+    }
+
+    /// Returns when no write is in flight. A tenant that is held already gets more time.
+    pub(super) async fn hold(&self, max_s: u16) -> Result<PlacementChange, Refusal> {
+        let drained = self.drain(self.confirmed().await?).await?;
+        let held = drained.in_phase(Phase::Held { max_s });
+        self.take(&drained, &held).await?;
+        // The voters have it, whatever this node's disk does.
+        drop(self.state.placements.adopt(vec![held.clone()]).await);
+        Ok(self.result(&held, Vec::new()))
+    }
+
+    /// Drains the primary unless it is held, and begins the next epoch. Returns its order and the index of its entry.
+    pub(super) async fn switch(
+        &self,
+        current: PlacementOrder,
+        region: RegionName,
+        pool: Option<PoolName>,
+    ) -> Result<(PlacementOrder, u64), Refusal> {
+        let drained = self.drain(current).await?;
+        let moved = drained.moved(region, pool);
+        let index = self.take(&drained, &moved).await?;
+        Ok((moved, index))
+    }
+
+    pub(super) async fn release(&self, is_forced: bool) -> Result<PlacementChange, Refusal> {
+        if is_forced {
+            return self.force(self.known()?.in_phase(Phase::Open)).await;
+        }
+        let current = self.confirmed().await?;
+        if current.phase == Phase::Open {
+            return Ok(self.spread(&current).await);
+        }
+        let released = current.in_phase(Phase::Open);
+        self.take(&current, &released).await?;
+        Ok(self.spread(&released).await)
+    }
+
+    /// Answers a repeated `Idempotency-Key` with the present placement.
+    pub(super) async fn replay(&self) -> Result<PlacementChange, Refusal> {
+        let current = self.known()?;
+        if self.call.route == TenantRoute::HoldTenant && !matches!(current.phase, Phase::Held { .. }) {
+            return Err(hold_expired(self.id()));
+        }
+        Ok(self.spread(&current).await)
+    }
+
+    /// Gives an order without the voters.
+    pub(super) async fn force(&self, order: PlacementOrder) -> Result<PlacementChange, Refusal> {
+        let order = order.forced();
+        tracing::warn!(%order, "operator has forced a placement");
+        self.state.placements.adopt(vec![order.clone()]).await.map_err(|error| unsaved(&error))?;
+        let change = self.spread(&order).await;
+        if self.known()? == order { Ok(change) } else { Err(overtaken(self.id())) }
+    }
+
+    pub(super) async fn spread(&self, order: &PlacementOrder) -> PlacementChange {
+        // Only the leader may turn a document into the first order.
+        if order.revision == 0 {
+            return self.result(order, Vec::new());
+        }
+        self.result(order, Box::pin(self.state.placements.spread(order)).await)
+    }
+
+    fn result(&self, order: &PlacementOrder, unconfirmed_nodes: Vec<UnconfirmedNode>) -> PlacementChange {
+        let spread = PlacementSpread {
+            unconfirmed_nodes,
+            left_nodes: self.state.peers.left_nodes(),
+            warnings: Vec::new(),
+        };
+        PlacementChange { placement: resource(order), spread }
+    }
+
+    /// Returns an order under which no write is in flight. If there can be none, writes go on as before.
+    async fn drain(&self, current: PlacementOrder) -> Result<PlacementOrder, Refusal> {
+        if matches!(current.phase, Phase::Held { .. }) {
+            return Ok(current);
+        }
+        check_releases(self.state, true)?;
+        if current.revision == 0 && !self.history.state().catalogue.is_settled(&self.tenant()?.1) {
+            let detail = format!(
+                "a change of `{}` or its plan has not reached all nodes; see `graticule history show`",
+                self.id()
+            );
+            return Err(Refusal::new(409, crate::refusal::IN_PROGRESS, "Rollout in progress", detail));
+        }
+        let draining = current.in_phase(Phase::Draining { max_s: DRAINING_S_MAX });
+        self.take(&current, &draining).await?;
+        let unconfirmed = Box::pin(self.state.placements.drain(&draining, DRAIN_TIME_MAX)).await;
+        let Some(UnconfirmedNode { node, error }) = unconfirmed.first() else { return Ok(draining) };
+        let restored =
+            draining.in_phase(if current.phase == Phase::Expired { Phase::Expired } else { Phase::Open });
+        self.take(&draining, &restored).await?;
+        self.spread(&restored).await;
+        let detail = format!(
+            "`{}` stays in `{}` and is not held, because `{node}` has not confirmed: {error}; repair that node and try \
+             again, run `graticule forget {node}` if it is gone, or move by force",
+            self.id(),
+            current.region
+        );
+        Err(Refusal::new(409, "hold-unconfirmed", "Hold not confirmed", detail))
+    }
+
+    /// Returns the index of the step's entry.
+    async fn take(&self, previous: &PlacementOrder, next: &PlacementOrder) -> Result<u64, Refusal> {
+        check_releases(self.state, false)?;
+        let steps = vec![PlacementStep { previous: previous.clone(), next: next.clone() }];
+        let mut recorded = record(self.history, steps.clone()).await;
+        // The response can be lost with the leader, and a step that was taken can be taken again.
+        if matches!(recorded, Err(SubmitError::Unavailable(_))) {
+            recorded = record(self.history, steps).await;
+        }
+        match recorded {
+            Ok(index) => {
+                tracing::info!(order = %next, "placement recorded");
+                Ok(index)
+            }
+            Err(SubmitError::Rejected(_)) => Err(overtaken(self.id())),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+pub(super) fn resource(order: &PlacementOrder) -> PlacementResource {
+    PlacementResource {
+        tenant: order.tenant.to_string(),
+        region: order.region.to_string(),
+        pool: order.pool.as_ref().map(ToString::to_string),
+        epoch: order.epoch,
+        state: order.phase.name().to_owned(),
+    }
+}
+
+pub(super) fn check_releases(state: &TenantApiState, counts_dead: bool) -> Result<(), Refusal> {
+    let Some(node) = state.placements.earlier_release(counts_dead) else { return Ok(()) };
+    let detail = format!(
+        "`{node}` runs an earlier release, which ignores holds and moves; upgrade it, or stop and forget it"
+    );
+    Err(Refusal::new(409, "earlier-release", "Earlier release", detail))
+}
+
+pub(super) fn invalid(pointer: &str, detail: impl Display) -> Refusal {
+    Refusal::invalid(vec![FieldError { pointer: pointer.to_owned(), detail: detail.to_string(), help: None }])
+}
+
+pub(super) fn no_primary(id: &TenantId) -> Refusal {
+    let detail =
+        format!("`{id}` has no primary; set `primary.region` to the region that has its database now");
+    Refusal::new(409, "no-primary", "No primary", detail)
+}
+
+pub(super) fn hold_expired(id: &TenantId) -> Refusal {
+    let detail = format!(
+        "the hold of `{id}` has expired, and writes have resumed; hold it again and copy those, or release it"
+    );
+    Refusal::new(409, "hold-expired", "Hold expired", detail)
+}
+
+pub(super) fn unsaved(error: &std::io::Error) -> Refusal {
+    let detail = format!(
+        "the order may apply, but this node cannot save it: {error}; repeat the call at another node"
+    );
+    Refusal::new(507, "not-saved", "Not saved", detail)
+}
+
+fn overtaken(id: &TenantId) -> Refusal {
+    let detail =
+        format!("another call or the expiry of a hold has come first; see `graticule tenant placement {id}`");
+    Refusal::new(409, "placement-changed", "Placement changed", detail)
+}
+
+/// Longer than workers let a write go on during a hold.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(15);
+/// When writes resume if the coordinator is lost. Edges let them wait longer.
+const DRAINING_S_MAX: u16 = 20;
