@@ -2,6 +2,7 @@
 
 use graticule_node_api::client;
 use graticule_node_api::history::History;
+use graticule_node_api::tenants::PlacementSummary;
 use graticule_node_api::{Finding, Node, Pool, Region, Reload, Tunnel};
 use serde::Serialize;
 
@@ -10,10 +11,12 @@ use super::output::{print, print_json, table, udp_ports};
 use super::{AdminOptions, Failure, snapshot};
 
 mod history;
+mod placements;
 mod pools;
 mod problems;
 
 pub(super) use history::{history_notes, voter_warning};
+pub(super) use placements::described_placement;
 
 /// List what is wrong in the fleet, and show it as one node sees it.
 #[derive(Debug, clap::Args)]
@@ -34,6 +37,8 @@ struct Status {
     /// The history of documents with its unfinished changes, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<History>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    placements: Option<PlacementSummary>,
 }
 
 pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
@@ -50,6 +55,9 @@ pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
     print(nodes(&status));
     if let Some(pools) = pools::summary(&status.pools) {
         print(format_args!("\nin the region of this node:\n{pools}"));
+    }
+    if let Some(summary) = &status.placements {
+        print(format_args!("\n{}", placements::summary(summary)));
     }
     status.tunnels.iter().filter_map(|tunnel| blocked_ports(&status.nodes, tunnel)).for_each(print);
     status.nodes.iter().filter_map(refused_by_peer).for_each(print);
@@ -74,6 +82,7 @@ async fn ask(admin: Caller<'_>) -> Result<Status, Failure> {
         pools: call_as(admin, &client::pools()).await?,
         problems: call_as(admin, &client::problems()).await.ok(),
         history: call_as(admin, &client::history()).await.ok().and_then(history::unfinished),
+        placements: Box::pin(placements::ask(admin)).await,
     })
 }
 
@@ -191,6 +200,7 @@ mod tests {
     /// Returns the cells of each row of the table of nodes, separated by `|`.
     fn rows(nodes: Vec<Node>, tunnels: Vec<Tunnel>) -> Vec<String> {
         let status = Status {
+            placements: None,
             problems: None,
             nodes,
             tunnels,

@@ -20,6 +20,7 @@ mod change;
 mod consumers;
 mod disconnect;
 mod domains;
+mod placement;
 mod settings;
 mod top_up;
 
@@ -87,6 +88,8 @@ pub(super) enum TenantCommand {
     Resume(TenantChange),
     /// End the requests in flight and open connections of a tenant at all nodes; clients may connect again
     Disconnect(disconnect::DisconnectOptions),
+    #[command(flatten)]
+    Placement(placement::PlacementCommand),
     /// Announce the end of a tenant's route in its responses
     Deprecate(Deprecation),
     /// Remove a tenant
@@ -180,6 +183,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
             change.send(id, patch(id, &json!({ "suspended": null })))
         }
         TenantCommand::Disconnect(options) => disconnect::run(options),
+        TenantCommand::Placement(command) => placement::run(command),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase, report } => {
             remove(id, *erase, report.as_deref(), change)
