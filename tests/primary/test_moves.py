@@ -1,0 +1,236 @@
+"""Holds, moves and failovers, also while commands and nodes are killed."""
+
+import json
+import shutil
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import TIMEOUT_S, Case, Echo, EchoServer, Fleet, eventually
+from harness.clients import exchange
+
+EU, WEST, US = "eu-central", "eu-west", "us-east"
+PORTS = {EU: 3001, US: 3002, "cell2": 3003}
+POOLS = {region: {"backends": [f"127.0.0.1:{PORTS[region]}"]} for region in (EU, US)}
+SHOP = """version = {version}
+id = "shop"
+match = [{{ host = "shop.test" }}]
+residency.allow = ["any"]
+primary.region = "{region}"
+pools.eu-central.backends = ["127.0.0.1:3001"]
+pools.us-east.backends = ["127.0.0.1:3002"]
+named_pools.cell2.eu-central.backends = ["127.0.0.1:3003"]
+"""
+
+
+class Database(Echo):
+    """Notes the place and epoch of each write. One to /slow lasts until the test lets it end."""
+
+    def do_POST(self):
+        write = (self.server.place, int(self.headers.get("x-graticule-epoch", "-1")))
+        self.server.case.writes.append(write)
+        if self.path == "/slow":
+            self.server.case.may_finish.wait(TIMEOUT_S)
+        body = json.dumps(write).encode()
+        self.send_response(200)
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+class Placing(Case):
+    """Each test has a fleet of its own. `shop` writes to eu-central, whose node leads at first."""
+
+    all_vote = True
+
+    def setUp(self):
+        self.writes = []
+        self.may_finish = threading.Event()
+        self.threads = self.enterContext(ThreadPoolExecutor())
+        self.addCleanup(self.may_finish.set)
+        for place, port in PORTS.items():
+            server = self.enterContext(EchoServer(("127.0.0.1", port), Database))
+            server.place, server.case = place, self
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            self.addCleanup(server.shutdown)
+        self.fleet = self.enterContext(Fleet(self.directory / self._testMethodName, ""))
+        settings = 'workers = 2\ndrain.delay = "0s"\nhistory.stage_time = "1s"\n' + self.fleet.create_root_key("root.key")
+        for node in self.fleet:
+            node.configure(self.fleet, settings)
+        self.fleet.write("tenants/shop.toml", SHOP.format(version=1, region=EU))
+        self.fleet.start_history(self.all_vote)
+        self.eu, self.west, self.us = self.fleet
+
+    def write(self, node, path="/", tenant="shop"):
+        response = exchange(f"{node.address}:80", "POST", path, {"host": f"{tenant}.test"})
+        self.assertEqual(response.status, 200, response)
+        return tuple(json.loads(response.body))
+
+    def until_written_to(self, place, epoch, tenant="shop"):
+        for node in filter(lambda node: node.is_running(), self.fleet):
+            self.assertEqual(eventually("a write passes", lambda node=node: self.write(node, tenant=tenant)), (place, epoch))
+
+    def until_state(self, state):
+        eventually(state, lambda: self.west.get_json("/v1/tenants/shop/placement")["state"] == state, pause_s=0.05)
+
+    def add(self, tenant, **keys):
+        document = {"match": [{"host": f"{tenant}.test"}], "residency": {"allow": ["set:EU"]}, "pools": POOLS} | keys
+        response = self.west.call("PUT", f"/v1/tenants/{tenant}?wait", document)
+        self.assertEqual(response.status, 201, response)
+
+    def assert_refused(self, words, *arguments):
+        with self.assertRaisesRegex(AssertionError, words):
+            self.west.admin("tenant", *arguments)
+
+    def assert_epochs_rise(self):
+        epochs = [epoch for _, epoch in self.writes]
+        self.assertEqual(epochs, sorted(epochs))
+
+    def begin_move(self, node):
+        """Returns the command, which waits for a write in flight."""
+        self.threads.submit(self.write, self.eu, "/slow")
+        eventually("a write is in flight", lambda: self.writes)
+        arguments = ["graticule", "tenant", "move", "shop", US, "--admin", node.admin_address]
+        command = self.enterContext(subprocess.Popen(arguments, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        self.addCleanup(command.kill)
+        self.until_state("draining")
+        return command
+
+
+class Moves(Placing):
+    def test_writes_wait_for_a_release_or_a_move(self):
+        for end, expected in (["release", "shop"], (EU, 0)), (["move", "shop", US], (US, 1)):
+            self.west.admin("tenant", "hold", "shop", "--max", "1m")
+            waiting = [self.threads.submit(self.write, node) for node in self.fleet]
+            self.assertIn("writes are held", self.west.admin("status"))
+            self.assertFalse(any(write.done() for write in waiting))
+            self.west.admin("tenant", *end, "--require-all")
+            self.assertEqual([write.result() for write in waiting], [expected] * 3)
+        self.assertIn("epoch 1", self.eu.admin("tenant", "move", "shop", US))
+
+    def test_no_write_fails_or_goes_back_during_moves(self):
+        def keep_writing(node):
+            while not self.may_finish.wait(0.02):
+                self.write(node)
+
+        self.until_written_to(EU, 0)
+        writers = [self.threads.submit(keep_writing, node) for node in self.fleet]
+        for destination in [US], [EU], ["--pool", "cell2"]:
+            self.west.admin("tenant", "move", "shop", *destination)
+        self.may_finish.set()
+        for writer in writers:
+            writer.result()
+        self.until_written_to("cell2", 3)
+        self.assert_epochs_rise()
+
+    def test_refused_moves_change_nothing(self):
+        self.assert_refused("no such region", "move", "shop", "mars")
+        self.assert_refused("no such pool", "move", "shop", WEST, "--force")
+        self.assert_refused("none of these places", "move", "shop", US, "--allow", "set:EU")
+        self.assert_refused("1 to 600", "hold", "shop", "--max", "1h")
+        self.assertEqual(self.west.call("POST", "/v1/tenants/shop/move", {"regoin": US}).status, 400)
+        self.west.admin("tenant", "move", "shop", US, "--dry-run")
+        self.west.admin("tenant", "hold", "shop", "--max", "1s")
+        self.until_state("expired")
+        self.assert_refused("has expired", "move", "shop", US)
+        self.until_written_to(EU, 0)
+
+    def test_residency_changes_with_the_move_or_not_at_all(self):
+        self.add("broken", pools=POOLS | {US: {"backends": ["127.0.0.1:3009"]}})
+        before = self.west.get_json("/v1/tenants/broken")["document"]
+        self.assert_refused("cannot move", "move", "broken", US, "--allow", "country:US")
+        self.assertEqual(self.west.get_json("/v1/tenants/broken")["document"], before)
+        self.add("bank")
+        self.assert_refused("has no primary", "hold", "bank")
+        for options in ["--dry-run"], ["--prepare"], [], []:
+            self.west.admin("tenant", "move", "bank", US, "--allow", "country:US", *options)
+        self.assertEqual(self.west.get_json("/v1/tenants/bank")["document"]["residency"], {"allow": ["country:US"]})
+        self.until_written_to(US, 1, "bank")
+
+    def test_erasure_leaves_nothing_for_a_successor(self):
+        keys = {"residency": {"allow": ["any"]}, "primary": {"region": EU}}
+        self.add("bank", **keys)
+        self.west.admin("tenant", "move", "bank", US, "--require-all")
+        self.west.admin("tenant", "remove", "bank", "--erase", "--require-all")
+        for node in self.fleet:
+            self.assertNotIn("bank", next(node.home.rglob("placements")).read_text())
+        self.add("bank", **keys)
+        self.until_written_to(EU, 0, "bank")
+
+    def test_move_outlasts_apply_and_a_restore(self):
+        self.west.admin("tenant", "move", "shop", US)
+        self.fleet.write("tenants/shop.toml", SHOP.format(version=2, region=EU) + 'primary.read_after_write = "9s"\n')
+        self.west.admin("apply", self.fleet.documents, "--key", self.fleet.root_key)
+        self.until_written_to(US, 1)
+        snapshot = self.fleet.directory / "backup.snapshot"
+        self.west.admin("snapshot", "save", snapshot)
+        for node in self.fleet:
+            node.kill()
+            shutil.rmtree(next(node.home.rglob("placements")).parent)
+        self.fleet.launch()
+        self.eu.admin("snapshot", "restore", snapshot, "--key", self.fleet.root_key)
+        for node in self.fleet:
+            eventually("the placement is restored", lambda node=node: self.write(node) == (US, 1))
+
+
+class Interruptions(Placing):
+    def test_move_goes_on_without_its_command(self):
+        self.begin_move(self.west).kill()
+        self.may_finish.set()
+        self.until_state("open")
+        self.until_written_to(US, 1)
+
+    def test_writes_resume_without_the_called_node(self):
+        self.begin_move(self.us)
+        self.us.kill()
+        self.may_finish.set()
+        self.until_state("open")
+        self.until_written_to(EU, 0)
+
+    def test_lost_serving_node_stops_a_move_until_it_is_back(self):
+        command = self.begin_move(self.west)
+        self.eu.kill()
+        self.assertNotEqual(command.wait(2 * TIMEOUT_S), 0)
+        self.eu.start()
+        self.fleet.until_connected()
+        self.until_written_to(EU, 0)
+        self.west.admin("tenant", "move", "shop", US)
+        self.until_written_to(US, 1)
+        self.assert_epochs_rise()
+
+    def test_confirmed_hold_outlasts_the_leader_and_serving_node(self):
+        self.west.admin("tenant", "hold", "shop", "--max", "5m")
+        self.eu.kill()
+        self.west.admin("tenant", "move", "shop", US)
+        self.eu.start()
+        self.until_written_to(US, 1)
+
+
+class Failovers(Placing):
+    all_vote = False
+
+    def test_region_with_the_only_voter_fails_over_and_not_back(self):
+        self.add("bank", primary={"region": EU})
+        self.eu.kill()
+        eventually("the loss is reported", lambda: "primary-unusable" in self.west.get("/v1/problems"))
+        self.assert_refused("bank stays in eu-central", "failover", EU)
+        self.until_written_to(US, 1)
+        for node in self.west, self.us:
+            node.kill()
+        for node in self.west, self.us:
+            node.start()
+        self.until_written_to(US, 1)
+        self.eu.start()
+        self.until_written_to(US, 1)
+        self.until_written_to(EU, 0, "bank")
+        self.fleet.until_connected()
+        self.west.admin("tenant", "move", "shop", EU)
+        self.until_written_to(EU, 2)
+
+    def test_force_ends_a_hold_without_a_majority(self):
+        self.west.admin("tenant", "hold", "shop", "--max", "5m")
+        self.eu.kill()
+        self.assertIn("writes pass", self.west.admin("tenant", "release", "shop", "--force"))
+        change = json.loads(self.west.admin("tenant", "move", "shop", US, "--force", "--json"))
+        self.assertEqual([node["node"] for node in change["unconfirmed_nodes"]], [self.eu.name])
+        self.until_written_to(US, 1)
