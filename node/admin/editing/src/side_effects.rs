@@ -14,6 +14,12 @@ pub struct SideEffect {
     pub help: &'static str,
 }
 
+impl SideEffect {
+    /// The `detail` of the one side effect that a move in two changes avoids.
+    pub const DELETED_KEYS: &str =
+        "the keys of uploaded and automatic certificates are deleted, because no region may keep them";
+}
+
 /// Returns the side effects of replacing one version of a tenant by another. Each comes with the fleet that names its regions.
 pub fn side_effects(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> Vec<SideEffect> {
     let mut found = locked_out_consumers(before.1, after.1);
@@ -113,7 +119,7 @@ fn partly_deleted_calls(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> 
 fn deleted_keys(before: (&Fleet, &Tenant), after: (&Fleet, &Tenant)) -> Option<SideEffect> {
     let [old, new] = [before, after].map(|(fleet, tenant)| key_regions(fleet, tenant));
     (before.1.mode == Mode::Http && !old.is_empty() && old.is_disjoint(&new)).then(|| SideEffect {
-        detail: "the keys of uploaded and automatic certificates are deleted, because no region may keep them".to_owned(),
+        detail: SideEffect::DELETED_KEYS.to_owned(),
         help: "allow both the old and the new regions first; otherwise HTTPS fails until the next upload or order",
     })
 }
