@@ -20,7 +20,7 @@ use crate::peer_calls::{Access, CallError, PeerCall};
 #[derive(Debug)]
 pub struct CheckDestination {
     pub tenants: BTreeSet<TenantId>,
-    /// `None` for the unnamed pool or, in a region without it, any other.
+    /// The pool to which a primary moves. `None` for a change of residency, which moves no primary.
     pub pool: Option<PoolIndex>,
 }
 
@@ -32,6 +32,8 @@ pub enum Obstacle {
     NotServed(String),
     #[error("no backend of `{0}` in its region is healthy and accepts a connection")]
     NoBackend(String),
+    #[error("the new rules forbid the primary region of `{0}`, which only `graticule tenant move` changes")]
+    PrimaryForbidden(String),
 }
 
 impl PeerCall for CheckDestination {
@@ -88,9 +90,14 @@ impl CheckDestination {
         if !tenant.served_in().contains(snapshot.here.region) {
             return Err(not_served());
         }
-        let pools = match snapshot.pools.pool(index, self.pool.unwrap_or(PoolIndex::UNNAMED)) {
+        let primary = snapshot.placement(tenant).and_then(|placement| placement.region);
+        if self.pool.is_none() && primary.is_some_and(|region| !tenant.permitted_regions().contains(region)) {
+            return Err(Obstacle::PrimaryForbidden(id.to_string()));
+        }
+        let wanted = self.pool.unwrap_or(PoolIndex::UNNAMED);
+        let pools = match snapshot.pools.pool(index, wanted) {
             Some(pool) => vec![pool],
-            None if self.pool.is_some() => return Err(not_served()),
+            None if wanted != PoolIndex::UNNAMED => return Err(not_served()),
             None => snapshot.pools.pools(index).collect(),
         };
         if pools.is_empty() || pools.iter().any(|pool| pool.is_scaled_to_zero()) {

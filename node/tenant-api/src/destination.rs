@@ -73,10 +73,7 @@ pub(super) async fn check(
     region: &RegionName,
     pool: PoolIndex,
 ) -> Result<(), Refusal> {
-    let call = &CheckDestination {
-        tenants: [tenant.clone()].into(),
-        pool: (pool != PoolIndex::UNNAMED).then_some(pool),
-    };
+    let call = &CheckDestination { tenants: [tenant.clone()].into(), pool: Some(pool) };
     let mut replies = FuturesUnordered::new();
     for node in nodes_in(state, &[region.clone()].into()) {
         replies.push(async move {
