@@ -51,7 +51,21 @@ pub fn keep_in_rollback(earlier: &mut Object, last: &Object, reach: Reach) -> Ve
         }
     }
     kept.extend(keep_credentials(earlier, last, reach));
+    kept.extend(keep_primary(earlier, last).map(str::to_owned));
     kept
+}
+
+/// Without `primary`, writes could return to a database that the tenant has left. Another region in it is the trace of a
+/// move, before which the rules may forbid the present primary.
+fn keep_primary(earlier: &mut Object, last: &Object) -> Option<&'static str> {
+    let region = last.get("primary")?.get("region");
+    let has_moved = earlier.get("primary").map(|primary| primary.get("region") != region);
+    if has_moved == Some(false) {
+        return None;
+    }
+    copy(last, earlier, "primary");
+    let keeps_rules = has_moved.is_some() && copy(last, earlier, "residency");
+    Some(if keeps_rules { "the primary and the residency rules of its move" } else { "the primary" })
 }
 
 fn keep_credentials(earlier: &mut Object, last: &Object, reach: Reach) -> Vec<String> {
@@ -168,5 +182,21 @@ mod tests {
         let last = json!({"suspended": true, "consumers": {"app": {"keys": ["ab".repeat(32)]}, "new": {"keys": []}}});
         assert_eq!(rolled_back(&earlier, &last, Reach::LastChange), earlier);
         assert_eq!(rolled_back(&earlier, &last, Reach::Version), last);
+    }
+
+    #[test]
+    fn rollback_undoes_no_move() {
+        let keys = |text: &str| crate::from_toml(text).unwrap();
+        let moved = "primary.region = 'us'\nresidency.allow = ['country:US']";
+        let restricted = "primary.region = 'us'\nresidency.allow = ['set:EU']";
+        for (earlier, expected) in [
+            ("primary.region = 'eu'\nresidency.allow = ['set:EU']", moved),
+            ("residency.allow = ['set:EU']", restricted),
+            (restricted, restricted),
+        ] {
+            let mut document = keys(earlier);
+            keep_in_rollback(&mut document, &keys(moved), Reach::LastChange);
+            assert_eq!(document, keys(expected), "{earlier}");
+        }
     }
 }
