@@ -104,7 +104,7 @@ impl PlacementStore {
 
     /// Every node times the holds from when it first sees them, so that a new leader neither compares clocks nor begins anew.
     async fn lead(&self, history: &HistoryHandle) {
-        let mut seen = BTreeMap::new();
+        let mut seen = BTreeMap::<Arc<PlacementOrder>, Instant>::new();
         loop {
             sleep(LEAD_INTERVAL).await;
             let Ok(backlog) = self.reconcile(history).await else { continue };
