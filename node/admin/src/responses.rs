@@ -138,6 +138,11 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
         },
         pools: names(tenant.backend_regions()),
         shared_pool: tenant.shared_pool.as_ref().map(ToString::to_string),
+        placement: snapshot
+            .placements
+            .order_for(&snapshot.policy, tenant)
+            .as_ref()
+            .map(graticule_node_tenant_api::placement_resource),
     };
     snapshot.policy.tenants.iter().map(tenant).collect()
 }

@@ -160,6 +160,24 @@ pub struct Tenant {
     /// The name of the pool that it shares with other tenants; absent if it has its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_pool: Option<String>,
+    /// Where its writes go now; absent if it has no primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<PlacementResource>,
+}
+
+/// Where the writes of a tenant go.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlacementResource {
+    /// The tenant's id.
+    pub tenant: String,
+    /// The primary region.
+    pub region: String,
+    /// The named pool that is its cell, if it has one.
+    pub pool: Option<String>,
+    /// The number of its moves. Backends get it in `x-graticule-epoch`.
+    pub epoch: u64,
+    /// `open`; `draining` while writes in flight finish; `held`; or `expired` if writes have resumed after a hold ran out.
+    pub state: String,
 }
 
 /// An element of `GET /v1/reloads`: files that the called node reloads while it is running.

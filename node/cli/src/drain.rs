@@ -212,6 +212,7 @@ mod tests {
         let regions = |names: &[&str]| names.iter().map(|name| name.parse().unwrap()).collect();
         Tenant {
             shared_pool: None,
+            placement: None,
             id: id.to_owned(),
             life: None,
             version: 1,

@@ -73,7 +73,7 @@ use batches::Batches;
 use call::Call;
 use caller::Caller;
 use draft::Signer;
-pub use placement::PlacementCalls;
+pub use placement::{PlacementCalls, resource as placement_resource};
 use refusal::Refusal;
 use repetitions::Repetition;
 use served_domains::ServedDomains;

@@ -29,7 +29,8 @@ mod moves;
 mod residency;
 mod steps;
 
-use steps::{Coordinator, resource};
+use steps::Coordinator;
+pub use steps::resource;
 
 /// Limits the changes in progress, which go on when their callers disconnect.
 #[derive(Debug)]

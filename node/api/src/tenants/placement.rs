@@ -7,21 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::confirmation::UnconfirmedNode;
-
-/// Where the writes of a tenant go.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct PlacementResource {
-    /// The tenant's id.
-    pub tenant: String,
-    /// The primary region.
-    pub region: String,
-    /// The named pool that is its cell, if it has one.
-    pub pool: Option<String>,
-    /// The number of its moves. Backends get it in `x-graticule-epoch`.
-    pub epoch: u64,
-    /// `open`; `draining` while writes in flight finish; `held`; or `expired` if writes have resumed after a hold ran out.
-    pub state: String,
-}
+pub use crate::types::PlacementResource;
 
 /// The result of a hold, move or release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

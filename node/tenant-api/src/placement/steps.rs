@@ -201,7 +201,8 @@ impl<'c> Coordinator<'c> {
     }
 }
 
-pub(super) fn resource(order: &PlacementOrder) -> PlacementResource {
+/// Returns an order as the API shows it.
+pub fn resource(order: &PlacementOrder) -> PlacementResource {
     PlacementResource {
         tenant: order.tenant.to_string(),
         region: order.region.to_string(),
