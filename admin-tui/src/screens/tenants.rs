@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_api::tenants::PlacementResource;
 use graticule_node_api::{Budget, Finding, List, Tenant};
 
 use super::{Cell, Row, Screen, flag, pools, rate, summary, titles};
@@ -16,6 +17,9 @@ pub(super) const SCREEN: Screen = Screen {
     summary: "rules of each tenant, and the regions that serve it",
     columns: |fleet| {
         let mut columns = titles(&["TENANT", "VERSION", "STATE", "PROBLEM", "REGIONS", "POOLS IN", "HOSTS"]);
+        if has_primaries(fleet) {
+            columns.splice(PRIMARY_COLUMN..PRIMARY_COLUMN, titles(&["PRIMARY", "EPOCH"]));
+        }
         if !cache_hits(fleet).is_empty() {
             columns.insert(HITS_COLUMN, "CACHE HITS/S".into());
         }
@@ -89,12 +93,40 @@ pub(super) fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
 
 fn rules(description: Description, tenant: &Tenant) -> Description {
     let tiers: Vec<_> = tenant.tiers.iter().filter(|tier| !tier.is_empty()).map(joined).collect();
+    let placement = tenant.placement.as_ref();
     description
         .field("Hosts", joined(&tenant.claims))
         .optional("Plan", tenant.plan.as_ref())
         .field("Document", format!("version {}, {}", tenant.version, state(tenant)))
         .field("Served in", tiers.join("; else "))
+        .optional(
+            "Primary",
+            placement.map(|placement| format!("{}, epoch {}", place(placement), placement.epoch)),
+        )
+        .optional("Writes", placement.map(writes))
         .field("Received in", if tenant.receive == "any" { "any region" } else { "its own regions only" })
+}
+
+fn place(placement: &PlacementResource) -> String {
+    let PlacementResource { region, pool, .. } = placement;
+    pool.as_ref().map_or_else(|| region.clone(), |pool| format!("{region}/{pool}"))
+}
+
+fn writes(placement: &PlacementResource) -> &str {
+    match placement.state.as_str() {
+        "open" => "pass",
+        "draining" => "new ones wait for a hold or move, and earlier ones are finishing",
+        "held" => "wait for a move or a release, and none is in flight",
+        "expired" => "pass, because a hold has expired; hold or release the tenant before a move",
+        other => other,
+    }
+}
+
+fn primary(placement: &PlacementResource) -> Cell {
+    match placement.state.as_str() {
+        "open" => Cell::text(place(placement)),
+        state => Cell::text(format!("{} {state}", place(placement))).at(Level::Warning),
+    }
 }
 
 fn state(tenant: &Tenant) -> &'static str {
@@ -107,13 +139,14 @@ fn state(tenant: &Tenant) -> &'static str {
 
 fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     let has_plans = has_plans(fleet);
+    let has_primaries = has_primaries(fleet);
     let problems = fleet.problems_by_tenant();
     let hits = cache_hits(fleet);
     fleet
         .tenants
         .items
         .values()
-        .map(|tenant| row(tenant, problems.get(tenant.id.as_str()).copied(), has_plans, &hits))
+        .map(|tenant| row(tenant, problems.get(tenant.id.as_str()).copied(), has_plans, has_primaries, &hits))
         .collect()
 }
 
@@ -130,7 +163,17 @@ fn has_plans(fleet: &Fleet) -> bool {
     fleet.tenants.items.values().any(|tenant| tenant.plan.is_some())
 }
 
-fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool, hits: &BTreeMap<&str, f64>) -> Row {
+fn has_primaries(fleet: &Fleet) -> bool {
+    fleet.tenants.items.values().any(|tenant| tenant.placement.is_some())
+}
+
+fn row(
+    tenant: &Tenant,
+    problem: Option<&Finding>,
+    has_plans: bool,
+    has_primaries: bool,
+    hits: &BTreeMap<&str, f64>,
+) -> Row {
     let regions: Vec<_> = tenant.tiers.iter().flatten().map(ToString::to_string).collect();
     let pools: Vec<_> = tenant.pools.iter().map(ToString::to_string).collect();
     let mut cells = vec![
@@ -144,6 +187,11 @@ fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool, hits: &BTree
             tenant.claims.iter().map(|claim| claim.trim_start_matches("host ").replace('`', "")),
         )),
     ];
+    if has_primaries {
+        let placement = tenant.placement.as_ref();
+        let epoch = Cell::optional(placement, |placement| Cell::number(placement.epoch as f64, 0));
+        cells.splice(PRIMARY_COLUMN..PRIMARY_COLUMN, [Cell::optional(placement, primary), epoch]);
+    }
     if !hits.is_empty() {
         cells.insert(HITS_COLUMN, Cell::optional(hits.get(tenant.id.as_str()).copied(), rate));
     }
@@ -156,6 +204,7 @@ fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool, hits: &BTree
 pub(super) const DETAIL_LISTS: &[List] = &[List::Tenants, List::Traffic, List::Pools, List::Budgets];
 const PLAN_COLUMN: usize = 1;
 const HITS_COLUMN: usize = 4;
+const PRIMARY_COLUMN: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -163,6 +212,25 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn primary_is_shown_with_its_cell_hold_and_epoch() {
+        let mut fleet = crate::view::testing::fleet();
+        let id = fleet.tenants.items.keys().next().unwrap().clone();
+        for (pool, state, shown, level) in
+            [(None, "open", "us", Level::Normal), (Some("b"), "held", "us/b held", Level::Warning)]
+        {
+            let placement = json!({ "tenant": id, "region": "us", "pool": pool, "epoch": 2, "state": state });
+            fleet.tenants.items.get_mut(&id).unwrap().placement = serde_json::from_value(placement).unwrap();
+            let columns = (SCREEN.columns)(&fleet);
+            let at = columns.iter().position(|title| *title == "PRIMARY").unwrap();
+            let rows = rows(&fleet, &RequestFilter::default());
+            assert!(rows.iter().all(|row| row.cells.len() == columns.len()));
+            let cells = &rows[0].cells[at..];
+            assert_eq!((cells[0].text.as_str(), cells[0].level, cells[1].text.as_str()), (shown, level, "2"));
+        }
+        assert!(format!("{:?}", detail(&fleet, &id)).contains("us/b, epoch 2"));
+    }
 
     #[test]
     fn plans_and_cache_hits_have_columns_if_any_tenant_has_them() {

@@ -84,7 +84,9 @@ fn decision(fleet: &Fleet) -> String {
             let plan = why.plan.as_ref().map_or_else(String::new, |plan| format!("; plan {plan}"));
             let budgets = why.budgets.iter().map(budget).collect::<Vec<_>>().concat();
             let sharing = why.shared_pool.as_ref().map_or_else(String::new, |sharing| format!("; {sharing}"));
-            format!("{tenant} {path} at {edge}{client}: {outcome}{plan}{budgets}{sharing}")
+            let primary = why.stages.iter().find(|stage| stage.stage == "primary");
+            let primary = primary.map_or_else(String::new, |stage| format!("; primary {}", stage.detail));
+            format!("{tenant} {path} at {edge}{client}: {outcome}{primary}{plan}{budgets}{sharing}")
         }
     }
 }
