@@ -9,7 +9,7 @@ use graticule_node_api::DownPool;
 use graticule_node_base::RegionSet;
 use graticule_node_control::documents::Documents;
 use graticule_node_policy::document::LoadedDocuments;
-use graticule_node_policy::policy::{Policy, PoolIndex, Tenant, TenantIndex};
+use graticule_node_policy::policy::{Policy, PoolIndex, Primary, Tenant, TenantIndex};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::{Disk, World};
@@ -39,6 +39,8 @@ pub(crate) struct Directory {
     /// The real time in seconds since 1970, which decides which keys have expired and which routes are retired.
     now_s: u64,
     pub(crate) outages: Outages,
+    /// The primaries that the real fleet has elsewhere than the documents say, by the position of their tenant.
+    pub(crate) moved: BTreeMap<usize, Primary>,
 }
 
 /// Where the backends of the real fleet are down now.
@@ -73,7 +75,14 @@ impl Directory {
         let loaded = documents.load()?;
         // If the file has just vanished, the validation of the stand-ins reports that.
         let fleet = read_table(&*disk, &documents.fleet()).unwrap_or_default();
-        Ok(Self { loaded, disk, fleet, now_s: World::system().clock.wall_s(), outages: Outages::default() })
+        Ok(Self {
+            loaded,
+            disk,
+            fleet,
+            now_s: World::system().clock.wall_s(),
+            outages: Outages::default(),
+            moved: BTreeMap::new(),
+        })
     }
 
     pub(crate) fn policy(&self) -> &Policy {
@@ -87,6 +96,20 @@ impl Directory {
 
     pub(crate) fn tenant(&self, position: usize) -> &Tenant {
         &self.policy().tenants[position]
+    }
+
+    /// Returns a tenant's primary in its present place.
+    pub(crate) fn primary(&self, position: usize) -> Option<&Primary> {
+        self.moved.get(&position).or(self.tenant(position).primary.as_deref())
+    }
+
+    /// Returns the pool that takes the place of a tenant's unnamed one, or `None` if the documents lack it.
+    fn cell(&self, position: usize) -> Option<PoolIndex> {
+        let Some(name) = self.primary(position).and_then(|primary| primary.pool.as_ref()) else {
+            return Some(PoolIndex::UNNAMED);
+        };
+        let tenant = self.tenant(position);
+        tenant.pool_indexes().find(|index| tenant.pool_name(*index) == Some(name))
     }
 
     /// Returns the regions in the order of the policy, each with one node and the backends of its largest pool.

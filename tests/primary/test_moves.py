@@ -98,6 +98,18 @@ class Placing(Case):
 
 
 class Moves(Placing):
+    def test_rehearsal_finds_the_primary_where_it_has_moved(self):
+        self.west.admin("tenant", "move", "shop", US, "--require-all")
+        arguments = ["graticule-sim", "rehearse", "--admin", self.west.admin_address, "--json"]
+        found = json.loads(subprocess.run(arguments, stdout=subprocess.PIPE, check=False, timeout=360).stdout)
+        lost = [
+            (incident["region"], effect["to"])
+            for incident in found["incidents"]
+            for effect in incident["effects"]
+            if (incident["kind"], effect["outcome"]) == ("region-lost", "primary-lost")
+        ]
+        self.assertEqual(lost, [(US, [EU])])
+
     def test_writes_wait_for_a_release_or_a_move(self):
         for end, expected in (["release", "shop"], (EU, 0)), (["move", "shop", US], (US, 1)):
             self.west.admin("tenant", "hold", "shop", "--max", "1m")

@@ -136,6 +136,33 @@ fn every_kind_of_tenant_is_exercised_and_fails_over() {
 }
 
 #[test]
+fn lost_primary_fails_a_rehearsal_only_without_a_standby() {
+    run_test(LIMIT, async {
+        let directory = documents(&[
+            ("writer", "plan = 'pro'\nprimary.region = 'de'"),
+            ("passive", "plan = 'pro'\nprimary = { region = 'ie', requests = 'all' }"),
+            (
+                "cell",
+                "plan = 'pro'\nprimary = { region = 'de', pool = 'b' }\nnamed_pools.b.de.backends = ['a:1']",
+            ),
+        ]);
+        let found: Value = rehearse(&directory, &["--json", "--no-history"]).await.ended_with(1).json();
+        assert_eq!(found["without_failover"], json!(["cell"]));
+        assert_eq!(found["not_exercised"], json!([]));
+        for (incident, outcome, tenant) in [
+            ("de lost", "primary-lost", "writer"),
+            ("de lost", "moved", "writer"),
+            ("de cut off", "primary-lost", "writer"),
+            ("ie lost", "primary-lost", "passive"),
+        ] {
+            assert_eq!(tenants(&found, incident, outcome), BTreeSet::from([tenant]), "{incident}");
+        }
+        let lost = &found["incidents"][0]["effects"][1];
+        assert_eq!((&lost["requests"], &lost["to"]), (&json!("POST /"), &json!(["ie"])));
+    });
+}
+
+#[test]
 fn every_kind_of_tenant_is_served_in_a_scenario() {
     run_test(LIMIT, async {
         let mut lines = vec!["fleet.history.voters = 1\nregions.de.nodes = 2".to_owned()];

@@ -181,6 +181,11 @@ impl RehearseOptions {
         setting.notes.push(format!(
             "Assumed: {nodes} in each region; {history}; round trips by distance; even traffic."
         ));
+        if directory.policy().has_primaries && !self.no_history {
+            setting
+                .notes
+                .push("Assumed: no primary has moved. Add --admin for the present placements.".to_owned());
+        }
         Ok(setting)
     }
 

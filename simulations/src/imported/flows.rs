@@ -40,7 +40,7 @@ pub(crate) struct Flow {
 pub(crate) struct FlowClass {
     mode: Discriminant<Mode>,
     is_prompt: bool,
-    /// The permitted regions with a pool, in order of preference.
+    /// The permitted regions with a pool, in order of preference. Standbys of a primary are not among them.
     pub(crate) tiers: Vec<RegionSet>,
     /// The regions that may receive it, unless all may.
     pub(crate) receiving: Option<RegionSet>,
@@ -57,6 +57,12 @@ struct Clients {
 impl Flows {
     pub(crate) fn of(directory: &Directory, position: usize) -> Self {
         let tenant = directory.tenant(position);
+        if directory.primary(position).is_some_and(|primary| primary.region.is_none())
+            || directory.cell(position).is_none()
+        {
+            let obstacle = "the documents lack the region or cell of its primary".to_owned();
+            return Self { flows: Vec::new(), obstacle: Some(obstacle) };
+        }
         let requests = candidates(directory, position);
         let mut obstacle = (requests.len() > CANDIDATES_MAX)
             .then(|| format!("its matches, routes and rules have more than {CANDIDATES_MAX} combinations"));
@@ -141,7 +147,10 @@ impl Flow {
 
 impl FlowClass {
     fn new(tenant: &Tenant, request: &TenantRequest, clients: &Clients, outlook: Outlook) -> Self {
-        let tiers = clients.permission.tiers.iter().map(|tier| tier.intersection(outlook.pools));
+        let serving = outlook
+            .primary
+            .map_or(outlook.pools, |primary| RegionSet::from_iter([primary]).intersection(outlook.pools));
+        let tiers = clients.permission.tiers.iter().map(|tier| tier.intersection(serving));
         Self {
             mode: discriminant(&tenant.mode),
             is_prompt: request.prompt.is_some(),
@@ -168,7 +177,7 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
         gate_routes().filter_map(|route| route.access.as_ref()).flat_map(|access| &access.table.by_method);
     let named =
         conditions.iter().flat_map(|condition| &condition.methods).chain(by_access.map(|(method, _)| method));
-    let methods = methods(&named.collect::<Vec<_>>());
+    let methods = methods(&named.collect::<Vec<_>>(), tenant.primary.is_some());
 
     let plain = ContentCondition::default();
     let has_fields = |condition: &&ContentCondition| {
@@ -197,11 +206,13 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
     requests
 }
 
-/// Returns `GET`, the methods that rules name, and one that they do not.
-fn methods(named: &[&Method]) -> Vec<Method> {
+/// Returns `GET`, the methods that rules name, and one that they do not. For a primary, also such a write.
+fn methods(named: &[&Method], has_primary: bool) -> Vec<Method> {
     let usual = [Method::GET, Method::POST, Method::PUT, Method::DELETE, Method::PATCH, Method::OPTIONS];
     let mut methods = vec![Method::GET];
-    for method in named.iter().copied().chain(usual.iter().find(|method| !named.contains(method))) {
+    let other = usual.iter().find(|method| !named.contains(method));
+    let write = usual.iter().find(|method| has_primary && !method.is_safe() && !named.contains(method));
+    for method in named.iter().copied().chain(other).chain(write) {
         if !methods.contains(method) && method != Method::CONNECT {
             methods.push(method.clone());
         }

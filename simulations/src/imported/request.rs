@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_base::RegionSet;
+use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::headers::{Headers, X_FORWARDED_PROTO};
 use graticule_node_policy::policy::{
     AccessRule, BudgetLimit, ClaimCondition, ClaimName, Consumer, Consumers, Content, ContentCondition,
-    Credential, CredentialMatch, HostPattern, Mode, Recognition, Tenant, TenantIndex, TenantMatch, TokenKeys,
+    Credential, CredentialMatch, HostPattern, Mode, PoolIndex, PrimaryRequests, Recognition, Tenant,
+    TenantIndex, TenantMatch, TokenKeys, TrafficSplit,
 };
+use graticule_node_routing::decide::PrimaryUse;
 use http::Method;
 use serde_json::{Map, Value};
 
@@ -41,6 +43,8 @@ pub(crate) struct Outlook {
     pub(crate) down: RegionSet,
     /// The regions with its authorizer, if it has one.
     pub(crate) authorizers: Option<RegionSet>,
+    /// Its tenant's primary, if no other region may serve it.
+    pub(crate) primary: Option<RegionIndex>,
     pub(crate) has_strict_budget: bool,
     pub(crate) has_quota: bool,
     /// Its time limit, if that is short enough for a distant region to exceed it.
@@ -135,8 +139,30 @@ impl TenantRequest {
         outlook.filter(|outlook| !lacks_default || outlook.is_fixed || !outlook.pools.is_empty())
     }
 
+    /// Returns why only its tenant's primary may serve it. Simulated clients return no cookies.
+    pub(crate) fn primary_use(&self, directory: &Directory) -> Option<PrimaryUse> {
+        let primary = directory.primary(self.tenant)?;
+        let tenant = directory.tenant(self.tenant);
+        let headers = self.forwarded_headers();
+        let content =
+            Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
+        if tenant.split_for(&content).without_backends().is_some() {
+            return None;
+        }
+        match tenant.primary_by_rule(&content) {
+            Some(is_write) => is_write.then_some(PrimaryUse::Write),
+            None if tenant.mode != Mode::Http || !self.method.is_safe() => Some(PrimaryUse::Write),
+            None => (primary.requests == PrimaryRequests::All).then_some(PrimaryUse::Read),
+        }
+    }
+
+    fn split(&self, directory: &Directory, content: &Content<'_>) -> TrafficSplit {
+        let cell = directory.cell(self.tenant).unwrap_or(PoolIndex::NONE);
+        directory.tenant(self.tenant).split_for(content).with_default(cell)
+    }
+
     fn outlook_of(&self, directory: &Directory, tenant: &Tenant, content: &Content<'_>) -> Outlook {
-        let split = tenant.split_for(content);
+        let split = self.split(directory, content);
         let pools = split.shares().iter().map(|share| tenant.regions_of(share.pool));
         let pools = pools.fold(RegionSet::EMPTY, RegionSet::union);
         let down = |pool| directory.outages.of(tenant, pool);
@@ -155,6 +181,7 @@ impl TenantRequest {
             pools,
             down: working.fold(pools, RegionSet::difference),
             authorizers: None,
+            primary: self.primary_use(directory).and_then(|_| directory.primary(self.tenant)?.region),
             has_strict_budget: budgets()
                 .any(|budget| matches!(budget.limit, BudgetLimit::Fleet { strict: true, .. })),
             has_quota: budgets().any(|budget| matches!(budget.limit, BudgetLimit::Calendar { .. })),

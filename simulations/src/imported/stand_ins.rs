@@ -55,7 +55,7 @@ pub(crate) fn stand_ins(
         let id = directory.tenant(tenant).id.as_str();
         documents.insert(
             tenant_path(id),
-            Rewriter { owner: Some(id), ..rewriter }.tenant(directory.written(tenant)?),
+            Rewriter { owner: Some(id), ..rewriter }.tenant(placed(directory, tenant)?),
         );
     }
     if documents.values().any(|text| text.contains(DESCRIPTION)) {
@@ -73,6 +73,23 @@ pub(crate) fn stand_ins(
         has_waf: gates.any(|gate| gate.all_routes().any(|route| route.waf.is_some())),
         backend_tls: keys::backend_tls()?,
     })
+}
+
+/// Returns a tenant's document, whose primary begins where the real fleet has it now.
+fn placed(directory: &Directory, tenant: usize) -> io::Result<Table> {
+    let mut document = directory.written(tenant)?;
+    if let Some(primary) = directory.moved.get(&tenant)
+        && let Some(region) = primary.region.and_then(|region| directory.policy().fleet.region(region))
+    {
+        let mut keys = Table::new();
+        set(&mut keys, "region", region.name.as_str());
+        set(&mut keys, "requests", primary.requests.name());
+        if let Some(pool) = &primary.pool {
+            set(&mut keys, "pool", pool.as_str());
+        }
+        set(&mut document, "primary", keys);
+    }
+    Ok(document)
 }
 
 /// Returns the first error that nodes would find in these documents, by their paths.

@@ -114,27 +114,50 @@ impl Comparison<'_> {
             ))
         });
         let (is_isolated, reason) = refused.min()?;
+        let standbys = self.standbys(flow);
         let (outcome, cause) = if is_isolated && during.iter().any(|journey| journey.reply.is_ok()) {
             (Outcome::RefusedLocally, "only for clients that connect there".to_owned())
         } else if flow.client == ClientCountry::Unknown {
             (Outcome::RefusedLocally, "only its home may serve them".to_owned())
-        } else {
+        } else if standbys.is_empty() || reason == "budget-unavailable" {
             (Outcome::Refused, self.cause(flow, reason))
+        } else {
+            (Outcome::PrimaryLost, "refused until you fail over".to_owned())
         };
         Some(Effect {
             outcome,
             reason: Some(reason.clone()),
             cause: Some(cause),
             requests: None,
-            to: Vec::new(),
+            to: if outcome == Outcome::PrimaryLost { standbys } else { Vec::new() },
         })
+    }
+
+    /// Returns the region that has failed. Both ends of a cut link go on serving.
+    fn failed(&self) -> Option<RegionIndex> {
+        self.incident.region().filter(|_| self.incident.other_region().is_none()).and_then(RegionIndex::new)
+    }
+
+    /// Returns the regions that could serve a flow after a failover, if its primary has failed.
+    fn standbys(&self, flow: &Flow) -> Vec<String> {
+        let outlook = flow.class.outlook;
+        let Some(lost) = self.failed().filter(|failed| outlook.primary == Some(*failed)) else {
+            return Vec::new();
+        };
+        let Setting { sites, voters, dead_voters, .. } = self.setting;
+        let voters_left = voters.iter().filter(|region| **region != lost.position()).count();
+        if outlook.has_strict_budget && 2 * voters_left <= voters.len() + dead_voters {
+            return Vec::new();
+        }
+        let working =
+            outlook.pools.difference(outlook.down).intersection(outlook.authorizers.unwrap_or(outlook.pools));
+        let others = working.iter().filter(|region| *region != lost).map(|region| &sites[region.position()]);
+        others.filter(|site| site.nodes > 0).map(|site| site.plan.name.clone()).collect()
     }
 
     /// Explains a refusal by what the operator could change.
     fn cause(&self, flow: &Flow, reason: &str) -> String {
-        // Both ends of a cut link go on serving.
-        let failed = self.incident.region().filter(|_| self.incident.other_region().is_none());
-        let failed: RegionSet = failed.and_then(RegionIndex::new).into_iter().collect();
+        let failed: RegionSet = self.failed().into_iter().collect();
         let others = flow.permitted.difference(failed);
         let with_pool = others.intersection(flow.class.outlook.pools);
         let names = |regions: RegionSet| {
@@ -160,6 +183,9 @@ impl Comparison<'_> {
                 "budget-unavailable" => "its budget needs a majority of voters".to_owned(),
                 "deadline-exceeded" => "the next region is too far for its request_timeout".to_owned(),
                 "authorizer-unavailable" => format!("no authorizer in {}", names(with_pool)),
+                "primary-unavailable" => {
+                    "its primary is out of reach, and no standby could serve it".to_owned()
+                }
                 other => other.to_owned(),
             }
         }

@@ -81,7 +81,7 @@ pub(super) struct Effect {
     pub(super) cause: Option<String>,
     /// An example, if only some of the requests are refused.
     pub(super) requests: Option<String>,
-    /// The regions that take over.
+    /// The regions that take over, or the standbys of a lost primary.
     pub(super) to: Vec<String>,
 }
 
@@ -91,6 +91,8 @@ pub(super) struct Effect {
 pub(super) enum Outcome {
     Refused,
     Accepted,
+    /// Refused until an operator orders a failover, for which there is a standby.
+    PrimaryLost,
     /// Only for clients that cannot reach or may not use any other region.
     RefusedLocally,
     Moved,
@@ -176,6 +178,7 @@ impl Findings {
             (self.over_capacity.len(), "region", "over capacity"),
             (self.not_exercised.len(), "tenant", "not exercised"),
             (self.tenants_with(Outcome::Accepted).len(), "tenant", "refused as accepted"),
+            (self.tenants_with(Outcome::PrimaryLost).len(), "tenant", "with failover only by order"),
         ];
         let parts = counts
             .iter()
@@ -237,13 +240,14 @@ impl Group {
 }
 
 impl Outcome {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Refused, Self::Accepted, Self::RefusedLocally, Self::Moved, Self::Slower];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Refused, Self::Accepted, Self::PrimaryLost, Self::RefusedLocally, Self::Moved, Self::Slower];
 
     pub(super) fn label(self) -> &'static str {
         match self {
             Self::Refused => "refused",
             Self::Accepted => "refused, accepted",
+            Self::PrimaryLost => "primary lost",
             Self::RefusedLocally => "refused locally",
             Self::Moved => "moved",
             Self::Slower => "slower",

@@ -72,6 +72,7 @@ fn overview(findings: &Findings) -> String {
         "Incident",
         "Refused",
         "Accepted",
+        "Primary lost",
         "Refused locally",
         "Moved",
         "Slower",
@@ -154,7 +155,7 @@ fn names(tenants: &[String]) -> String {
 fn badge(outcome: Outcome, text: &str) -> String {
     let tone = match outcome {
         Outcome::Refused => "bad",
-        Outcome::Accepted | Outcome::RefusedLocally => "warning",
+        Outcome::Accepted | Outcome::PrimaryLost | Outcome::RefusedLocally => "warning",
         Outcome::Moved | Outcome::Slower => "moved",
     };
     format!("<span class=\"badge {tone}\">{}</span>", escaped(text))

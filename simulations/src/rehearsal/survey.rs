@@ -1,4 +1,4 @@
-//! Takes documents, nodes, voters, round trips and traffic from the admin API of a running fleet.
+//! Takes documents, nodes, voters, placements, round trips and traffic from the admin API of a running fleet.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use graticule_node_api::history::History;
-use graticule_node_api::{Node, PoolSurvey, Region, Reported, Survey, Traffic, client};
+use graticule_node_api::{Node, PoolSurvey, Region, Reported, Survey, Tenant, Traffic, client};
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_cli::output::Failure;
 use graticule_node_cli::remote::RemoteAccess;
+use graticule_node_policy::policy::Primary;
 use graticule_node_runtime::world::Disk;
 
 use super::setting::Setting;
@@ -31,7 +32,7 @@ pub(crate) fn documents(access: &RemoteAccess) -> Result<MemoryDisk, Failure> {
     Ok(disk)
 }
 
-/// Measures the fleet that is to run the documents of `directory`, and adds its outages to that.
+/// Measures the fleet that is to run the documents of `directory`, and adds its outages and placements to that.
 pub(crate) fn setting(access: &RemoteAccess, directory: &mut Directory) -> Result<Setting, Failure> {
     let nodes = access.call(&client::nodes())?;
     let history = access.call(&client::history())?;
@@ -54,7 +55,37 @@ pub(crate) fn setting(access: &RemoteAccess, directory: &mut Directory) -> Resul
     add_traffic(&mut setting, directory, &survey);
     add_loads(&mut setting, &nodes, &survey);
     directory.outages = outages(&mut setting, &access.call(&client::regions())?, &survey);
+    if directory.policy().has_primaries && !history.voters.is_empty() {
+        add_placements(&mut setting, directory, &access.call(&client::tenants())?);
+    }
     Ok(setting)
+}
+
+/// With a history, the fleet's placements apply whatever the documents say.
+fn add_placements(setting: &mut Setting, directory: &mut Directory, tenants: &[Tenant]) {
+    let mut held = 0;
+    for placement in tenants.iter().filter_map(|tenant| tenant.placement.as_ref()) {
+        let Some(position) = directory.find(&placement.tenant) else { continue };
+        let Some(written) = directory.primary(position) else { continue };
+        held += u64::from(matches!(placement.state.as_str(), "draining" | "held"));
+        let primary = Primary {
+            region: setting.find(&placement.region).and_then(RegionIndex::new),
+            pool: placement.pool.as_ref().and_then(|pool| pool.parse().ok()),
+            ..*written
+        };
+        if primary != *written {
+            directory.moved.insert(position, primary);
+        }
+    }
+    if !directory.moved.is_empty() {
+        let moved = counted(directory.moved.len() as u64, "tenant");
+        setting
+            .notes
+            .push(format!("Rehearsed with the primary of the fleet, not that of the documents: {moved}."));
+    }
+    if held > 0 {
+        setting.notes.push(format!("Held now, but rehearsed as released: {}.", counted(held, "tenant")));
+    }
 }
 
 fn outages(setting: &mut Setting, regions: &[Region], survey: &Survey) -> Outages {
