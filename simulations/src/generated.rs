@@ -13,8 +13,10 @@ use crate::random::{Purpose, generator};
 use crate::scenario::Scenario;
 
 mod consumers;
+mod moves;
 
 pub use consumers::text_with_consumers;
+pub use moves::text_with_moves;
 
 /// Reads the scenario that was generated for a seed.
 pub fn parse(seed: u64, text: String) -> io::Result<Scenario> {

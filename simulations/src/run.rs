@@ -27,6 +27,7 @@ mod growth;
 mod invariants;
 pub(crate) mod log;
 mod memory;
+mod placements;
 mod publications;
 pub(crate) mod recorder;
 mod records;
@@ -73,6 +74,7 @@ struct RunContext {
     documents: UsedDocuments,
     writes: invariants::Writes,
     routes: invariants::UsedRoutes,
+    primaries: invariants::Primaries,
 }
 
 /// A modification of the running fleet that is not part of the scenario, for tests that inject bugs.
@@ -165,6 +167,8 @@ pub(crate) async fn perform(
     let records = task::spawn("records", records::watch(Rc::clone(&context)));
     let agreement = task::spawn("convergence", convergence::check(Rc::clone(&context)));
     let equality = task::spawn("equal documents", documents::check(Rc::clone(&context)));
+    let settled = context.scenario.placements_settled();
+    let placement = settled.map(|at| task::spawn("placements", placements::check(Rc::clone(&context), at)));
     for load in 0..context.scenario.loads.len() {
         task::spawn_detached("load", clients::play(Rc::clone(&context), load));
     }
@@ -178,7 +182,7 @@ pub(crate) async fn perform(
     growth::check(&context);
     invariants::within_budgets(&context);
     records::read(&context);
-    drop((watching, faults, records, agreement, equality));
+    drop((watching, faults, records, agreement, equality, placement));
     context.outcome()
 }
 
@@ -196,6 +200,7 @@ impl RunContext {
             wallets: RefCell::new(scenario.loads.iter().map(|load| Wallet::new(&scenario, load)).collect()),
             writes: invariants::Writes::default(),
             routes: invariants::UsedRoutes::default(),
+            primaries: invariants::Primaries::default(),
             waiting: Cell::default(),
             invariant_checks: Cell::default(),
             scenario,

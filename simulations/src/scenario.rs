@@ -7,10 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use graticule_node_policy::policy::PrimaryRequests;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::parse;
+use graticule_node_routing::decide::PrimaryUse;
 
 use crate::imported::Call;
 use crate::plan::FleetPlan;
@@ -30,6 +32,7 @@ mod issuer;
 mod load;
 mod objective;
 mod period;
+mod primary;
 mod read;
 mod rules;
 mod select;
@@ -46,6 +49,7 @@ pub use issuer::IssuerFault;
 pub use load::Load;
 pub(crate) use load::{BODY_BYTES_MAX, MARK, marked};
 pub use objective::{Demand, Objective};
+pub use primary::{Command, Primary};
 pub use read::schema;
 pub use rules::{Permission, PlaceSet, Receive, Rules, Unknown};
 pub use timed_fault::TimedFault;
@@ -117,6 +121,28 @@ impl Scenario {
         self.fleet.acme || self.call(load).is_some_and(|call| call.is_opaque || call.server_name().is_some())
     }
 
+    /// Returns why only the primary of its tenant may serve a load.
+    pub(crate) fn primary_use(&self, load: &Load) -> Option<PrimaryUse> {
+        let primary = self.rules.get(&load.tenant)?.primary.as_ref()?;
+        match self.imported_loads.get(&load.name) {
+            Some(imported) => imported.primary_use,
+            None if load.method.is_safe() => {
+                (primary.requests == PrimaryRequests::All).then_some(PrimaryUse::Read)
+            }
+            None => Some(PrimaryUse::Write),
+        }
+    }
+
+    /// Returns when every hold and move must have ended; `None` if there are none. A restarted node times a hold anew.
+    pub(crate) fn placements_settled(&self) -> Option<Duration> {
+        let holds = self.faults.iter().filter_map(|timed| match timed.fault {
+            Fault::Hold { max, .. } => Some(max.max(ABANDONED_MOVE_TIME)),
+            Fault::Move { .. } | Fault::Failover { .. } => Some(ABANDONED_MOVE_TIME),
+            _ => None,
+        });
+        Some(holds.max()? + self.last_change() + self.convergence)
+    }
+
     /// Returns every occurrence of every fault, in order of start. A repeated fault has several.
     pub(crate) fn occurrences(&self) -> Vec<Occurrence> {
         let mut occurrences: Vec<_> = (0..)
@@ -148,6 +174,8 @@ impl Scenario {
     }
 }
 
+/// After this time, writes resume if the node that moves a tenant is lost.
+const ABANDONED_MOVE_TIME: Duration = Duration::from_secs(20);
 /// How long a rollout takes: two stages of 10 s, and the time to choose nodes and to change their documents.
 const ROLLOUT_TIME_MAX: Duration = Duration::from_secs(25);
 

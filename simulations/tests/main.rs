@@ -23,6 +23,7 @@ mod passing_on;
 mod planted;
 mod planted_policies;
 mod policies;
+mod primary;
 mod quotas;
 mod regressions;
 mod routing;

@@ -122,6 +122,7 @@ fn files(directory: &str) -> Vec<String> {
 fn every_scenario_is_valid_according_to_the_schema() {
     let written = ["scenarios", "regressions", "fleets", "consumers"].into_iter().flat_map(files);
     let written = written.chain((0..5).map(generated::text_with_consumers));
+    let written = written.chain((0..5).map(generated::text_with_moves));
     for text in
         written.chain((0..50).flat_map(|seed| [generated::text(seed), generated::text_with_history(seed)]))
     {

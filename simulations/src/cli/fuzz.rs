@@ -31,6 +31,9 @@ pub(super) struct FuzzOptions {
     /// Rotate keys, stop an issuer for an hour and tighten access rules, on two nodes
     #[arg(long, conflicts_with_all = ["history", "budget"])]
     consumers: bool,
+    /// Hold and move a tenant's primary, and let faults interrupt that
+    #[arg(long, conflicts_with_all = ["history", "budget", "consumers"])]
+    moves: bool,
     #[command(flatten)]
     shown: ShowOptions,
 }
@@ -51,6 +54,8 @@ impl FuzzOptions {
             Generator { text: generated::text_with_budget, command: "graticule-sim fuzz --budget" }
         } else if self.consumers {
             Generator { text: generated::text_with_consumers, command: "graticule-sim fuzz --consumers" }
+        } else if self.moves {
+            Generator { text: generated::text_with_moves, command: "graticule-sim fuzz --moves" }
         } else {
             Generator { text: generated::text, command: "graticule-sim fuzz" }
         }

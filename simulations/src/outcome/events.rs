@@ -63,7 +63,7 @@ pub struct TraceLine {
 }
 
 /// Descriptions of the kinds of [`TraceLine`].
-pub const TRACE_LEGEND: [(&str, &str); 14] = [
+pub const TRACE_LEGEND: [(&str, &str); 15] = [
     ("fault", "a fault starts or ends"),
     ("node", "a node starts, stops or fails to start"),
     ("ask", "a client sends a request: load, number, edge"),
@@ -76,6 +76,7 @@ pub const TRACE_LEGEND: [(&str, &str); 14] = [
     ("detour", "the tunnels of a node to a peer take a detour, or leave it"),
     ("view", "the gossip view of a node changes"),
     ("document", "a node uses another version of a document from the history"),
+    ("primary", "a hold, release, move or failover ends, or the nodes agree on a primary"),
     ("log", "a node logs a warning or an error"),
     ("violation", "an invariant is violated"),
 ];

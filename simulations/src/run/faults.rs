@@ -11,7 +11,7 @@ use tokio::time::sleep_until;
 
 use super::truth::life::ProcessState;
 use super::truth::parts_of;
-use super::{RunContext, publications};
+use super::{RunContext, placements, publications};
 use crate::fleet::TenantPlan;
 use crate::fleet::issuer::Issuer;
 use crate::scenario::{Fault, IssuerFault, Occurrence};
@@ -57,6 +57,10 @@ impl ActiveFault {
             self.report(publications::publish(&self.context, self.number, fault).await);
             return self.context.recorder.fault_over(record_index);
         }
+        if let Fault::Hold { .. } | Fault::Move { .. } | Fault::Failover { .. } = fault {
+            Box::pin(placements::order(&self.context, fault, occurrence.ends)).await;
+            return self.context.recorder.fault_over(record_index);
+        }
         let parts = parts_of(fault);
         self.context.truth.borrow_mut().fault_started(&parts, self.number, self.context.now());
         self.report(self.begin(fault).await);
@@ -83,8 +87,10 @@ impl ActiveFault {
             Fault::Stall { nodes } => self.stall(nodes, true),
             Fault::Drain { nodes } => self.leave(nodes).await,
             Fault::Upgrade { .. } => self.upgrade(fault).await,
-            // `play` has published it.
-            Fault::Publish { .. } => Ok(()),
+            // `play` has run these commands.
+            Fault::Publish { .. } | Fault::Hold { .. } | Fault::Move { .. } | Fault::Failover { .. } => {
+                Ok(())
+            }
             Fault::Cut { .. } | Fault::Partition { .. } | Fault::Link { .. } => {
                 self.ways.begin(self.number, fault);
                 Ok(())
@@ -116,7 +122,11 @@ impl ActiveFault {
             Fault::Crash { nodes, .. } => self.start_all(nodes).await,
             Fault::Stall { nodes } => self.stall(nodes, false),
             Fault::Drain { nodes } => self.cancel_drains(nodes).await,
-            Fault::Upgrade { .. } | Fault::Publish { .. } => Ok(()),
+            Fault::Upgrade { .. }
+            | Fault::Publish { .. }
+            | Fault::Hold { .. }
+            | Fault::Move { .. }
+            | Fault::Failover { .. } => Ok(()),
             Fault::Cut { .. } | Fault::Partition { .. } | Fault::Link { .. } => {
                 self.ways.end(self.number);
                 Ok(())

@@ -16,6 +16,7 @@ mod draining;
 mod gossip;
 mod keys;
 mod latency;
+mod primary;
 mod residency;
 
 pub(super) use at_most_once::Writes;
@@ -23,6 +24,7 @@ pub(super) use budgets::within_budgets;
 pub(super) use gossip::called_dead;
 pub(super) use keys::KeyObserver;
 pub(super) use latency::UsedRoutes;
+pub(super) use primary::{Primaries, placed, placement_words};
 use residency::{Decider, Deciders};
 pub(super) use residency::{RecordedRequest, recording_places};
 
@@ -43,6 +45,7 @@ pub(super) fn received(context: &RunContext, receipt: &ReceivedRequest) {
     delivery.check_tenant();
     delivery.check_at_most_once();
     delivery.check_residency();
+    delivery.check_primary();
     delivery.check_decrypted_in_place();
     delivery.check_server_is_not_draining();
     access::received(&delivery);

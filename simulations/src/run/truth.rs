@@ -238,6 +238,9 @@ pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
         | Fault::Upgrade { .. }
         | Fault::Clock { .. }
         | Fault::Names { .. }
+        | Fault::Hold { .. }
+        | Fault::Move { .. }
+        | Fault::Failover { .. }
         // A rotation is part of normal operation.
         | Fault::Issuer { .. }
         // Each node is affected when it uses the new document.

@@ -47,6 +47,7 @@ impl Changes {
         let first = context.rules.get(&tenant.id)?;
         let rules = Rules {
             gate: self.gate.or(&first.gate),
+            primary: first.primary.clone(),
             routes: first.routes.clone(),
             ..self.residency.unwrap_or_else(|| first.clone())
         };

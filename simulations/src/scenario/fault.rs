@@ -6,8 +6,9 @@ use super::changes::{changed_rules, check_history, replaced_rules};
 use super::form::{Flat, Form};
 use super::impairment::{BackendFault, LinkImpairment, backend_fault, impairment};
 use super::issuer::issuer_fault;
+use super::primary::{Command, check_primary, command_keys};
 use super::table::written;
-use super::values::{boolean, integer, list, name_in, one_of, span};
+use super::values::{boolean, integer, list, name_in, one_of, span, text, time};
 use super::{IssuerFault, Rules, select};
 
 written! {
@@ -119,6 +120,37 @@ written! {
             /// new.
             now: bool = boolean().optional(),
         },
+        /// The writes of a tenant wait, as after `graticule tenant hold`. It is released when the fault ends.
+        Hold as "hold" {
+            /// The tenant that is held.
+            tenant: String = name_in("tenants", "tenant").required("\"berlin\"").check(check_primary),
+            /// When the hold expires.
+            max: Duration = time(Duration::from_secs(1)..=Duration::from_mins(10)).or("20s"),
+            /// How the command is run.
+            command: Command = Flat(command_keys),
+        },
+        /// The primary of a tenant moves, as by `graticule tenant move`.
+        Move as "move" {
+            /// The tenant that moves.
+            tenant: String = name_in("tenants", "tenant").required("\"berlin\"").check(check_primary),
+            /// The new primary region.
+            to: String = name_in("regions", "region").required("\"us-east\""),
+            /// The new cell; the present one if absent.
+            pool: Option<String> = text().optional(),
+            /// Whether it waits neither for the present primary nor for the voters.
+            force: bool = boolean().optional(),
+            /// How the command is run.
+            command: Command = Flat(command_keys),
+        },
+        /// All primaries leave a region by force, as by `graticule tenant failover`.
+        Failover as "failover" {
+            /// The lost region.
+            from: String = name_in("regions", "region").required("\"eu-central\""),
+            /// The new primary region; each tenant's only standby if absent.
+            to: Option<String> = name_in("regions", "region").optional(),
+            /// How the command is run.
+            command: Command = Flat(command_keys),
+        },
         /// An issuer of tokens is down, responds late, or rotates its signing key.
         Issuer as "issuer" {
             /// The affected issuer.
@@ -152,7 +184,7 @@ pub enum GeoFault {
 }
 
 impl Fault {
-    /// Returns the affected nodes; none for publications and for faults of backends and issuers.
+    /// Returns the affected nodes; none for commands and for faults of backends and issuers.
     pub fn nodes(&self) -> Vec<String> {
         match self {
             Self::Crash { nodes, .. }
@@ -165,8 +197,27 @@ impl Fault {
             | Self::Document { nodes, .. } => nodes.clone(),
             Self::Cut { from, to } | Self::Link { from, to, .. } => from.iter().chain(to).cloned().collect(),
             Self::Partition { groups } => groups.concat(),
-            Self::Backends { .. } | Self::Publish { .. } | Self::Issuer { .. } => Vec::new(),
+            Self::Backends { .. }
+            | Self::Hold { .. }
+            | Self::Move { .. }
+            | Self::Failover { .. }
+            | Self::Publish { .. }
+            | Self::Issuer { .. } => Vec::new(),
         }
+    }
+
+    /// Returns whether it may hold or move the primary of a tenant.
+    pub(crate) fn places(&self, id: &str) -> bool {
+        match self {
+            Self::Hold { tenant, .. } | Self::Move { tenant, .. } => tenant == id,
+            Self::Failover { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether it moves primaries without waiting for their writes.
+    pub(crate) fn is_forced(&self) -> bool {
+        matches!(self, Self::Move { force: true, .. } | Self::Failover { .. })
     }
 
     /// Returns the minimum duration of the fault's effects, regardless of its configured end.
@@ -185,7 +236,9 @@ impl Fault {
         match self {
             Self::Clock { .. } => Some("processes of one machine share its clock"),
             Self::Names { .. } => Some("processes of one machine share its resolver"),
-            Self::Publish { .. } => Some("they read their documents from files"),
+            Self::Hold { .. } | Self::Move { .. } | Self::Failover { .. } | Self::Publish { .. } => {
+                Some("they read their documents from files")
+            }
             _ => None,
         }
     }

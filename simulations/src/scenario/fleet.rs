@@ -15,7 +15,7 @@ use super::context::Context;
 use super::form::{Flat, Form, named, table};
 use super::table::written;
 use super::values::{boolean, country, form, integer, list, name_in, number, time};
-use super::{Gate, Rules, documents, select};
+use super::{Gate, Primary, Rules, documents, select};
 use crate::plan::{BudgetPlan, CollectorPlan, DetourPlan, FleetPlan, RegionPlan, TenantPlan};
 
 written! {
@@ -104,6 +104,8 @@ written! {
         budget: Option<Budget> = table::<Budget>().optional(),
         /// Makes it use the pool that tenants share, with this weight; needs pools in all regions.
         shared_weight: Option<u32> = integer::<u32>(1..=1_000).optional(),
+        /// The region that gets its writes.
+        primary: Option<Primary> = table::<Primary>().optional(),
         /// Its request policies.
         gate: Gate = Flat(Gate::visit),
     }
@@ -234,7 +236,7 @@ pub(super) fn tenant(
     written: Option<Tenant>,
 ) -> Option<(TenantPlan, Rules)> {
     let id: Option<TenantId> = name(context.diagnostics, entry);
-    let Tenant { pools, residency, response_timeout, budget, shared_weight, gate } = written?;
+    let Tenant { pools, residency, response_timeout, budget, shared_weight, primary, gate } = written?;
     if shared_weight.is_some() && (pools.len() < context.fleet.regions.len() || response_timeout.is_some()) {
         let message = "the shared pool is in all regions, and has the default response timeout";
         let help =
@@ -242,11 +244,11 @@ pub(super) fn tenant(
         context.diagnostics.error_with(entry.location, message, help);
         return None;
     }
-    let rules = Rules { gate, ..residency };
+    let rules = Rules { gate, primary, ..residency };
     let plan = TenantPlan {
         id: id?.as_str().to_owned(),
         residency: rules.document(),
-        gate: rules.gate.document(),
+        gate: rules.top_level_keys(),
         pools,
         response_timeout,
         budget: budget.as_ref().map(Budget::plan),

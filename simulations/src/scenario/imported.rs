@@ -11,10 +11,11 @@ use graticule_node_policy::policy::{
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use graticule_node_reader::value_readers::text;
+use graticule_node_routing::decide::PrimaryUse;
 use graticule_node_runtime::world::World;
 
 use super::context::{Context, entry};
-use super::{Fault, Gate, Load, Permission, PlaceSet, Receive, Rules, Scenario, Shows, Unknown};
+use super::{Fault, Gate, Load, Permission, PlaceSet, Primary, Receive, Rules, Scenario, Shows, Unknown};
 use crate::imported::{
     Call, Caller, Directory, Flows, Limits, Presented, PromptBody, TenantRequest, aim_at_model, stand_ins,
     validate,
@@ -27,6 +28,7 @@ pub(crate) struct ImportedLoad {
     pub(crate) call: Call,
     /// The regions that have the pools for its requests.
     pub(crate) pools: Vec<String>,
+    pub(crate) primary_use: Option<PrimaryUse>,
 }
 
 /// Reads the directory that the scenario in `file` names, if any, and completes `root` with its regions. Fails with the
@@ -117,9 +119,13 @@ pub(super) fn add_tenants(context: &mut Context<'_>, directory: &Directory) {
             .routes
             .iter()
             .map(|route| (route.path_prefix.as_str().to_owned(), rules(directory, &route.residency)));
+        let primary = tenant.primary.as_ref().and_then(|primary| {
+            let region = directory.policy().fleet.region(primary.region?)?.name.to_string();
+            Some(Primary { region, requests: primary.requests })
+        });
         context.rules.insert(
             tenant.id.to_string(),
-            Rules { routes: routes.collect(), ..rules(directory, &tenant.residency) },
+            Rules { primary, routes: routes.collect(), ..rules(directory, &tenant.residency) },
         );
         context.fleet.tenants.push(TenantPlan {
             id: tenant.id.to_string(),
@@ -173,6 +179,7 @@ fn rules(directory: &Directory, residency: &Residency) -> Rules {
         home,
         receive: if residency.receive == policy::Receive::Any { Receive::Any } else { Receive::Allowed },
         gate: Gate::default(),
+        primary: None,
         routes: Vec::new(),
         is_imported: true,
     }
@@ -280,7 +287,11 @@ impl LoadReader<'_> {
         });
         let pools = outlook.pools.intersection(outlook.authorizers.unwrap_or(outlook.pools));
         match call {
-            Ok(call) => Some(ImportedLoad { call, pools: directory.region_names(pools) }),
+            Ok(call) => Some(ImportedLoad {
+                call,
+                pools: directory.region_names(pools),
+                primary_use: request.primary_use(directory),
+            }),
             Err(problem) => self.error(
                 "consumer",
                 &problem,

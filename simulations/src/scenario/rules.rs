@@ -12,7 +12,7 @@ use super::context::Context;
 use super::form::{Flat, Form, tables};
 use super::table::written;
 use super::values::{self, all, one_of, text, whole};
-use super::{Gate, select};
+use super::{Gate, Primary, select};
 use crate::places;
 use crate::plan::TenantPlan;
 
@@ -33,6 +33,8 @@ written! {
         /// The request policies of the same document.
         // They are added later, because their keys are beside this table.
         pub gate: Gate = Flat(|_| Some(Gate::default())),
+        /// The primary of the same document.
+        pub primary: Option<Primary> = Flat(|_| Some(None)),
         /// The rules that replace these below some path prefixes, the longest first.
         pub routes: Vec<(String, Rules)> = Flat(|_| Some(Vec::new())),
         /// Whether they describe an operator's document, which has their text already.
@@ -96,7 +98,14 @@ impl Rules {
 
     /// Returns a tenant with these rules in place of its own.
     pub fn applied_to(&self, tenant: &TenantPlan) -> TenantPlan {
-        TenantPlan { residency: self.document(), gate: self.gate.document(), ..tenant.clone() }
+        TenantPlan { residency: self.document(), gate: self.top_level_keys(), ..tenant.clone() }
+    }
+
+    /// Returns the lines of the tenant document with its request policies and its primary.
+    pub(super) fn top_level_keys(&self) -> String {
+        let mut lines = self.gate.document();
+        lines.extend(self.primary.as_ref().map(Primary::document));
+        lines
     }
 
     /// Returns the keys of the `[residency]` table in the tenant document.

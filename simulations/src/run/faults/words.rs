@@ -34,6 +34,14 @@ pub(super) fn words(fault: &Fault) -> String {
             format!("publication of a document of {tenant}{broken}{}", if *now { ", at once" } else { "" })
         }
         Fault::Document { nodes, tenant, .. } => format!("new document of {tenant} on {}", list(nodes)),
+        Fault::Hold { tenant, .. } => format!("hold of {tenant}"),
+        Fault::Move { tenant, to, pool, force, .. } => {
+            let cell = pool.as_ref().map(|pool| format!(", cell {pool}")).unwrap_or_default();
+            format!("{}move of {tenant} to {to}{cell}", if *force { "forced " } else { "" })
+        }
+        Fault::Failover { from, to, .. } => {
+            format!("failover from {from} to {}", to.as_deref().unwrap_or("the standbys"))
+        }
         Fault::Issuer { issuer, how } => issuer_words(issuer, *how),
     }
 }

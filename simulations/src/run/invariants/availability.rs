@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{FinishedRequest, SETTLED, SLACK};
+use super::{FinishedRequest, SETTLED, SLACK, primary};
 use crate::fleet::RegionPlan;
 use crate::judge::Fate;
 use crate::run::truth::Component;
@@ -70,9 +70,18 @@ impl FinishedRequest<'_> {
         }
         self.pool_regions().find(|region| {
             self.is_permitted_by(self.last_edge(), region)
+                && self.suits_primary(region)
                 && self.has_sound_backends(region)
                 && self.is_reachable(region)
         })
+    }
+
+    /// Returns whether the request needs no primary, or that was in `region` and not held all the time.
+    fn suits_primary(&self, region: &RegionPlan) -> bool {
+        let Self { context, load, sample, .. } = *self;
+        context.scenario.primary_use(load).is_none()
+            || primary::known_region(context, &load.tenant, sample.sent, sample.sent + sample.took)
+                .is_some_and(|known| known == region.name)
     }
 
     fn can_edge_route(&self) -> bool {
@@ -140,7 +149,7 @@ impl FinishedRequest<'_> {
 
 /// Refusal reasons that another region could have prevented. `overloaded` is not included, because
 /// limits are intended.
-const FAILURES: [&str; 7] = [
+const FAILURES: [&str; 9] = [
     "no-compliant-region",
     "policy-skew",
     "backend-unreachable",
@@ -148,6 +157,8 @@ const FAILURES: [&str; 7] = [
     "backend-timeout",
     "tunnel-lost",
     "tunnel-timeout",
+    "primary-unavailable",
+    "primary-held",
 ];
 /// Time within which a healthy edge has a response, regardless of how many peers it has to try.
 const PATIENCE_MIN: Duration = Duration::from_secs(5);

@@ -129,6 +129,9 @@ fn delays(fault: &Fault) -> bool {
             | Fault::Document { .. }
             | Fault::Publish { .. }
             | Fault::Issuer { .. }
+            | Fault::Hold { .. }
+            | Fault::Move { .. }
+            | Fault::Failover { .. }
     )
 }
 

@@ -48,6 +48,7 @@ fn rules(everybody: Permission) -> Rules {
         receive: Receive::Any,
         gate: Gate::default(),
         routes: Vec::new(),
+        primary: None,
         is_imported: false,
     }
 }

@@ -1,0 +1,64 @@
+//! Holds, moves and failovers in scenarios. `graticule-sim fuzz --moves` interrupts them at random.
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use graticule_sim::generated::parse;
+use graticule_sim::run::run;
+
+/// `de-1` leads, and `ie-1` serves the writes.
+const STAGE: &str = "
+    title = 'Moves'
+    duration = '75s'
+    fleet.history.voters = 3
+    regions.de = { country = 'DE', latitude = 50.11, longitude = 8.68 }
+    regions.ie = { country = 'IE', latitude = 53.35, longitude = -6.26, backend_latency = '300ms' }
+    regions.us = { country = 'US', latitude = 39.04, longitude = -77.49 }
+    tenants.shop = { pools = ['any'], residency.allow = ['any'], primary.region = 'ie' }
+    load.writes = { tenant = 'shop', edges = ['any'], method = 'POST', per_second = 15 }";
+const MOVE: &str = "kind = 'move', tenant = 'shop', to = 'us', through = ['us-1']";
+
+/// Asserts that the tenant moves to `us` exactly once, and that no write fails from `served_from` on.
+fn assert_moved(faults: &[&str], served_from: &str) {
+    let faults = faults.join(" }, { ");
+    let objective = format!("kind = 'availability', least = 1, from = '{served_from}'");
+    let text = format!("{STAGE}\nfault = [{{ {faults} }}]\nobjective = [{{ {objective} }}]");
+    let outcome = run(&parse(1, text).unwrap(), 1).unwrap();
+    let events: Vec<_> = outcome.trace.iter().filter(|line| line.kind == "primary").collect();
+    assert_eq!(outcome.findings(), [""; 0], "{faults}: {events:#?}");
+    assert_eq!(events.last().unwrap().what, "shop ends in us, epoch 1, open", "{faults}: {events:#?}");
+}
+
+#[test]
+fn no_write_fails_in_a_released_hold_or_a_move() {
+    let hold = "kind = 'hold', tenant = 'shop'";
+    assert_moved(
+        &[
+            &format!("{hold}, at = '1s', for = '2s'"),
+            &format!("{hold}, at = '15s'"),
+            &format!("{MOVE}, at = '17s'"),
+        ],
+        "0s",
+    );
+}
+
+#[test]
+fn move_is_completed_although_its_command_is_killed() {
+    assert_moved(&[&format!("{MOVE}, at = '1s', killed_after = '50ms'")], "0s");
+}
+
+#[test]
+fn repeated_move_succeeds_after_a_crash_of_the_leader_the_primary_or_the_called_node() {
+    for node in ["de-1", "ie-1", "us-1"] {
+        let crash = format!("kind = 'crash', at = '1300ms', for = '3s', nodes = ['{node}']");
+        assert_moved(&[&format!("{MOVE}, at = '1s'"), &crash, &format!("{MOVE}, at = '30s'")], "30s");
+    }
+}
+
+#[test]
+fn failover_without_a_majority_outlasts_the_partition() {
+    let partition = "kind = 'partition', at = '1s', for = '15s', groups = [['set:EU'], ['us-1']]";
+    assert_moved(
+        &[partition, "kind = 'failover', at = '5s', from = 'ie', to = 'us', through = ['us-1']"],
+        "40s",
+    );
+}
