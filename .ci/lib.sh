@@ -125,13 +125,15 @@ unpack_debian_package() {
     dpkg-deb --extract ./*.deb . && mv usr/bin "$2" && cd .. && rm -r "$2.new"
 }
 
+# Installs only the package itself, unless $WITH_DEPENDENCIES is set.
 use_conda_package() { one_at_a_time install_conda_package "$@"; } # NAME VERSION; installs into $tools/NAME-VERSION
 
 install_conda_package() {
-    local prefix="$tools/$1-$2"
+    local prefix="$tools/$1-$2" options=(--yes)
     [ -e "$prefix/installed" ] && return
+    [ -n "${WITH_DEPENDENCIES:-}" ] || options+=(--no-deps)
     has micromamba && rm -rf "$prefix" &&
-        quietly micromamba create --yes --no-deps --prefix "$prefix" --channel conda-forge "$1=$2" && touch "$prefix/installed"
+        quietly micromamba create "${options[@]}" --prefix "$prefix" --channel conda-forge "$1=$2" && touch "$prefix/installed"
 }
 
 use_python_package() { # NAME VERSION; puts its program first in PATH
