@@ -57,9 +57,12 @@ class Placing(Case):
         settings = 'workers = 2\ndrain.delay = "0s"\nhistory.stage_time = "1s"\n' + self.fleet.create_root_key("root.key")
         for node in self.fleet:
             node.configure(self.fleet, settings)
-        self.fleet.write("tenants/shop.toml", SHOP.format(version=1, region=EU))
+        self.prepare()
         self.fleet.start_history(self.all_vote)
         self.eu, self.west, self.us = self.fleet
+
+    def prepare(self):
+        self.fleet.write("tenants/shop.toml", SHOP.format(version=1, region=EU))
 
     def write(self, node, path="/", tenant="shop"):
         response = exchange(f"{node.address}:80", "POST", path, {"host": f"{tenant}.test"})
