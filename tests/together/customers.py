@@ -8,7 +8,7 @@ from dataclasses import replace
 from subprocess import TimeoutExpired
 
 from domains import prove, upload_certificate
-from features import PORTAL, PROOF, UPLOAD
+from features import PORTAL, PRIMARY, PROOF, UPLOAD
 from journal import Life, QuotaReading, now
 from markers import Secret
 from places import REGIONS, acme_host
@@ -20,6 +20,8 @@ from traffic import LINGER_S, Clients
 # Nodes read documents on threads of low priority, which a busy machine can starve for minutes.
 CALL_TIMEOUT_S = 600
 PATIENCE_S = 15
+# Why a fault can keep a primary from being held or moved for a while.
+OBSTACLES = "hold-unconfirmed", "destination-unavailable", "placement-changed", "precondition"
 
 
 class RolloutFailed(Exception):
@@ -57,6 +59,11 @@ class Customers:
             if portal_users:
                 await portal_users.get_access()
             try:
+                for _ in range(self.random.choice([0, 0, 1, 1, 2]) if self.life.primaries else 0):
+                    await asyncio.sleep(self.random.uniform(2, 4))
+                    destination = self.random.choice(sorted(REGIONS.keys() - {self.life.primaries[-1]}))
+                    self.life.primaries.append(destination)
+                    await self.random.choice([self.move_primary, self.move_primary_abroad])(destination)
                 for _ in range(self.random.choice([0, 0, 1, 1, 2])):
                     await asyncio.sleep(self.random.uniform(2, 4))
                     await self.run.steps.draw()(self)
@@ -85,6 +92,9 @@ class Customers:
             regions = frozenset(self.random.sample(list(REGIONS), self.random.choice([1, 2, 2, 3])))
         life = self.life = Life(len(lives) + 1, self.tenant, plan, own_features, predecessor)
         lives.append(life)
+        if PRIMARY in life.features:
+            life.primaries.append(PRIMARY.plan["primary"]["region"])
+            regions |= set(life.primaries)
         life.keys = [] if plan.is_alone else [Secret(life.number, "alice"), Secret(life.number, "bob")]
         document = {"plan": plan.name, "residency": residency(regions)}
         document["consumers"] = {key.holder: {"keys": [{"name": key_name(key), "digest": digest(key)}]} for key in life.keys}
@@ -176,6 +186,39 @@ class Customers:
         await self.publish("move", sorted(regions), "PATCH", "", {"residency": residency(regions)})
         await asyncio.sleep(LINGER_S - 2)
 
+    async def move_primary(self, destination: str) -> None:
+        """Both regions stay permitted. Some customers hold the writes first, as they would to promote a database."""
+        if destination not in self.rules.regions:
+            self.rules = replace(self.rules, regions=self.rules.regions | {destination})
+            await self.publish("new standby", destination, "PATCH", "", {"residency": residency(self.rules.regions)})
+        if self.random.random() < 0.5:
+            await self.call("POST", "/hold", {"max_s": CALL_TIMEOUT_S}, OBSTACLES)
+            await asyncio.sleep(1)
+        await self.switch_primary({"region": destination})
+
+    async def move_primary_abroad(self, destination: str) -> None:
+        """One call permits the destination, moves the primary, and forbids all other regions."""
+        latest = max(change.version or 0 for change in self.timeline.changes)
+        for kind, regions in ("new fallback", self.rules.regions | {destination}), ("move abroad", frozenset([destination])):
+            self.rules = replace(self.rules, regions=regions)
+            self.timeline.changes.append(Change(kind, destination, self.rules, now()))
+        change, wanted = self.timeline.changes[-1], residency([destination])
+        await self.switch_primary({"region": destination} | wanted)
+        deadline = now() + CALL_TIMEOUT_S
+        while not change.version:
+            assert now() < deadline, f"{self.tenant} is not limited to {destination}"
+            await asyncio.sleep(0.3)
+            status, tenant = await self.node_random.choice(self.run.fleet.nodes).call_async("GET", f"/v1/tenants/{self.tenant}")
+            if status == 200 and tenant["version"] > latest and tenant["document"]["residency"]["allow"] == wanted["allow"]:
+                change.version = tenant["version"]
+        await asyncio.sleep(LINGER_S - 2)
+
+    async def switch_primary(self, move: dict) -> None:
+        """However often the call is repeated, it begins one epoch."""
+        placement = await self.call("POST", "/move", move, OBSTACLES)
+        expected = move["region"], len(self.life.primaries) - 1, "open"
+        assert (placement["region"], placement["epoch"], placement["state"]) == expected, f"{placement} is not {expected}"
+
     async def remove(self):
         life = self.life
         life.unambiguous_since = math.inf
@@ -207,7 +250,7 @@ class Customers:
             change.version = answer["rollout"]["version"]
         return answer
 
-    async def call(self, method, path, body=None):
+    async def call(self, method, path, body=None, obstacles=()):
         """Repeats a call at any node, as the manual says. It never abandons one, which might then take effect later."""
         deadline = now() + CALL_TIMEOUT_S
         headers = {"idempotency-key": str(uuid.uuid4())}
@@ -220,7 +263,7 @@ class Customers:
             if problem == "rollout-failed":
                 raise RolloutFailed
             # An erasure can still be refused just after the removal has succeeded.
-            is_transient = status in (None, 202, 429, 503) or problem in ("rollout-in-progress", "not-removed")
+            is_transient = status in (None, 202, 429, 503) or problem in ("rollout-in-progress", "not-removed", *obstacles)
             assert is_transient and now() < deadline, f"{method} {self.tenant}{path} at {node.name}: {status} {answer}"
             await asyncio.sleep(0.3)
 

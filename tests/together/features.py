@@ -134,6 +134,13 @@ IDEMPOTENCY_KEYS = Feature(
     is_permanent=True,
     shows=lambda exchange: any(arrival.values("idempotency-key") for arrival in exchange.reached("backend")),
 )
+PRIMARY = Feature(
+    "primary region",
+    plan={"primary": {"region": "eu"}},
+    requests=(PAYMENT,) * 3,
+    is_permanent=True,
+    shows=lambda exchange: any(arrival.epoch is not None for arrival in exchange.reached("backend")),
+)
 
 VALID_ORDER = Request("/described/orders/{marker}", body=lambda marker, _: {"order": str(marker)})
 INVALID_ORDER = replace(VALID_ORDER, body=lambda marker, _: {"order": [str(marker)]})
@@ -405,6 +412,7 @@ FEATURES = (
         shows=at("/pay", lambda exchange: exchange.reached("backend")),
     ),
     IDEMPOTENCY_KEYS,
+    PRIMARY,
     Feature("WebSocket", requests=(Request("/socket/{marker}", "websocket"),), shows=at("/socket", stayed_open)),
     Feature(
         "event stream",

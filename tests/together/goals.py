@@ -5,7 +5,7 @@ import math
 from collections import Counter
 
 from features import FEATURES, PARTNER_REQUEST, PORTAL, stayed_open
-from invariants import usage_bounds
+from invariants import usage_bounds, writes
 from markers import APPLICATION, Marker, Name
 from places import BUCKET, CALLS, REGIONS
 from timeline import PossibleRules
@@ -33,6 +33,8 @@ def coverage(journal):
     changes = [change for timeline in journal.timelines.values() for change in timeline.changes]
     goals["change of plan"] = sum(change.kind == "change of plan" and bool(change.version) for change in changes), 1
     goals["rollback"] = sum(change.kind == "rollback" and bool(change.version) for change in changes), 1
+    goals["move abroad"] = sum(change.kind == "move abroad" and bool(change.version) for change in changes), 1
+    goals["write after a move of the primary"] = sum(bool(arrival.epoch) for _, arrival in writes(served)), EXCHANGES_MIN
     met = Counter(change.kind for change in changes_with_open_connections(journal))
     goals |= {f"{kind} with an open connection": (met[kind], 1) for kind in ENDING_CHANGES}
     met_http3 = list(changes_with_open_connections(journal, lambda exchange: exchange.is_http3))

@@ -98,6 +98,25 @@ def posts_arrive_at_most_once(journal, _):
             yield exchange.life.tenant, f"backends got the POST {exchange} {places}"
 
 
+def writes_reach_only_the_primary(journal, _):
+    for exchange, arrival in writes(journal.exchanges.values()):
+        life = exchange.life
+        if life.primaries and (arrival.epoch, arrival.region) not in enumerate(life.primaries):
+            yield life.tenant, f"{arrival.region} got {exchange} in epoch {arrival.epoch}, but the primaries are {life.primaries}"
+
+
+def epochs_never_go_back(journal, _):
+    """A backend can read an attempt late that its node has given up. Forgetting a node that still runs is a kind of force."""
+    for life in journal.lives:
+        highest = 0
+        for exchange, arrival in sorted(writes(life.exchanges), key=lambda write: write[1].time):
+            epoch = arrival.epoch or 0
+            was_awaited = exchange.is_served and len(exchange.reached("backend")) == 1
+            if epoch < highest and was_awaited and not was_forgotten(journal, arrival.caller, arrival.time):
+                yield life.tenant, f"{arrival.region} got {exchange} in epoch {epoch} at {arrival.time:.2f}, after epoch {highest}"
+            highest = max(highest, epoch)
+
+
 def only_invalid_requests_fail_validation(journal, _):
     for exchange in journal.exchanges.values():
         if exchange.request is INVALID_ORDER and exchange.reached("backend"):
@@ -158,6 +177,9 @@ def other_changes_leave_connections_open(journal, possible):
         if not exchange.is_closed_by_gateway or set(exchange.passed) != {region} or exchange.reached("provider"):
             continue
         rules = possible.at(region, exchange.life.tenant, exchange.sent, exchange.ended)
+        is_of_last_epoch = any(one.epoch == len(exchange.life.primaries) - 1 for one in exchange.arrivals)
+        if exchange.is_write and exchange.life.primaries and not is_of_last_epoch:
+            continue
         stops = [fault for fault in journal.faults if fault.kind in STOPS and region in fault.regions]
         is_interrupted = any(fault.is_stopping_during(exchange.sent, exchange.ended) for fault in stops)
         if not is_interrupted and not exchange.life.is_confined and all(one.serve(exchange, region) for one in rules):
@@ -373,6 +395,8 @@ INVARIANTS = (
     requests_never_reach_a_stranger,
     requests_follow_the_rules,
     posts_arrive_at_most_once,
+    writes_reach_only_the_primary,
+    epochs_never_go_back,
     only_invalid_requests_fail_validation,
     hidden_values_stay_with_their_backend,
     tls_ends_in_permitted_regions,
@@ -402,6 +426,10 @@ INVARIANTS = (
 
 def arrivals(journal):
     return ((exchange, arrival) for exchange in journal.exchanges.values() for arrival in exchange.arrivals)
+
+
+def writes(exchanges):
+    return ((exchange, arrival) for exchange in exchanges if exchange.is_write for arrival in exchange.reached("backend"))
 
 
 def deciding_nodes(exchange, serving_region):

@@ -49,6 +49,8 @@ class Life:
     is_erased: bool = False
     erased_everywhere: float = math.inf
     exchanges: list = field(default_factory=list)
+    # Its primary region in each epoch. The move to the last one may not have happened.
+    primaries: list = field(default_factory=list)
 
     @property
     def is_unambiguous(self):
@@ -97,6 +99,10 @@ class Exchange:
         return self.status in (101, 200, 206)
 
     @property
+    def is_write(self) -> bool:
+        return bool(self.request.body) or self.request.kind == "websocket"
+
+    @property
     def is_hit(self):
         return self.is_served and "x-marker" in self.headers and self.headers["x-marker"] != str(self.marker)
 
@@ -137,6 +143,10 @@ class Arrival:
     headers: list = field(default_factory=list)
     markers: set = field(default_factory=set)
     secrets: set = field(default_factory=set)
+
+    @property
+    def epoch(self) -> int | None:
+        return next(map(int, self.values("x-graticule-epoch")), None)
 
     def values(self, name):
         """Some frameworks read `_` as `-`."""

@@ -83,6 +83,39 @@ class Invariants(unittest.TestCase):
             self.send(20.1)
             self.expect("requests_follow_the_rules")
 
+    def write(self, sent: float, epoch: int, request: Request = PAYMENT) -> Exchange:
+        exchange = self.send(sent, request)
+        exchange.arrivals[0].headers.append(("x-graticule-epoch", str(epoch)))
+        return exchange
+
+    def test_write_needs_the_region_of_its_epoch(self) -> None:
+        for plant in lambda: self.send(25, PAYMENT), lambda: self.write(25, 1), lambda: self.write(25, 2):
+            self.setUp()
+            self.life.primaries = ["us", "eu"]
+            self.send(21)
+            self.write(22, 0)
+            self.expect()
+            plant()
+            self.expect("writes_reach_only_the_primary")
+
+    def test_only_a_forgotten_node_writes_in_an_earlier_epoch(self) -> None:
+        self.life.primaries = ["us", "eu", "us"]
+        self.write(5, 0)
+        self.write(6, 2)
+        self.expect()
+        self.write(7, 0)
+        self.expect("epochs_never_go_back")
+        self.journal.faults.append(Fault("forget", ("us",), 4, ended=8))
+        self.expect()
+
+    def test_move_closes_only_the_writes_of_earlier_epochs(self) -> None:
+        for kind, epoch, may_close in ("websocket", 0, True), ("websocket", 2, False), ("stream", 0, False):
+            self.setUp()
+            self.life.primaries = ["us", "eu", "us"]
+            exchange = self.write(25, epoch, Request("/", kind))
+            exchange.passed, exchange.is_closed_by_gateway = {"us": 26}, True
+            self.expect(*([] if may_close else ["other_changes_leave_connections_open"]))
+
     def test_hidden_value_reaches_only_an_exempt_client(self) -> None:
         exchange = self.send(5)
         for member, entry, is_permitted in ("email", "eu", True), ("email", "us", False), ("card", "eu", False):
