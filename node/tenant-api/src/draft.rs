@@ -199,16 +199,9 @@ impl Proposal<'_> {
         let life = self.life(tenant, &latest);
         let is_adoption = old.is_some() && !latest.is_managed();
         let amendment = Amendment::of(catalogue, tenant, self.edit, old.as_ref(), new.as_ref());
-        let mut draft = Draft {
-            latest,
-            life,
-            existed,
-            result,
-            change: None,
-            warnings,
-            relocation: None,
-            kind: DraftKind::Whole,
-        };
+        let kind = DraftKind::Whole;
+        let mut draft =
+            Draft { latest, life, existed, result, change: None, warnings, relocation: None, kind };
         // Another owner only learns that the document is the same, also if a halt has left other versions in force.
         if old.as_ref().is_some_and(|old| !owners::shows(&self.call.caller, old)) {
             return Ok(draft);

@@ -247,23 +247,7 @@ async fn dispatch(
             return Box::pin(placement::change(Arc::clone(&state), call, body)).await;
         }
         TenantRoute::ListQuotas | TenantRoute::ResetQuota => {
-            let tenant = call.tenant()?.as_str();
-            let consumer = call.options.consumer.as_deref();
-            let repetition = Repetition::begin(&state, &call, b"").await?;
-            let mut usage = match &call.budget {
-                Some(budget) if !repetition.is_repeated() => {
-                    quotas::reset(&state, tenant, budget, consumer).await?
-                }
-                _ => quotas::read(&state, tenant, consumer).await?,
-            };
-            if repetition.is_repeated() {
-                usage.retain(|count| call.budget.as_ref() == Some(&count.budget));
-            }
-            let unconfirmed = usage.first().and_then(|count| {
-                Some(requirement::with_left(count.unconfirmed_nodes.clone()?, &count.left_nodes))
-            });
-            let response = repetition.finish(Json(usage).into_response()).await;
-            return Ok(call.options.conclude(unconfirmed, response).await);
+            return Box::pin(respond_about_quotas(&state, &call)).await;
         }
         TenantRoute::CreateKey => {
             let new = call::body(&state, body, b"{}").await?;
@@ -287,6 +271,25 @@ async fn dispatch(
         }
     };
     writes::change(&state, history, call, action).await
+}
+
+/// Lists or resets quotas. A repeated reset only lists.
+async fn respond_about_quotas(state: &Arc<TenantApiState>, call: &Call) -> Result<Response, Refusal> {
+    let tenant = call.tenant()?.as_str();
+    let consumer = call.options.consumer.as_deref();
+    let repetition = Repetition::begin(state, call, b"").await?;
+    let mut usage = match &call.budget {
+        Some(budget) if !repetition.is_repeated() => quotas::reset(state, tenant, budget, consumer).await?,
+        _ => quotas::read(state, tenant, consumer).await?,
+    };
+    if repetition.is_repeated() {
+        usage.retain(|count| call.budget.as_ref() == Some(&count.budget));
+    }
+    let unconfirmed = usage
+        .first()
+        .and_then(|count| Some(requirement::with_left(count.unconfirmed_nodes.clone()?, &count.left_nodes)));
+    let response = repetition.finish(Json(usage).into_response()).await;
+    Ok(call.options.conclude(unconfirmed, response).await)
 }
 
 /// Responds to a call about an uploaded certificate. A repeated one must not undo a later upload.
