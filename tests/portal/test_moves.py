@@ -91,6 +91,6 @@ class Moves(PortalCase):
         plan = self.fleet.documents / "plans/german.toml"
         write(plan, plan.read_text().replace("country:DE", "country:US"))
         with self.assertRaisesRegex(AssertionError, "was rolled back: .* no backend"):
-            self.german.admin("apply", plan, "--key", self.root_key)
+            self.german.admin("apply", plan, "--key", self.root_key, "--note", "(forced)")
         self.use(tenant)
         self.german.admin("apply", plan, "--key", self.root_key, "--force")

@@ -213,11 +213,13 @@ pub(super) async fn change(
     State(state): State<Arc<AdminState>>,
     Extension(requirement): Extension<Requirement>,
     headers: HeaderMap,
+    query: Result<Query<api::ChangeQuery>, QueryRejection>,
     body: Body,
 ) -> Response {
     let changing = async {
         let history = changeable(&state, &headers)?;
-        let change = read_large(&state, body, signed_change).await?;
+        let mut change = read_large(&state, body, signed_change).await?;
+        change.forced = parameters(query)?.force.then_some(true);
         committed(history.request(Request::Submit(Entry::Change(change))).await)
     };
     respond(&state, requirement, changing.await).await
@@ -292,7 +294,15 @@ fn signed_change(new: api::NewChange) -> Result<Change, Problem> {
         Ok(Revision { document: signed(new.document)?, fallback: signed(new.fallback)? })
     };
     let revisions = new.revisions.into_iter().map(revision).collect::<Result<_, Problem>>()?;
-    Ok(Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now, summary: None, memos: None })
+    Ok(Change {
+        accepted_ms: 0,
+        note: new.note,
+        revisions,
+        immediate: new.now,
+        summary: None,
+        memos: None,
+        forced: None,
+    })
 }
 
 fn signed(document: api::SignedDocument) -> Result<SignedDocument, Problem> {

@@ -396,6 +396,11 @@ pub fn change_documents(change: &NewChange) -> Call<Committed> {
     Call::new("/v1/history/changes").with(change)
 }
 
+/// Like [`change_documents`], without the checks of moves and primaries.
+pub fn force_documents(change: &NewChange) -> Call<Committed> {
+    Call::new("/v1/history/changes?force=true").with(change)
+}
+
 /// Adds or removes a voter.
 pub fn change_voters(query: &VoterQuery) -> Call<Committed> {
     Call::new(format!("/v1/history/voters?{}", encode(query))).posting()

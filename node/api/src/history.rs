@@ -257,6 +257,14 @@ pub struct NewHistory {
     pub documents: Vec<SignedDocument>,
 }
 
+/// The query of `POST /v1/history/changes`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeQuery {
+    /// Whether tenants may move to regions that cannot serve them, and lose a primary that has moved.
+    #[serde(default)]
+    pub force: bool,
+}
+
 /// The body of `POST /v1/history/changes`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewChange {

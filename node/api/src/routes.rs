@@ -17,8 +17,8 @@ use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::forget::{ForgetQuery, Forgotten};
 use crate::history::{
-    Committed, DocumentTexts, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange,
-    NewHistory, NewRecovery, TextsQuery, UnconfirmedQuery, UseQuery, VoterQuery,
+    ChangeQuery, Committed, DocumentTexts, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery,
+    NewChange, NewHistory, NewRecovery, TextsQuery, UnconfirmedQuery, UseQuery, VoterQuery,
 };
 use crate::purge::{NewPurge, Purged};
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
@@ -180,7 +180,7 @@ routes! {
     HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter",
         body: NewRecovery, response: Json<Committed>;
     HistoryChanges: "/v1/history/changes", "Publishes signed documents",
-        body: NewChange, response: Json<Committed>;
+        query: ChangeQuery, body: NewChange, response: Json<Committed>;
     HistoryVoters: "/v1/history/voters", "Adds or removes a voter",
         query: VoterQuery, response: Json<Committed>;
     HistoryHalt: "/v1/history/halt", "Halts the rollout of a change",

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_consensus::history::{Change, Contents, DocumentKind, DocumentPath};
+use graticule_node_consensus::history::{Contents, DocumentKind, DocumentPath};
 use graticule_node_policy::document::LoadedDocuments;
 
 use super::client::block_on;
@@ -135,8 +135,9 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
     comparison.review(options)?;
     let Comparison { published, selection, .. } = &comparison;
     let publication = Publication {
-        note: Change::note_with_force(options.publish.note.clone(), options.force),
+        note: options.publish.note.clone(),
         now: options.now,
+        force: options.force,
         batches: publication::batches(published, published.revisions(&key, &selection.differences)?)?,
     };
     let has_binary_file = selection.differences.iter().any(is_binary_file);

@@ -22,6 +22,7 @@ pub(super) use batches::batches;
 pub(super) struct Publication {
     pub(super) note: String,
     pub(super) now: bool,
+    pub(super) force: bool,
     /// One change each, in this order.
     pub(super) batches: Vec<Vec<NewRevision>>,
 }
@@ -30,13 +31,14 @@ impl Publication {
     /// Publishes the documents, and reports their rollout until it has ended. `before` is the history that they were
     /// compared with.
     pub(super) async fn publish(self, admin: &AdminOptions, before: &History) -> Result<(), Failure> {
-        let Self { note, now, batches } = self;
+        let Self { note, now, force, batches } = self;
         let count = batches.len();
         for (done, revisions) in batches.into_iter().enumerate() {
             let publishing = async {
                 let change = NewChange { note: note.clone(), now, revisions };
-                let committed =
-                    call_as(admin.at(), &client::change_documents(&change).without_waiting()).await?;
+                let call =
+                    if force { client::force_documents(&change) } else { client::change_documents(&change) };
+                let committed = call_as(admin.at(), &call.without_waiting()).await?;
                 follow(admin, committed.index, before, now).await
             };
             publishing.await.inspect_err(|_| {

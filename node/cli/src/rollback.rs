@@ -2,7 +2,7 @@
 
 use graticule_node_api::client;
 use graticule_node_api::history::TextsQuery;
-use graticule_node_consensus::history::{Change, DocumentPath};
+use graticule_node_consensus::history::DocumentPath;
 use graticule_node_policy::policy::TenantId;
 
 use super::apply::side_effects;
@@ -88,8 +88,7 @@ async fn roll_back(options: &RollbackOptions) -> Result<(), Failure> {
         Some(version) => format!("rollback to version {version}"),
         None => "rollback".to_owned(),
     };
-    let note = Change::note_with_force(note, *force);
-    Publication { note, now: false, batches }.publish(admin, &published.history).await?;
+    Publication { note, now: false, force: *force, batches }.publish(admin, &published.history).await?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let replaced = differences
         .into_iter()

@@ -121,7 +121,7 @@ pub(super) async fn erase(
     };
     let note = note.map_err(|obstacle| Failure::Failed(format!("`{tenant}` {obstacle}")))?.to_owned();
     let batches = publication::batches(&published, published.revisions(&key, &[Difference { path, text }])?)?;
-    Publication { note, now: true, batches }.publish(admin, &published.history).await
+    Publication { note, now: true, force: false, batches }.publish(admin, &published.history).await
 }
 
 /// Gets the texts of a tenant from the tenant API, which tokens for that tenant may use too.

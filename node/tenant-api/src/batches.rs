@@ -58,7 +58,11 @@ fn batches(queued: Vec<Submission>) -> Vec<Vec<Submission>> {
     for new in queued.into_iter().filter(|new| !new.reply.is_closed()) {
         let fits = |batch: &&mut Vec<Submission>| {
             let bytes: usize = batch.iter().chain([&new]).map(Submission::bytes).sum();
-            let is_alike = |other: &Submission| other.may_share() && other.change.note == new.change.note;
+            let is_alike = |other: &Submission| {
+                other.may_share()
+                    && other.change.note == new.change.note
+                    && other.change.forced == new.change.forced
+            };
             new.may_share() && batch.iter().all(is_alike) && bytes <= BATCH_BYTES_MAX
         };
         match batches.iter_mut().find(fits) {
@@ -134,6 +138,7 @@ mod tests {
                     immediate,
                     summary: None,
                     memos: None,
+                    forced: None,
                 },
                 reply,
             }

@@ -439,6 +439,7 @@ impl Proposal<'_> {
             immediate: false,
             summary: None,
             memos: None,
+            forced: None,
         };
         let root = RootSigners { mesh: self.mesh(), keys: &self.signer.root };
         let mut claims = self.signer.claims.lock().unwrap_or_else(PoisonError::into_inner);
@@ -474,7 +475,7 @@ impl Proposal<'_> {
             None => format!("{NOTE_PREFIX}no token"),
         };
         match self.call.route {
-            _ if !is_erasure => Change::note_with_force(caller, self.call.options.force),
+            _ if !is_erasure => caller,
             TenantRoute::ErasePredecessors => format!("{}: {caller}", Catalogue::PREDECESSORS_NOTE),
             _ => format!("{}: {caller}", Catalogue::ERASURE_NOTE),
         }

@@ -66,8 +66,15 @@ impl ProofDraft<'_> {
 
     fn examined(&self, revisions: Vec<Revision>) -> Result<Change, Obstacle> {
         let note = format!("{NOTE_PREFIX}proof by DNS");
-        let mut change =
-            Change { accepted_ms: 0, note, revisions, immediate: true, summary: None, memos: None };
+        let mut change = Change {
+            accepted_ms: 0,
+            note,
+            revisions,
+            immediate: true,
+            summary: None,
+            memos: None,
+            forced: None,
+        };
         match self.signer()?.examine(&self.history.catalogue, &self.policy.fleet.mesh, &mut change) {
             Ok(()) => Ok(change),
             Err(ChangeRefusal::Conflict(_)) => Err(Obstacle::Taken),

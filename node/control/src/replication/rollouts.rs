@@ -9,7 +9,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_consensus::history::{
-    Catalogue, Change, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
+    Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
     Request, Response, RolloutStep, Rollouts, TenantReport, Trial, is_restriction, rollback_permits_more,
     serving_regions,
 };
@@ -74,8 +74,7 @@ impl RolloutConductor {
         if self.rollouts.is_known(change) {
             return;
         }
-        let is_forced =
-            catalogue.change_at(change).is_some_and(|record| record.note.ends_with(Change::FORCED_NOTE));
+        let is_forced = catalogue.change_at(change).is_some_and(|record| record.forced == Some(true));
         let catalogue = Arc::clone(catalogue);
         let examine = move || {
             (

@@ -92,6 +92,7 @@ mod tests {
             immediate: false,
             summary: None,
             memos: None,
+            forced: None,
         };
         catalogue.apply(index, &Entry::Change(change)).unwrap();
     }

@@ -126,6 +126,7 @@ impl Proposal<'_> {
             immediate: true,
             summary: None,
             memos,
+            forced: self.call.options.force.then_some(true),
         }
     }
 }

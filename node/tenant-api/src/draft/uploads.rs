@@ -33,8 +33,15 @@ impl Signer {
             return None;
         }
         let note = format!("{NOTE_PREFIX}unused descriptions");
-        let mut change =
-            Change { accepted_ms: 0, note, revisions, immediate: true, summary: None, memos: None };
+        let mut change = Change {
+            accepted_ms: 0,
+            note,
+            revisions,
+            immediate: true,
+            summary: None,
+            memos: None,
+            forced: None,
+        };
         self.examine(&history.catalogue, mesh, &mut change).ok().map(|()| change)
     }
 

@@ -155,6 +155,7 @@ fn change_fleet(file: &mut HistoryFile, catalogue: &mut Catalogue, changes: usiz
             immediate: true,
             summary: None,
             memos: None,
+            forced: None,
         };
         catalogue.apply(catalogue.index() + 1, &Entry::Change(change)).unwrap();
     }

@@ -68,6 +68,9 @@ pub struct Change {
     /// What is remembered about its tenants.
     #[n(5)]
     pub memos: Option<Vec<Memo>>,
+    /// `Some(true)` if its moves and primaries are not checked. Earlier releases, which check neither, skip this.
+    #[n(6)]
+    pub forced: Option<bool>,
 }
 
 /// A new version of a document.
@@ -143,14 +146,6 @@ pub struct VoterChange {
 }
 
 impl Change {
-    /// The end of the note of a change whose moves are not checked. Every release stores and shows notes.
-    pub const FORCED_NOTE: &str = "(forced)";
-
-    /// Returns a note that marks a change as forced, if it is.
-    pub fn note_with_force(note: String, is_forced: bool) -> String {
-        if is_forced { format!("{note} {}", Self::FORCED_NOTE).trim_start().to_owned() } else { note }
-    }
-
     /// Returns the new versions, without those to return to.
     pub fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
         self.revisions.iter().map(|revision| &revision.document)
@@ -204,6 +199,7 @@ mod tests {
             immediate: true,
             summary: None,
             memos: None,
+            forced: None,
         };
         let entries: [(Entry, &[u8]); 6] = [
             (Entry::Change(empty), b"\x82\x00\x81\x84\x09\x61a\x80\xf5"),

@@ -102,7 +102,15 @@ pub(crate) fn founded(root: &Author) -> Catalogue {
 }
 
 pub(crate) fn change(revisions: Vec<Revision>, immediate: bool) -> Change {
-    Change { accepted_ms: 0, note: String::new(), revisions, immediate, summary: None, memos: None }
+    Change {
+        accepted_ms: 0,
+        note: String::new(),
+        revisions,
+        immediate,
+        summary: None,
+        memos: None,
+        forced: None,
+    }
 }
 
 pub(crate) fn published(revisions: Vec<Revision>) -> Entry {

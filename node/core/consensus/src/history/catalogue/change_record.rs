@@ -39,6 +39,9 @@ pub struct ChangeRecord {
     /// The failures that would have halted it, if it did not only permit less.
     #[n(10)]
     pub failures: Option<String>,
+    /// See [`Change::forced`].
+    #[n(11)]
+    pub forced: Option<bool>,
 }
 
 /// A document of a change.
@@ -98,6 +101,7 @@ impl ChangeRecord {
             requests: 0,
             summary: None,
             failures: None,
+            forced: None,
         }
     }
 
@@ -115,6 +119,7 @@ impl ChangeRecord {
             requests: 0,
             summary: change.summary.clone(),
             failures: None,
+            forced: change.forced,
         }
     }
 }
