@@ -172,6 +172,16 @@ class Moves(Placing):
         self.add("bank", **keys)
         self.until_written_to(EU, 0, "bank")
 
+    def test_only_force_removes_a_primary_that_has_moved(self):
+        self.west.admin("tenant", "move", "shop", US)
+        self.fleet.write("tenants/shop.toml", SHOP.format(version=2, region=EU).replace("primary.region", "#"))
+        apply = "apply", self.fleet.documents, "--key", self.fleet.root_key
+        with self.assertRaisesRegex(AssertionError, "removes its primary"):
+            self.west.admin(*apply)
+        self.until_written_to(US, 1)
+        self.west.admin(*apply, "--force")
+        eventually("writes are served nearby", lambda: self.write(self.eu) == (EU, -1))
+
     def test_move_outlasts_apply_and_a_restore(self):
         self.west.admin("tenant", "move", "shop", US)
         self.fleet.write("tenants/shop.toml", SHOP.format(version=2, region=EU) + 'primary.read_after_write = "9s"\n')

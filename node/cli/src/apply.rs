@@ -67,7 +67,7 @@ pub(super) struct ApplyOptions {
     /// Remove tenants without asking, also more than `removals_max` of fleet.toml
     #[arg(long)]
     prune: bool,
-    /// Move tenants to other regions even if those cannot serve them
+    /// Move tenants to other regions even if those cannot serve them, and remove primaries that have moved
     #[arg(long)]
     force: bool,
 }

@@ -76,7 +76,7 @@ pub(super) enum TenantCommand {
         /// Remove this key, such as `budgets.rate`
         #[arg(long, value_name = "KEY")]
         unset: Vec<String>,
-        /// Move the tenant to other regions even if those cannot serve it
+        /// Move the tenant to other regions even if those cannot serve it, or remove a primary that has moved
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -135,7 +135,7 @@ fn in_query(parameter: Parameter) -> Value {
         Parameter::Now => {
             ("Changes all nodes at once, and never rolls back; refused if the change needs stages", flag)
         }
-        Parameter::Force => ("Moves the tenant to other regions even if they cannot serve it", flag),
+        Parameter::Force => ("Skips the checks of new regions, and of a primary that has moved", flag),
         Parameter::Adopt => ("Takes over a tenant that `graticule apply` manages; for operators only", flag),
         Parameter::RequireAll => (REQUIRE_ALL_SUMMARY, flag),
     };

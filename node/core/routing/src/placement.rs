@@ -150,6 +150,10 @@ impl PlacementOrder {
         Self { epoch: self.epoch.saturating_add(1), region, pool, ..self.in_phase(Phase::Open) }
     }
 
+    pub fn is_moving_or_moved(&self) -> bool {
+        self.epoch > 0 || self.phase.is_held()
+    }
+
     /// Ranks it above the orders that voters may record in the same epoch without knowing it.
     pub fn forced(self) -> Self {
         Self { revision: self.revision.saturating_add(FORCED_REVISIONS), ..self }
@@ -167,8 +171,7 @@ impl PlacementOrder {
     /// Returns its region and pool, if the tenant's document permits the one and has the other.
     pub fn locate(&self, policy: &Policy, tenant: &Tenant) -> Result<(RegionIndex, PoolIndex), Misplacement> {
         let region = policy.fleet.region_by_name(&self.region).ok_or(Misplacement::UnknownRegion)?;
-        let pool = tenant.pool_indexes().find(|index| tenant.pool_name(*index) == self.pool.as_ref());
-        let pool = pool.ok_or(Misplacement::NoPool)?;
+        let pool = self.cell(tenant).ok_or(Misplacement::NoPool)?;
         let regions = if self.pool.is_some() { tenant.regions_of(pool) } else { tenant.backend_regions() };
         if !regions.contains(region) {
             return Err(Misplacement::NoPool);
@@ -178,6 +181,11 @@ impl PlacementOrder {
         } else {
             Err(Misplacement::Forbidden)
         }
+    }
+
+    /// Returns its pool, if the tenant has one of that name in any region.
+    pub fn cell(&self, tenant: &Tenant) -> Option<PoolIndex> {
+        tenant.pool_indexes().find(|index| tenant.pool_name(*index) == self.pool.as_ref())
     }
 
     fn key(&self) -> (&TenantId, &Life) {

@@ -157,7 +157,8 @@ impl<'c> Coordinator<'c> {
             return Ok(current);
         }
         check_releases(self.state, true)?;
-        if current.revision == 0 && !self.history.state().catalogue.is_settled(&self.tenant()?.1) {
+        // Until the first move, a rollout may be adding or removing `[primary]`.
+        if current.epoch == 0 && !self.history.state().catalogue.is_settled(&self.tenant()?.1) {
             let detail = format!(
                 "a change of `{}` or its plan has not reached all nodes; see `graticule history show`",
                 self.id()

@@ -21,7 +21,7 @@ use super::entry::Change;
 use super::file_limits::{check_file_for, check_files, check_sizes};
 use super::messages::CONFLICT_TAG;
 use super::outcome::{Outcome, first_error, valid};
-use super::permission::needs_stages;
+use super::permission::{needs_stages, undone_move};
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
 
@@ -98,6 +98,14 @@ pub fn check_change_with(
         proposal.check_conflicts(&rolled_out)?;
     }
     proposal.check_remaining_signers(fleet)?;
+    if change.forced != Some(true)
+        && let Some(tenant) = undone_move(catalogue, &change.revisions)
+    {
+        return Err(ChangeRefusal::Invalid(format!(
+            "`{tenant}` is held or has moved, and the change removes its primary or its cell; keep those (see \
+             `graticule tenant placement {tenant}`), or force the change"
+        )));
+    }
     Ok(proposal.check_immediate()?)
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use graticule_node_policy::document::changes::{self, widens};
 use graticule_node_policy::document::{LoadedDocuments, load_with_files};
+use graticule_node_policy::policy::{Tenant, TenantId};
 use graticule_node_reader::source::MANAGED_MARK;
 
 use super::catalogue::{Catalogue, DocumentRecord};
@@ -67,6 +68,20 @@ pub fn is_restriction(catalogue: &Catalogue, change: u64) -> bool {
     let candidates = catalogue.candidates(change);
     candidates.iter().all(|revision| is_managed(&revision.document))
         && matches!(versions(catalogue, &candidates), [Some(old), Some(new)] if changes::only_restricts(&old, &new))
+}
+
+/// Returns a tenant that is held or has moved, and whose placement would no longer apply after a change.
+pub(super) fn undone_move(catalogue: &Catalogue, revisions: &[Revision]) -> Option<TenantId> {
+    if !revisions.iter().any(|revision| catalogue.concerns_a_move(&revision.document.path)) {
+        return None;
+    }
+    let [Some(before), Some(after)] = versions(catalogue, revisions) else { return None };
+    after.policy.tenants.iter().find_map(|new| {
+        let order = catalogue.placement(&new.id, &new.life).filter(|order| order.is_moving_or_moved())?;
+        let old = before.policy.tenant(before.policy.tenant_by_id(&new.id)?)?;
+        let applies = |tenant: &Tenant| tenant.primary.is_some() && order.cell(tenant).is_some();
+        (applies(old) && !applies(new)).then(|| new.id.clone())
+    })
 }
 
 fn is_managed(document: &SignedDocument) -> bool {

@@ -29,6 +29,15 @@ impl Catalogue {
         })
     }
 
+    /// Returns whether a document may be, or be the plan of, a tenant whose primary is held or has moved.
+    pub(in crate::history) fn concerns_a_move(&self, path: &DocumentPath) -> bool {
+        if path.is_plan() {
+            return self.placements().any(|order| order.is_moving_or_moved());
+        }
+        let recorded = self.document(path).and_then(|record| record.placement.as_ref());
+        recorded.is_some_and(|recorded| recorded.0.is_moving_or_moved())
+    }
+
     /// Takes all steps, or none if a tenant is gone or another step has come first. Returns whether it has taken them.
     pub(super) fn place(&mut self, steps: &[PlacementStep]) -> bool {
         let is_possible = |PlacementStep { previous, next }: &PlacementStep| {
