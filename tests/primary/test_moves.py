@@ -223,6 +223,14 @@ class Interruptions(Placing):
         self.until_written_to(US, 1)
         self.assert_epochs_rise()
 
+    def test_stopped_node_of_the_primary_stops_a_move_until_it_is_forgotten(self):
+        self.eu.stop()
+        eventually("it has left", lambda: json.loads(self.west.admin("tenant", "release", "shop", "--json"))["left_nodes"])
+        self.assert_refused("it is stopped", "move", "shop", US)
+        self.west.admin("forget", self.eu.name)
+        self.west.admin("tenant", "move", "shop", US)
+        self.until_written_to(US, 1)
+
     def test_confirmed_hold_outlasts_the_leader_and_serving_node(self):
         self.west.admin("tenant", "hold", "shop", "--max", "5m")
         self.eu.kill()

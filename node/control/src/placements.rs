@@ -24,7 +24,7 @@ mod keeper;
 pub use exchange::add_calls;
 pub use keeper::record;
 
-/// The only writer of the placements. It is used on the control runtime.
+/// Merges and saves the placements. It is used on the control runtime.
 #[derive(Debug)]
 pub struct PlacementStore {
     peers: Peers,
@@ -118,7 +118,9 @@ impl PlacementStore {
         });
         if let Some((text, new)) = computing.await? {
             self.file.set(text);
-            self.peers.shared.update(|snapshot| snapshot.placements = Arc::new(new));
+            self.peers
+                .shared
+                .update(|snapshot| snapshot.placements = Arc::new(new.replacing(&snapshot.placements)));
         }
         Ok(())
     }

@@ -47,8 +47,6 @@ pub(super) async fn start(
         resources
             .shared
             .update(|snapshot| snapshot.placements = snapshot.placements.with_outdated(true).into());
-    }
-    if has_history {
         resources
             .shared
             .confirmations

@@ -89,6 +89,9 @@ impl PlacementStore {
         };
         let mut unconfirmed = self.ask_all(time, ask).await;
         unconfirmed.retain(|unconfirmed| may_write(&unconfirmed.node));
+        let stopped = self.peers.departed().into_iter().filter(|left| left.region == order.region);
+        unconfirmed
+            .extend(stopped.map(|left| UnconfirmedNode { node: left.node, error: STOPPED.to_owned() }));
         unconfirmed
     }
 
@@ -256,6 +259,7 @@ impl PeerCall for CopyFrom {
     }
 }
 
+const STOPPED: &str = "it is stopped, and would accept writes if it started while cut off";
 const SPREAD_TIME_MAX: Duration = Duration::from_secs(10);
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_node_consensus::history::{ArchivedTexts, Catalogue, DocumentsInForce, Entry, Rejection};
 use graticule_node_consensus::raft::Replica;
+use graticule_node_routing::placement::Placements;
 use graticule_node_runtime::task::DropQueue;
 use graticule_node_storage::history::Transaction;
 use tokio::sync::{mpsc, oneshot};
@@ -30,6 +31,8 @@ pub(super) struct Documents {
 pub(super) struct Updated {
     pub(super) catalogue: Arc<Catalogue>,
     pub(super) in_force: Arc<DocumentsInForce>,
+    /// `None` if they cannot have changed.
+    placements: Option<Placements>,
     /// Saves what differs from the catalogue before.
     transaction: Transaction,
     /// The earlier texts that were taken out of the records in `transaction`.
@@ -91,7 +94,9 @@ impl Documents {
             saved::save_catalogue(&mut transaction, &mut catalogue);
             let in_force =
                 if has_same_documents { previous } else { Arc::new(keys.in_force(&catalogue, &previous)) };
-            (result, Updated { catalogue: Arc::new(catalogue), in_force, transaction, texts })
+            let placements =
+                (!has_same_documents).then(|| Placements::default().merged_shared(catalogue.placements()));
+            (result, Updated { catalogue: Arc::new(catalogue), in_force, placements, transaction, texts })
         });
         match changing.await {
             Some(prepared) => prepared,
@@ -120,10 +125,13 @@ impl Documents {
 
     /// Continues with another catalogue, and with another `replica` if the log does not lead to it.
     pub(super) async fn activate(&mut self, updated: Updated, replica: Option<Replica>) {
-        let Updated { catalogue, in_force, transaction, texts } = updated;
+        let Updated { catalogue, in_force, placements, transaction, texts } = updated;
         let now = self.context.now();
         self.context.consensus.set_catalogue(Arc::clone(&catalogue), replica, transaction, texts, now);
         share_erasures(&self.context, &catalogue);
+        if let Some(placements) = placements {
+            share_placements(&self.context, placements);
+        }
         let before = std::mem::replace(&mut self.catalogue, catalogue);
         self.replaced.push(before);
         if Arc::ptr_eq(&in_force, &self.in_force) {
@@ -152,6 +160,15 @@ fn share_erasures(context: &Context, catalogue: &Catalogue) {
         let new = catalogue.erasures();
         std::mem::replace(known, new.clone()).digest() != new.digest()
     });
+}
+
+/// This precedes the presentation of the documents too, so that no write goes to a first primary that has moved since.
+fn share_placements(context: &Context, recorded: Placements) {
+    let shared = context.mesh.shared();
+    let changed = shared.snapshot().placements.with_history(recorded);
+    if let Some(placements) = changed {
+        shared.update(|snapshot| snapshot.placements = Arc::new(placements));
+    }
 }
 
 pub(super) fn apply_entry(catalogue: &mut Catalogue, index: u64, payload: &[u8]) -> Result<(), Rejection> {

@@ -25,7 +25,9 @@ pub struct Placement<'s> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Placements {
     /// Sorted.
-    orders: Vec<Arc<PlacementOrder>>,
+    orders: Arc<[Arc<PlacementOrder>]>,
+    /// Those of the history, sorted. They apply from before its documents do, and reach `orders` a little later.
+    recorded: Arc<[Arc<PlacementOrder>]>,
     /// Whether the node may have missed orders while it was down. All writes are held meanwhile.
     is_outdated: bool,
 }
@@ -98,11 +100,14 @@ impl Placements {
     }
 
     pub fn get(&self, tenant: &TenantId, life: &Life) -> Option<&PlacementOrder> {
-        let at = self.orders.binary_search_by(|order| order.key().cmp(&(tenant, life))).ok()?;
-        Some(&self.orders[at])
+        let found = [&self.orders, &self.recorded].into_iter().filter_map(|orders| {
+            let at = orders.binary_search_by(|order| order.key().cmp(&(tenant, life))).ok()?;
+            Some(&*orders[at])
+        });
+        found.max()
     }
 
-    /// Returns the orders, sorted by tenant.
+    /// Returns the merged orders, sorted by tenant.
     pub fn orders(&self) -> &[Arc<PlacementOrder>] {
         &self.orders
     }
@@ -115,15 +120,25 @@ impl Placements {
         let mut orders: Vec<_> = self.orders.iter().cloned().chain(others).collect();
         orders.sort();
         let latest = orders.chunk_by(|one, other| one.key() == other.key()).filter_map(<[_]>::last);
-        Self { orders: latest.cloned().collect(), is_outdated: self.is_outdated }
+        Self { orders: latest.cloned().collect(), ..self.clone() }
     }
 
     pub fn retain(&mut self, keeps: impl Fn(&PlacementOrder) -> bool) {
-        self.orders.retain(|order| keeps(order));
+        self.orders = self.orders.iter().filter(|order| keeps(order)).cloned().collect();
     }
 
     pub fn with_outdated(&self, is_outdated: bool) -> Self {
-        Self { orders: self.orders.clone(), is_outdated }
+        Self { is_outdated, ..self.clone() }
+    }
+
+    /// Returns the table with the orders of `history` as the recorded ones; `None` if it has those already.
+    pub fn with_history(&self, history: Self) -> Option<Self> {
+        (self.recorded != history.orders).then(|| Self { recorded: history.orders, ..self.clone() })
+    }
+
+    /// Returns the table with the recorded orders of `current`, which may have changed while this one was computed.
+    pub fn replacing(self, current: &Self) -> Self {
+        Self { recorded: Arc::clone(&current.recorded), ..self }
     }
 }
 
@@ -325,5 +340,19 @@ mod tests {
         let released = held.in_phase(Phase::Open).forced();
         assert!(released > held.in_phase(held.phase).in_phase(held.phase));
         assert!(released < held.moved("us".parse().unwrap(), None));
+    }
+
+    #[test]
+    fn order_of_the_history_applies_before_it_is_merged() {
+        let [first, moved, forced] =
+            ["a first 0 0 eu - open", "a first 1 2 us - open", "a first 2 9 eu - open"].map(order);
+        let table = |order: &PlacementOrder| Placements::default().merged([order.clone()]);
+        let current = Placements::default().with_history(table(&moved)).unwrap();
+        assert_eq!(current.with_history(table(&moved)), None);
+        for (merged, expected) in
+            [(Placements::default(), &moved), (table(&first), &moved), (table(&forced), &forced)]
+        {
+            assert_eq!(merged.replacing(&current).get(&moved.tenant, &moved.life), Some(expected));
+        }
     }
 }
