@@ -162,6 +162,14 @@ class Moves(Placing):
         self.assertEqual(self.west.get_json("/v1/tenants/bank")["document"]["residency"], {"allow": ["country:US"]})
         self.until_written_to(US, 1, "bank")
 
+    def test_failed_move_of_a_held_tenant_keeps_its_rules_and_its_hold(self):
+        self.add("broken", primary={"region": EU}, pools=POOLS | {US: {"backends": ["127.0.0.1:3009"]}})
+        before = self.west.get_json("/v1/tenants/broken")["document"]
+        self.west.admin("tenant", "hold", "broken", "--max", "5m")
+        self.assert_refused("cannot move", "move", "broken", US, "--allow", "country:US")
+        self.assertEqual(self.west.get_json("/v1/tenants/broken")["document"], before)
+        self.assertEqual(self.west.get_json("/v1/tenants/broken/placement")["state"], "held")
+
     def test_erasure_leaves_nothing_for_a_successor(self):
         keys = {"residency": {"allow": ["any"]}, "primary": {"region": EU}}
         self.add("bank", **keys)

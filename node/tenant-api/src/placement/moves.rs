@@ -130,17 +130,16 @@ impl Move<'_> {
         }
         let undo = residency.widen(origin).await?;
         let switched = Box::pin(self.switch()).await;
-        // While the tenant is held, a switch without a response may still take effect.
-        if switched.is_err()
+        if let Err(cause) = &switched
             && let Some(undo) = undo
-            && coordinator
-                .confirmed()
-                .await
-                .is_ok_and(|now| now.epoch == origin.epoch && !now.phase.is_held())
-            && let Err(refusal) = residency.undo(undo).await
+            && let Err(obstacle) = Box::pin(residency.undo(undo, origin)).await
         {
-            let error = &refusal.problem().detail;
-            tracing::warn!(tenant = %origin.tenant, error, "the destination of a failed move stays permitted");
+            let detail = format!(
+                "{}. The new places stay in `fallback` until you repeat the move or remove them: {}",
+                cause.problem().detail,
+                obstacle.problem().detail
+            );
+            return Err(Refusal::new(409, "move-incomplete", "Move incomplete", detail));
         }
         let mut change = switched?;
         if wanted.until == MoveStep::Finished {

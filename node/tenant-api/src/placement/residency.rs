@@ -20,9 +20,16 @@ pub(super) struct ResidencyChange<'r> {
 }
 
 /// A merge patch for one version of the tenant's document.
-pub(super) struct Patch {
+struct Patch {
     keys: Object,
     version: u64,
+}
+
+/// Takes back the first step of a move.
+pub(super) struct Undo {
+    patch: Patch,
+    /// The rules that the step has led to.
+    residency: Object,
 }
 
 /// What the latest document says.
@@ -36,8 +43,8 @@ struct Rules {
 
 impl ResidencyChange<'_> {
     /// Permits the new places as the last tier, so that reads stay where they are. A tenant without a primary gets one for
-    /// all requests. Returns the patch that undoes this, if it has changed anything.
-    pub(super) async fn widen(&self, origin: &PlacementOrder) -> Result<Option<Patch>, Refusal> {
+    /// all requests. Returns what undoes this, if it has changed anything.
+    pub(super) async fn widen(&self, origin: &PlacementOrder) -> Result<Option<Undo>, Refusal> {
         let Rules { version, mut residency, has_own_residency, has_own_primary } = self.rules().await?;
         let mut keys = Object::new();
         let mut undo = Object::new();
@@ -46,7 +53,7 @@ impl ResidencyChange<'_> {
         if residency.get("allow") != Some(&allow) && !tiers.contains(&allow) && !self.is_all_permitted()? {
             tiers.push(allow);
             let earlier = residency.insert("fallback".to_owned(), tiers.into());
-            keys.insert(RESIDENCY.to_owned(), Value::Object(residency));
+            keys.insert(RESIDENCY.to_owned(), Value::Object(residency.clone()));
             undo.insert(
                 RESIDENCY.to_owned(),
                 if has_own_residency { json!({ "fallback": earlier }) } else { Value::Null },
@@ -63,10 +70,17 @@ impl ResidencyChange<'_> {
             return Ok(None);
         }
         let (version, _) = self.publish(Patch { keys, version }, false).await?;
-        Ok((!undo.is_empty()).then_some(Patch { keys: undo, version }))
+        Ok((!undo.is_empty()).then_some(Undo { patch: Patch { keys: undo, version }, residency }))
     }
 
-    pub(super) async fn undo(&self, patch: Patch) -> Result<(), Refusal> {
+    /// Keeps later changes of other keys. Fails if the tenant has left `origin`, or has got other rules meanwhile.
+    pub(super) async fn undo(&self, undo: Undo, origin: &PlacementOrder) -> Result<(), Refusal> {
+        let Undo { mut patch, residency } = undo;
+        self.coordinator.abandon_switch(origin).await?;
+        let latest = self.rules().await?;
+        if latest.residency == residency {
+            patch.version = latest.version;
+        }
         self.publish(patch, false).await.map(drop)
     }
 

@@ -103,6 +103,19 @@ impl<'c> Coordinator<'c> {
         Ok((moved, index))
     }
 
+    /// Makes sure that a switch from `origin` whose response was lost never takes effect. A confirmed hold goes on.
+    pub(super) async fn abandon_switch(&self, origin: &PlacementOrder) -> Result<(), Refusal> {
+        let current = self.confirmed().await?;
+        let phase = match current.phase {
+            _ if current.epoch != origin.epoch => return Err(overtaken(self.id())),
+            Phase::Open | Phase::Expired => return Ok(()),
+            Phase::Draining { .. } => Phase::Open,
+            held @ Phase::Held { .. } => held,
+        };
+        self.take(&current, &current.in_phase(phase)).await?;
+        self.confirmed().await.map(drop)
+    }
+
     pub(super) async fn release(&self, is_forced: bool) -> Result<PlacementChange, Refusal> {
         if is_forced {
             return self.force(self.known()?.in_phase(Phase::Open)).await;
