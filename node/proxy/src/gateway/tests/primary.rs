@@ -70,6 +70,15 @@ fn method_and_rules_decide_what_goes_to_the_primary_with_its_epoch() {
 }
 
 #[test]
+fn tenant_without_a_primary_gets_the_epoch_of_its_client() {
+    run(async {
+        let backend = Backend::on_loopback(echo).await;
+        let fleet = start("", backend.address, backend.address).await;
+        assert_eq!(served(&fleet.edge.get("/", "x-graticule-epoch: 9\r\n").await), "us 9");
+    });
+}
+
+#[test]
 fn write_never_fails_over_to_a_standby() {
     run(async {
         let standby = Backend::on_loopback(echo).await;
