@@ -49,7 +49,7 @@ pub use reviewer::Reviewer;
 use sampler::Sampler;
 pub(crate) use sampler::{Observation, SampledAttempt};
 use slots::Slots;
-pub(crate) use slots::{Eviction, RevocationSignal, Slot, UnlessEvicted};
+pub(crate) use slots::{Eviction, Revocable, RevocationSignal, Slot, UnlessEvicted};
 use snapshots::SnapshotCache;
 pub(crate) use snapshots::{ActivePolicy, SharedSnapshot};
 pub(crate) use terms::{HeldHead, Origin, PrimaryTerms, Terms};

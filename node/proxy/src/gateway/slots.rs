@@ -36,6 +36,7 @@ mod signal;
 
 pub(crate) use eviction::{Eviction, UnlessEvicted};
 use flow::Flow;
+pub(crate) use revocation::Revocable;
 pub(crate) use signal::RevocationSignal;
 
 /// The request slots of one worker.

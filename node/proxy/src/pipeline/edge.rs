@@ -23,6 +23,7 @@ use crate::ingress::{Client, Upload};
 use crate::message::{ClientRequest, Response};
 use crate::response_body::ResponseBody;
 
+mod abandoned;
 mod admit;
 mod alt_svc;
 mod duty;
@@ -64,6 +65,7 @@ fn serve(
         last_message::prepare_upgrade(&gateway, record.slot(), &facts.request.headers, &body.stream);
     }
     let failover = Failover::new(gateway.random.next_u32());
+    let possible_write = gateway.snapshot().policy.has_primaries.then(|| record.slot().revocable());
     let mut edge = EdgeRequest {
         gateway,
         facts,
@@ -74,7 +76,7 @@ fn serve(
         record,
         deadline: None,
     };
-    pinned_in_place(move || async move {
+    let responding = pinned_in_place(move || async move {
         let mut response = match eviction.unless_evicted(respond(&mut edge)).await {
             Some(Ok(response)) => response,
             Some(Err(reason)) => {
@@ -90,7 +92,11 @@ fn serve(
         finish(&mut edge, &mut response);
         edge.record.attach_to(&mut response);
         response
-    })
+    });
+    match possible_write {
+        Some(request) => abandoned::guard(responding, request),
+        None => responding,
+    }
 }
 
 /// Takes a parsed request to its response or refusal. Each phase runs once; one that has waited routes the request again.

@@ -12,7 +12,7 @@ use graticule_node_http::headers;
 use graticule_node_link::tunnel::Ledgers;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{PoolIndex, TenantIndex};
-use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::decide::{PrimaryUse, Snapshot};
 use graticule_node_routing::retry::Failure;
 use graticule_node_routing::spill::{Destination, Source};
 use http::Version;
@@ -278,6 +278,10 @@ impl RelayHandler for Gateway {
 
     fn is_leaving(&self) -> bool {
         self.shared.drain.is_draining()
+    }
+
+    fn is_write(&self, admission: &AdmittedRelay) -> bool {
+        admission.primary == Some(PrimaryUse::Write)
     }
 
     fn passes_on_informational(&self, admission: &AdmittedRelay) -> bool {

@@ -53,7 +53,7 @@ pub trait RelayHandler: ConnectionReceiver {
     /// Returns whether this node is about to close its tunnels.
     fn is_leaving(&self) -> bool;
 
-    /// Sends an admitted request to a backend. The future is dropped if the edge cancels the request.
+    /// Sends an admitted request to a backend. The future is dropped if the edge cancels a request that is no write.
     fn forward(
         self: Rc<Self>,
         admission: Self::Admission,
@@ -61,6 +61,9 @@ pub trait RelayHandler: ConnectionReceiver {
         body: RequestBody,
         informational: Option<InformationalSender>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>>;
+
+    /// Returns whether it is a write to a primary, which stays in flight until its backend responds.
+    fn is_write(&self, admission: &Self::Admission) -> bool;
 
     /// Returns whether informational responses of backends are passed on.
     fn passes_on_informational(&self, admission: &Self::Admission) -> bool;
@@ -138,19 +141,27 @@ async fn serve<S: RelayHandler>(
         handler.passes_on_informational(&admission).then(|| InformationalChannel::default().split());
     let (mut informational_receiver, informational) = channel.unzip();
     let tenant = head.tenant.clone();
+    let is_write = handler.is_write(&admission);
     let mut forwarding = pin!(Rc::clone(handler).forward(admission, *head, body, informational));
     let response = loop {
-        tokio::select! {
+        let written = tokio::select! {
             biased;
-            head = next(&mut informational_receiver) => writer.informational(head.status, &head.headers).await?,
+            head = next(&mut informational_receiver) => Some(writer.informational(head.status, &head.headers).await),
             response = &mut forwarding => break response,
             // Watched only during slow responses, which is cheaper and soon enough.
-            () = &mut stopped, if slow.is_none() => return Ok(()),
+            () = &mut stopped, if slow.is_none() => None,
             () = due(slow.as_ref()) => {
                 // The ticker runs only while there are alarms.
                 slow = None;
-                writer.flush().await?;
+                Some(writer.flush().await)
             }
+        };
+        if !matches!(written, Some(Ok(()))) {
+            if is_write {
+                drop(forwarding.await);
+            }
+            written.transpose()?;
+            return Ok(());
         }
     };
     drop(slow);

@@ -202,6 +202,12 @@ fn abort(flow: &Flow) -> bool {
 }
 
 impl Revocable {
+    /// Returns whether it is a write to a primary in this region.
+    pub(crate) fn is_write_here(&self) -> bool {
+        let mut requests = self.slots.requests.borrow_mut();
+        requests.get_mut(self.id).and_then(|flow| flow.terms.as_ref()).is_some_and(Terms::is_write_here)
+    }
+
     /// Completes with the output of `response`, or fails with the reason if the request is revoked first.
     #[inline]
     pub(crate) fn unless_revoked<F: Future>(self, response: F) -> UnlessRevoked<F> {

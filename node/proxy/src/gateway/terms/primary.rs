@@ -139,7 +139,7 @@ impl Terms {
         Some(PrimaryTerms::new(usage, epoch, &method, headers))
     }
 
-    fn is_write_here(&self) -> bool {
+    pub(in crate::gateway) fn is_write_here(&self) -> bool {
         self.primary().is_some_and(|terms| terms.kind != Kind::Read)
             && self.placement.serving == Some(self.placement.active.region)
     }

@@ -191,6 +191,26 @@ fn hold_counts_a_write_until_it_has_finished() {
     });
 }
 
+#[test]
+fn write_without_its_client_counts_until_the_backend_responds() {
+    run(async {
+        let listener = TcpListener::bind(LOOPBACK).await.unwrap();
+        let fleet = start(PRIMARY, nowhere(), listener.local_addr().unwrap()).await;
+        for site in [&fleet.edge, &fleet.node] {
+            let mut client = TcpStream::connect(site.address).await.unwrap();
+            let request = format!("POST / HTTP/1.1\r\nhost: acme.example\r\n{WRITE}");
+            client.write_all(request.as_bytes()).await.unwrap();
+            let (mut backend, _) = listener.accept().await.unwrap();
+            read_until(&mut backend, b"\r\n\r\nrow").await;
+            drop(client);
+            tokio::time::sleep(BODY_TIMEOUT * 2).await;
+            assert_eq!(writes(&fleet.node).await, 1);
+            backend.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n").await.unwrap();
+            eventually("it has ended", || fleet.node.gateway.slots.usage().0 == 0).await;
+        }
+    });
+}
+
 async fn read_until(stream: &mut TcpStream, end: &[u8]) {
     let mut read = Vec::new();
     while !read.ends_with(end) {

@@ -76,6 +76,10 @@ impl RelayHandler for Script {
         false
     }
 
+    fn is_write(&self, _: &Self::Admission) -> bool {
+        false
+    }
+
     fn passes_on_informational(&self, (): &()) -> bool {
         true
     }
