@@ -19,6 +19,7 @@ class Moves(PortalCase):
         pools = "".join(f'pools.{region}.backends = ["127.0.0.1:{port}"]\n' for region, port in ports.items())
         plans = cls.fleet.documents / "plans"
         write(plans / "open.toml", PORTAL + 'pools = "app"\n')
+        write(plans / "sealed.toml", PORTAL + 'pools = "app"\nresidency = { allow = ["country:DE"], receive = "allowed" }\n')
         write(plans / "broken.toml", PORTAL + pools)
         write(plans / "german.toml", PORTAL + pools + 'residency.allow = ["country:DE"]\n')
 
@@ -84,6 +85,16 @@ class Moves(PortalCase):
         self.assertIn("certificates are deleted", self.warnings(tenant, USA))
         self.change("PATCH", tenant, {"residency": {"allow": ["country:DE", "country:US"]}})
         self.change("PATCH", f"{tenant}?now", {"residency": USA})
+        self.assertTrue(self.get(f"{tenant}/certificate", self.american)["has_key"])
+
+    def test_key_arrives_before_apply_removes_its_region(self) -> None:
+        tenant = self.sign_up(plan="sealed")
+        self.upload(tenant)
+        plan = self.fleet.documents / "plans/sealed.toml"
+        text = plan.read_text()
+        for places, options in ('"country:DE", "country:US"', []), ('"country:US"', ["--now"]):
+            write(plan, text.replace('"country:DE"', places))
+            self.german.admin("apply", plan, "--key", self.root_key, *options)
         self.assertTrue(self.get(f"{tenant}/certificate", self.american)["has_key"])
 
     def test_plan_that_moves_its_tenants_is_checked(self) -> None:

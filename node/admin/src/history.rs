@@ -21,8 +21,8 @@ use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
 use graticule_node_control::problems::{bad_query, no_history, panicked};
 use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_control::{history_position, history_use};
-use graticule_node_tenant_api::long_bodies;
 use graticule_node_tenant_api::texts::{document_texts, kept_texts, signer_name};
+use graticule_node_tenant_api::{long_bodies, spread_keys};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -220,6 +220,7 @@ pub(super) async fn change(
         let history = changeable(&state, &headers)?;
         let mut change = read_large(&state, body, signed_change).await?;
         change.forced = parameters(query)?.force.then_some(true);
+        Box::pin(spread_keys(&state.tenants, &change)).await;
         committed(history.request(Request::Submit(Entry::Change(change))).await)
     };
     respond(&state, requirement, changing.await).await

@@ -10,10 +10,11 @@ use futures_util::stream::FuturesUnordered;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme::awaits_keys;
 use graticule_node_api::tenants::FieldError;
+use graticule_node_consensus::history::{Change, DocumentPath};
 use graticule_node_control::destination::{CheckDestination, is_unknown_call, objection};
 use graticule_node_control::peer_calls::{Access, CallRouter, PeerCall, Preference, first_reply};
-use graticule_node_policy::document::changes::Move;
-use graticule_node_policy::policy::{PoolIndex, TenantId};
+use graticule_node_policy::document::changes::{Move, key_regions};
+use graticule_node_policy::policy::{PoolIndex, Receiving, TenantId};
 use graticule_node_reader::diagnostics::listed;
 use tokio::time::{sleep, timeout};
 
@@ -64,6 +65,35 @@ impl Relocation {
         let obstacles = self.moves.iter().filter_map(|found| found.obstacle(&live));
         obstacles.map(|obstacle| warning(obstacle, "the change is rolled back unless you force it")).collect()
     }
+}
+
+/// Gives the uploaded keys of the tenants of a signed change a moment to reach every live region that may have them now,
+/// because the change may leave only one of those.
+pub async fn spread_keys(state: &TenantApiState, change: &Change) {
+    let paths: BTreeSet<_> = change.documents().map(|signed| signed.path.clone()).collect();
+    let policy = Arc::clone(&state.shared.snapshot().policy);
+    let uploads = Arc::clone(&state.domains.uploads);
+    let live: BTreeSet<_> = live_nodes(state).into_iter().map(|(_, region)| region).collect();
+    let listing = state.background.run(move || {
+        let mut copies = Vec::new();
+        for tenant in policy.tenants.iter().filter(|tenant| uploads.get(tenant.id.as_str()).is_some()) {
+            let is_changed = paths.contains(&DocumentPath::tenant(&tenant.id))
+                || tenant.plan.as_ref().is_some_and(|plan| paths.contains(&DocumentPath::plan(plan)));
+            if is_changed && Receiving::of(tenant).is_some() {
+                let regions = &key_regions(&policy.fleet, tenant) & &live;
+                copies
+                    .extend(regions.into_iter().map(|region| (tenant.id.clone(), BTreeSet::from([region]))));
+            }
+        }
+        copies
+    });
+    let copies = listing.await.unwrap_or_default();
+    let waiting = async {
+        for (tenant, regions) in &copies {
+            await_keys(state, tenant, regions).await;
+        }
+    };
+    let _ = timeout(RESTRICTION_DELAY_MAX, waiting).await;
 }
 
 /// Fails unless a node of `region`, which the rules in force must permit, connects to a backend of the pool.

@@ -72,6 +72,7 @@ mod writes;
 use batches::Batches;
 use call::Call;
 use caller::Caller;
+pub use destination::spread_keys;
 use draft::Signer;
 pub use placement::{PlacementCalls, resource as placement_resource};
 use refusal::Refusal;
