@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use super::FleetCalls;
 use super::answer::Inquiry;
 use crate::CallLog;
+use crate::tenant_log::TenantLog;
 
 /// Offers the totals that `node` has of a day. The reply says that they are saved.
 struct OfferTotals {
@@ -56,7 +57,9 @@ async fn hand_over_all(fleet_calls: &FleetCalls, log: &CallLog) {
         && !owners.is_empty()
     {
         let handing = stream::iter(owners).for_each_concurrent(CONCURRENT_TENANTS_MAX, |owner| async move {
-            if let Err(error) = Box::pin(hand_over(fleet_calls, log, &owner)).await {
+            let handed = Box::pin(hand_over(fleet_calls, log, &owner)).await;
+            let ended = log.with_log(owner.clone(), TenantLog::end_attempt).await;
+            if let Err(error) = handed.and(ended) {
                 tracing::debug!(tenant = %owner.id, %error, "cannot hand over daily totals");
             }
         });

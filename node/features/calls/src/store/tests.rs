@@ -457,6 +457,20 @@ fn region_that_loses_its_permission_deletes_its_files_also_after_an_absence() {
 }
 
 #[test]
+fn totals_that_nobody_takes_are_deleted_after_a_minute() {
+    let mut node = Node::new();
+    let owner = Owner::of(node.tenant("a"));
+    node.call("a", &["one"]);
+    node.pass(WRITE_INTERVAL);
+    node.context.policy = policy(EU, "'7d'");
+    for files in [1, 1, 0] {
+        node.pass(Duration::from_secs(40));
+        node.store.with_log(&owner, &node.context, TenantLog::end_attempt).unwrap();
+        assert_eq!(node.files("a").len(), files);
+    }
+}
+
+#[test]
 fn totals_are_handed_over_once_also_after_crashes() {
     let [mut old, mut new] = [Node::new(), Node::new()];
     let [giver, recipient, other] = ["us-1", "de-1", "de-2"].map(|name| name.parse().unwrap());

@@ -16,13 +16,15 @@ use crate::open_day::OpenDay;
 #[derive(Debug)]
 pub(super) struct Handover {
     since: Moment,
+    /// When the first attempt has ended since which no day was taken.
+    stalled_since: Option<Moment>,
     /// The node that has fetched each day. No other gets it, because both might count it.
     recipients: BTreeMap<Day, NodeName>,
 }
 
 impl Handover {
     pub(super) fn new(since: Moment) -> Self {
-        Self { since, recipients: BTreeMap::new() }
+        Self { since, stalled_since: None, recipients: BTreeMap::new() }
     }
 }
 
@@ -63,11 +65,22 @@ impl TenantLog {
         recipient: &NodeName,
         directory: &mut Directory,
     ) -> io::Result<()> {
-        if self.handover.as_ref().and_then(|handover| handover.recipients.get(&day)) != Some(recipient) {
-            return Ok(());
-        }
+        let handover =
+            self.handover.as_mut().filter(|handover| handover.recipients.get(&day) == Some(recipient));
+        let Some(handover) = handover else { return Ok(()) };
+        handover.stalled_since = None;
         self.open.take_if(|open| open.day == day);
         self.delete(&self.owner.file(day, Part::Totals), directory)
+    }
+
+    /// Ends an attempt to hand over. The rules forbid the remaining totals here, so they do not wait for a region that is down.
+    pub(crate) fn end_attempt(&mut self, directory: &mut Directory, context: &Context) -> io::Result<()> {
+        let Some(handover) = &mut self.handover else { return Ok(()) };
+        if context.now.since(*handover.stalled_since.get_or_insert(context.now)) < STALL_TIME_MAX {
+            return Ok(());
+        }
+        tracing::warn!(tenant = %self.owner.id, "deleting daily totals that no node of the new regions accepts");
+        self.erase(directory)
     }
 
     /// Adds the file of `node` to the totals of a day, and returns when the disk has them. It can be repeated.
@@ -105,5 +118,7 @@ impl TenantLog {
     }
 }
 
-/// How long a region that has lost its permission tries to hand over, as for the names of applications.
+/// Enough for a recipient to restart.
+const STALL_TIME_MAX: Duration = Duration::from_mins(1);
+/// The limit for a handover that is still under way, as for the names of applications.
 const HANDOVER_TIME_MAX: Duration = Duration::from_hours(1);
