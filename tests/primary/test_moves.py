@@ -138,6 +138,16 @@ class Moves(Placing):
         self.until_written_to("cell2", 3)
         self.assert_epochs_rise()
 
+    def test_shared_pool_is_a_cell(self):
+        text = (self.fleet.documents / "fleet.toml").read_text()
+        self.fleet.write("fleet.toml", f'{text}\n[pools.second.{EU}]\nbackends = ["127.0.0.1:3003"]\n')
+        self.west.admin("apply", self.fleet.documents, "--key", self.fleet.root_key)
+        self.add("bank", primary={"region": EU, "cells": ["second"]})
+        self.west.admin("tenant", "move", "bank", "--pool", "second")
+        self.until_written_to("cell2", 1, "bank")
+        self.assert_refused("or its cell", "set", "bank", "--unset", "primary.cells")
+        self.assert_refused("no such pool", "move", "shop", "--pool", "second")
+
     def test_refused_moves_change_nothing(self):
         self.assert_refused("no such region", "move", "shop", "mars")
         self.assert_refused("no such pool", "move", "shop", WEST, "--force")

@@ -14,7 +14,7 @@ use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, Audience, CallRouter, Deadline, Pace, PeerCall};
 use graticule_node_control::problems::{bad_query, tenant_index};
 use graticule_node_control::tokens::bearer;
-use graticule_node_policy::policy::{PoolIndex, PoolName};
+use graticule_node_policy::policy::PoolName;
 use graticule_node_routing::pool::PoolId;
 
 use super::problems::{self, decode_query, parameters};
@@ -99,8 +99,8 @@ fn of_node(state: &AdminState, query: &DemandQuery) -> Result<Demand, Problem> {
                 let index = tenant
                     .pool_indexes()
                     .find(|index| tenant.pool_name(*index).map_or(UNNAMED, PoolName::as_str) == name)?;
-                let shared = tenant.shared_pool.as_ref().filter(|_| index == PoolIndex::UNNAMED);
-                Some((&**snapshot.pools.pool(at, index)?, shared.zip(tenant.pool(region))))
+                let shared = tenant.shared_pool_at(index);
+                Some((&**snapshot.pools.pool(at, index)?, shared.zip(tenant.pool_at(region, index))))
             })
         }
     };

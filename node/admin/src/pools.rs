@@ -91,8 +91,10 @@ pub(super) fn shared_by(
     now: Moment,
 ) -> Option<api::PoolSharing> {
     let tenant = snapshot.policy.tenant(tenant)?;
-    let document = tenant.pool_at(snapshot.here.region, PoolIndex::UNNAMED)?;
-    Some(sharing(node, tenant.shared_pool.as_ref()?, document, now))
+    let order = snapshot.placements.order_for(&snapshot.policy, tenant);
+    let cell = order.map_or(Some(PoolIndex::UNNAMED), |order| order.cell(tenant))?;
+    let document = tenant.pool_at(snapshot.here.region, cell)?;
+    Some(sharing(node, tenant.shared_pool_at(cell)?, document, now))
 }
 
 fn sharing(node: &NodeState, name: &PoolName, document: &Pool, now: Moment) -> api::PoolSharing {

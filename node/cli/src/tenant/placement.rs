@@ -63,7 +63,7 @@ pub(crate) struct MoveOptions {
     /// The new primary region
     #[arg(required_unless_present = "pool")]
     region: Option<RegionName>,
-    /// The new cell: a named pool, or `default`
+    /// The new cell: a named pool, a shared pool of `primary.cells`, or `default`
     #[arg(long, value_name = "NAME")]
     pool: Option<String>,
     /// Also change residency, so that it permits only these places afterwards

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_mesh::mesh::{self, TenantLookup};
-use graticule_node_policy::policy::{PoolIndex, SpillScope, Tenant, TenantId, TenantIndex};
+use graticule_node_policy::policy::{SpillScope, Tenant, TenantId, TenantIndex};
 use graticule_node_shared::Moment;
 
 use crate::decide::Snapshot;
@@ -141,7 +141,7 @@ impl Monitored {
             let mut live = peers.filter(|peer| peer.condition == mesh::Condition::Usable).peekable();
             if live.peek().is_some() && !live.any(|peer| peer.can_serve(&tenant)) { 0.0 } else { 1.0 }
         };
-        PoolFacts { usable, is_shared: pool == PoolIndex::UNNAMED && self.tenant.shared_pool.is_some() }
+        PoolFacts { usable, is_shared: self.tenant.shared_pool_at(pool).is_some() }
     }
 }
 

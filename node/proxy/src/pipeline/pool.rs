@@ -146,7 +146,8 @@ async fn send_to_shared(
     outgoing: OutgoingRequest<'_>,
     eviction: Option<&Eviction>,
 ) -> Result<Response<PooledBody>, Failure> {
-    let named = policy.tenant(target.tenant).and_then(|tenant| Some((tenant, tenant.shared_pool.as_ref()?)));
+    let named =
+        policy.tenant(target.tenant).and_then(|tenant| Some((tenant, tenant.shared_pool_at(target.index)?)));
     let (tenant, name) = named.ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
     let capacity = Capacity::of(target.pool);
     let queue = gateway.shared.capacity.fair_queues.get(name, capacity, &policy.fleet);

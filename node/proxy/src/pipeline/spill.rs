@@ -80,8 +80,7 @@ impl<'a> Offer<'a> {
         let queues = &gateway.shared.capacity.fair_queues;
         let is_contended = target.shared.is_some()
             && tenant
-                .shared_pool
-                .as_ref()
+                .shared_pool_at(self.pool)
                 .is_some_and(|name| queues.is_contended(name, gateway.world.clock.now()));
         // A long body cannot return to its first region once it was accepted.
         let is_at_risk = self.has_long_body && target.state.members().iter().all(is_unreachable);

@@ -230,9 +230,8 @@ impl SignerRights {
         fleet: &Fleet,
     ) -> Result<(), SignatureProblem> {
         let Some(signer) = self.listed(key).filter(|signer| signer.plans.is_none()) else { return Ok(()) };
-        let shared = tenant.shared_pool().and_then(|name| fleet.shared_pool(name));
-        let shared =
-            shared.into_iter().flat_map(|shared| &*shared.pools).flat_map(|(_, pool)| &pool.backends);
+        let shared = tenant.shared_pools().filter_map(|name| fleet.shared_pool(&name.value));
+        let shared = shared.flat_map(|shared| &*shared.pools).flat_map(|(_, pool)| &pool.backends);
         check_backends(signer, tenant.backends().chain(shared))
     }
 
@@ -248,15 +247,19 @@ impl SignerRights {
             .listed(key)
             .filter(|signer| signer.plans.is_none())
             .and_then(|signer| signer.backend_networks.as_ref());
-        let shared = tenant.shared_pool().and_then(|name| fleet.shared_pool(name));
-        let Some((networks, shared)) = networks.zip(shared) else { return Ok(()) };
-        let mut backends = shared.pools.iter().flat_map(|(_, pool)| &pool.backends);
-        if backends.all(
-            |backend| matches!(backend.host, BackendHost::Address(address) if networks.contains(address)),
-        ) {
-            return Ok(());
+        let Some(networks) = networks else { return Ok(()) };
+        for shared in tenant.shared_pools().filter_map(|name| fleet.shared_pool(&name.value)) {
+            let mut backends = shared.pools.iter().flat_map(|(_, pool)| &pool.backends);
+            if !backends.all(
+                |backend| matches!(backend.host, BackendHost::Address(address) if networks.contains(address)),
+            ) {
+                return Err(SignatureProblem::OutsideSharedPool {
+                    signer: self.name(key),
+                    pool: shared.name.to_string(),
+                });
+            }
         }
-        Err(SignatureProblem::OutsideSharedPool { signer: self.name(key), pool: shared.name.to_string() })
+        Ok(())
     }
 
     /// Returns whether the holder of `key` may sign only the tenants of certain plans.

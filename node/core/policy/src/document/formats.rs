@@ -375,7 +375,7 @@ const KEYS: &[FormatRow] = &[
     (6, "portal_admins", "claims:free"),
     (7, "tenant", "spill"),
     (7, "tenant", "primary:primary"),
-    (7, "primary", "region pool requests read_after_write"),
+    (7, "primary", "region pool cells requests read_after_write"),
     (7, "content", "primary"),
     (7, "top_up", "bought_for"),
 ];

@@ -42,7 +42,8 @@ fn check_routing(tree: &Node, diagnostics: &Diagnostics) {
         let message = format!("this signer can set `{}` only within the plan", entry.key);
         diagnostics.error_with(entry.location, message, "add `within_plan = true`");
     }
-    if let Some(shared) = tree.get("pools").filter(|pools| pools.as_table().is_none()) {
+    let cells = tree.get("primary").and_then(|primary| primary.get("cells"));
+    if let Some(shared) = tree.get("pools").filter(|pools| pools.as_table().is_none()).or(cells) {
         let message = "a signer that is limited to plans cannot choose a shared pool";
         diagnostics.error_with(shared.location, message, "list the backends, or put the pool into the plan");
     }

@@ -95,7 +95,8 @@ impl Resolver<'_> {
             }
             None => pool::resolved(&document.pools, fleet),
         };
-        let named = pool::resolved_by_name(&document.named_pools, fleet);
+        let mut named = pool::resolved_by_name(&document.named_pools, fleet);
+        named.extend(document.cells().filter_map(|cell| fleet.shared_pool(&cell.value)).cloned());
         let signers = &self.fleet.fleet().signers;
         let networks = document
             .signed_by
@@ -140,6 +141,7 @@ impl Resolver<'_> {
                 Box::new(Primary {
                     region: self.index(&written.region.value),
                     pool: written.pool.clone(),
+                    first_shared_cell: document.named_pools.len(),
                     requests: written.requests,
                     read_after_write: written.read_after_write,
                 })
@@ -194,10 +196,12 @@ impl Resolver<'_> {
 
     /// Reports regions in which a shared pool serves the tenant, but its external authorizer has no pool.
     fn check_authorizers(&self, document: &TenantDocument, tenant: &Tenant) {
-        let Some((shared, gate)) = document.body.shared_pool.as_ref().zip(tenant.gate.as_ref()) else {
+        let Some((shared, gate)) = document.shared_pools().next().zip(tenant.gate.as_ref()) else {
             return;
         };
-        let served = tenant.pool_regions.intersection(tenant.permitted_regions());
+        let pools = tenant.pool_indexes().filter(|index| tenant.shared_pool_at(*index).is_some());
+        let regions = pools.map(|index| tenant.regions_of(index)).fold(RegionSet::EMPTY, RegionSet::union);
+        let served = regions.intersection(tenant.permitted_regions());
         let asks = gate.all_tables().filter_map(|route| route.ask.as_ref());
         let missing = |ask: &Inherited<Ask>| served.difference(tenant.regions_of(ask.table.pool));
         if let Some(ask) = { asks }.find(|ask| !missing(ask).is_empty()) {

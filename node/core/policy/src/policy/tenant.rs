@@ -67,7 +67,8 @@ pub struct TenantSettings {
     pub weight: u32,
     /// The regions with an unnamed pool.
     pub pool_regions: RegionSet,
-    /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules.
+    /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules. The shared
+    /// cells of its primary follow them.
     pub named: Vec<NamedPools>,
     /// Whether any of its pools has a `session_header` or an `affinity_cookie`.
     pub has_sessions: bool,
@@ -242,7 +243,21 @@ impl Tenant {
 
     /// Returns the pools that it does not share with other tenants, with their regions.
     pub fn own_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
-        self.all_pools().skip(if self.shared_pool.is_some() { self.pools.len() } else { 0 })
+        let unnamed = self.pools.iter().filter(|_| self.shared_pool.is_none());
+        unnamed.chain(self.named.iter().take(self.first_shared_cell()).flat_map(|named| named.pools.iter()))
+    }
+
+    /// Returns the name of the pool at `index` in the fleet, if the tenant shares it with others.
+    #[inline]
+    pub fn shared_pool_at(&self, index: PoolIndex) -> Option<&PoolName> {
+        if index == PoolIndex::UNNAMED {
+            return self.shared_pool.as_ref();
+        }
+        self.pool_name(index).filter(|_| index.named() >= Some(self.first_shared_cell()))
+    }
+
+    fn first_shared_cell(&self) -> usize {
+        self.primary.as_ref().map_or(self.named.len(), |primary| primary.first_shared_cell)
     }
 
     /// Returns whether it has backends for HTTP requests, and not only for whole connections.

@@ -21,7 +21,7 @@ impl Owner {
     /// index.
     pub(super) fn pools(policy: &Policy, region: RegionIndex) -> impl Iterator<Item = (Self, &Pool)> {
         let own = (0..).map(TenantIndex).zip(&policy.tenants).flat_map(|(at, tenant)| {
-            let is_own = |index: &PoolIndex| *index != PoolIndex::UNNAMED || tenant.shared_pool.is_none();
+            let is_own = |index: &PoolIndex| tenant.shared_pool_at(*index).is_none();
             tenant.pool_indexes().filter(is_own).map(move |index| Self::Tenant(at, index))
         });
         let owners = (0..policy.fleet.pools.len()).map(Self::Fleet).chain(own);

@@ -355,6 +355,11 @@ impl Pools {
         let tenants = tenants.map(|((pools, tenant), before)| TenantPools {
             pools: pools.into_boxed_slice(),
             shared: tenant.shared_pool.as_ref().and_then(position),
+            cells: tenant
+                .pool_indexes()
+                .skip(1)
+                .filter_map(|index| Some((index, position(tenant.shared_pool_at(index)?)?)))
+                .collect(),
             budget: budget(before),
         });
         PoolStates::new(tenants.collect()).with_shared(shared)

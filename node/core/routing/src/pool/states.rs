@@ -41,6 +41,8 @@ pub struct TenantPools {
     pub pools: Box<[Option<Arc<PoolState>>]>,
     /// The position in the fleet of the shared pool that is its unnamed pool.
     pub shared: Option<usize>,
+    /// Its named pools that are shared, with their positions in the fleet.
+    pub cells: Box<[(PoolIndex, usize)]>,
     pub budget: Arc<RetryBudget>,
 }
 
@@ -109,13 +111,18 @@ impl PoolStates {
     /// Returns one of a tenant's pools, its own or a shared one.
     #[inline]
     pub fn pool_of<'s>(&'s self, tenant: &'s TenantPools, index: PoolIndex) -> Option<&'s Arc<PoolState>> {
-        tenant.own_pool(index).or_else(|| self.shared_of(tenant).filter(|_| index == PoolIndex::UNNAMED))
+        tenant.own_pool(index).or_else(|| {
+            if index == PoolIndex::UNNAMED { self.shared_of(tenant) } else { self.cell_of(tenant, index) }
+        })
     }
 
-    /// Returns all pools of a tenant in this region, including a shared one.
+    /// Returns all pools of a tenant in this region, including shared ones.
     pub fn pools(&self, tenant: TenantIndex) -> impl Iterator<Item = &Arc<PoolState>> {
         let known = self.of(tenant).into_iter();
-        known.flat_map(|known| self.shared_of(known).into_iter().chain(known.pools.iter().flatten()))
+        known.flat_map(move |known| {
+            let cells = known.cells.iter().filter_map(move |(_, at)| self.shared.get(*at)?.as_ref());
+            self.shared_of(known).into_iter().chain(known.pools.iter().flatten()).chain(cells)
+        })
     }
 
     /// Returns whether the tenant has pools in this region, but no usable backend in any of them.
@@ -137,6 +144,12 @@ impl PoolStates {
     /// Returns whether any service has no endpoints, and is pending or failing.
     pub fn lacks_endpoints(&self) -> bool {
         self.lacking > 0
+    }
+
+    #[cold]
+    fn cell_of(&self, tenant: &TenantPools, index: PoolIndex) -> Option<&Arc<PoolState>> {
+        let (_, at) = tenant.cells.iter().find(|(cell, _)| *cell == index)?;
+        self.shared.get(*at)?.as_ref()
     }
 
     fn shared_of(&self, tenant: &TenantPools) -> Option<&Arc<PoolState>> {

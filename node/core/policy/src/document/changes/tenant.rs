@@ -123,6 +123,7 @@ fn description(document: &TenantDocument) -> Part {
         Part::default()
             .with("region", value(&primary.region.value))
             .with("pool", value(primary.pool_name()))
+            .with_all(primary.cells.iter().map(|cell| (format!("cell {}", cell.value), Part::default())))
             .with("requests", value(primary.requests.name()))
             .with("read_after_write", duration(primary.read_after_write))
     });

@@ -212,6 +212,21 @@ fn networks_of_a_plan_apply() {
 }
 
 #[test]
+fn cells_are_shared_pools_that_only_the_plan_may_choose() {
+    let cells = "primary = { region = 'de', cells = ['app'], pool = 'app' }";
+    let own = |name: &str| tenant("a", &format!("named_pools.{name}.de.backends = ['10.0.0.3:80']"));
+    let with_cells = || plan(&format!("{PRO}{cells}"));
+    let policy = loaded(&[with_cells(), own("z")]).policy;
+    let found = &policy.tenants[0];
+    let shared: Vec<_> = found.pool_indexes().map(|index| found.shared_pool_at(index).is_some()).collect();
+    assert_eq!(shared, [true, false, true]);
+    assert_eq!(found.own_pools().count(), 1);
+    assert!(errors(&[with_cells(), own("app")]).contains("another pool called `app`"));
+    let exceeded = exceeded_plan_limits(&tenant("a", cells), &["pro".parse().unwrap()].into(), true);
+    assert!(shown(&exceeded).contains("cannot choose a shared pool"));
+}
+
+#[test]
 fn shared_pools_are_checked_and_compared() {
     let with = |old, new| Source::new("fleet.toml", fleet().decoded().unwrap().replace(old, new));
     assert!(

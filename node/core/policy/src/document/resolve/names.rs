@@ -45,7 +45,7 @@ pub(in crate::document) fn check_names(
             diagnostics.unknown(feed.location, "feed", feed.value.as_str(), known);
         }
     }
-    if let Some(pool) = document.shared_pool.as_ref().filter(|pool| !names.pools.contains(&pool.value)) {
+    for pool in document.shared_pools().filter(|pool| !names.pools.contains(&pool.value)) {
         let known = names.pools.iter().map(PoolName::as_str);
         diagnostics.unknown(pool.location, "shared pool", pool.value.as_str(), known);
     }

@@ -78,6 +78,16 @@ impl TenantBody {
         self.pools.iter().chain(self.named_pools.values().flat_map(|at| &at.value))
     }
 
+    /// Returns the shared pools that it can move to.
+    pub(in crate::document) fn cells(&self) -> impl Iterator<Item = &Located<PoolName>> {
+        self.primary.iter().flat_map(|primary| &primary.cells)
+    }
+
+    /// Returns all pools of the fleet that it names.
+    pub fn shared_pools(&self) -> impl Iterator<Item = &Located<PoolName>> {
+        self.shared_pool.iter().chain(self.cells())
+    }
+
     /// Returns whether the same text may have another meaning, or other errors, with another id or other hosts.
     pub(in crate::document) fn depends_on_identity(&self) -> bool {
         let redirects = |route: &GateRoute| {

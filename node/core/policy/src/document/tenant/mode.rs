@@ -137,6 +137,10 @@ fn report_http_keys(document: &Table<'_>, mode: Mode) {
     if let Some(shared) = document.entry("pools").filter(|entry| entry.node.as_text().is_some()) {
         report(shared, "a shared pool");
     }
+    let mut primary = document.entry("primary").into_iter().flat_map(|entry| entries(&entry.node));
+    if let Some(cells) = primary.find(|entry| entry.key == "cells") {
+        report(cells, "a shared pool");
+    }
 }
 
 fn entries(node: &Node) -> &[Entry] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::Located;
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
-use graticule_node_reader::value_readers::{duration, one_of, parsed};
+use graticule_node_reader::value_readers::{duration, list, one_of, parsed};
 
 use super::content::RuleTable;
 use super::pool::UNNAMED;
@@ -17,6 +17,8 @@ use crate::policy::{PoolName, PrimaryRequests};
 pub(in crate::document) struct PrimaryDocument {
     pub(in crate::document) region: Located<RegionName>,
     pub(in crate::document) pool: Option<PoolName>,
+    /// The shared pools that the tenant can move to.
+    pub(in crate::document) cells: Vec<Located<PoolName>>,
     pub(in crate::document) requests: PrimaryRequests,
     pub(in crate::document) read_after_write: Duration,
 }
@@ -40,6 +42,15 @@ pub(super) fn read(
         return None;
     };
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let cells = table.or("cells", Vec::new(), list(CELLS_MAX, parsed::<PoolName>));
+    let mut pools = pools.to_vec();
+    for cell in &cells {
+        if pools.contains(&&cell.value) {
+            let message = format!("the tenant has another pool called `{}`", cell.value);
+            diagnostics.error_with(cell.location, message, "name it once, here or in `named_pools`");
+        }
+        pools.push(&cell.value);
+    }
     let pool = table.optional::<PoolName>("pool", parsed).filter(|pool| pool.value.as_str() != UNNAMED);
     if !is_part
         && let Some(pool) = &pool
@@ -52,7 +63,13 @@ pub(super) fn read(
     let read_after_write =
         table.or("read_after_write", READ_AFTER_WRITE, duration(Duration::ZERO..=READ_AFTER_WRITE_MAX));
     let region = table.required("region", parsed)?;
-    Some(Box::new(PrimaryDocument { region, pool: pool.map(|pool| pool.value), requests, read_after_write }))
+    Some(Box::new(PrimaryDocument {
+        region,
+        pool: pool.map(|pool| pool.value),
+        cells,
+        requests,
+        read_after_write,
+    }))
 }
 
 impl PrimaryDocument {
@@ -64,14 +81,16 @@ impl PrimaryDocument {
         Canonical::default()
             .text(self.region.value.as_str())
             .text(self.pool_name())
+            .list(self.cells.iter().map(|cell| Canonical::default().text(cell.value.as_str())))
             .text(self.requests.name())
             .number(self.read_after_write.as_millis() as u64)
     }
 }
 
-const KEYS: &[Key] = &[key("region", "\"eu-central\""), keys("pool requests read_after_write")];
+const KEYS: &[Key] = &[key("region", "\"eu-central\""), keys("pool cells requests read_after_write")];
 const REQUESTS: &[(&str, PrimaryRequests)] =
     &[("writes", PrimaryRequests::Writes), ("all", PrimaryRequests::All)];
+const CELLS_MAX: usize = 64;
 const READ_AFTER_WRITE: Duration = Duration::from_secs(5);
 const READ_AFTER_WRITE_MAX: Duration = Duration::from_hours(1);
 
@@ -90,6 +109,7 @@ mod tests {
         assert_rejected("primary.requests = 'all'", "region");
         assert_rejected("primary.region = 'mars'", "mars");
         assert_rejected("primary = { region = 'de', pool = 'cell2' }", "cell2");
+        assert_rejected("primary = { region = 'de', cells = ['b'] }", "unknown shared pool");
         assert_rejected("primary = { region = 'de', requests = 'reads' }", "reads");
         assert_rejected("primary = { region = 'de', read_after_write = '2h' }", "a duration");
     }

@@ -33,7 +33,7 @@ struct Case(&'static str, &'static str, &'static str, &'static [&'static str]);
 
 #[test]
 fn change_of_every_documented_setting_is_reported() {
-    let fleet = format!("{FLEET}{SIGNERS}{PROVIDER}{DNS}");
+    let fleet = format!("{FLEET}{SIGNERS}{PROVIDER}{SHARED_POOL}{DNS}");
     let before = documents(&fleet, &[Source::new("acme.toml", ACME)]);
     let mut odd = Vec::new();
     for (section, Case(key, old, new, expected)) in cases() {
@@ -62,6 +62,8 @@ fn cases() -> impl Iterator<Item = (&'static str, &'static Case)> {
 
 const PROVIDER: &str =
     "[providers.p]\napi = 'openai'\nurl = 'http://p.example'\ncountries = ['country:JP']\n";
+
+const SHARED_POOL: &str = "[pools.spare.de]\nbackends=['192.0.2.77:81']\n";
 
 const SIGN_IN_CHANGED: &[&str] = &["+ portal.sign_in changed"];
 
@@ -367,6 +369,7 @@ const CASES: &[(&str, &[Case])] = &[
     ("Primary region", &[
         Case("region", "region = 'de'", "region = 'fr'", &["primary.region fr instead of de"]),
         Case("pool", "region = 'de'", "region = 'de', pool = 'canary'", &["primary.pool canary instead of default"]),
+        Case("cells", "region = 'de'", "region = 'de', cells = ['spare']", &["primary.cell spare added"]),
         Case("requests", "region = 'de'", "region = 'de', requests = 'all'", &["primary.requests all instead of writes"]),
         Case("read_after_write", "region = 'de'", "region = 'de', read_after_write = '9s'",
             &["primary.read_after_write 9s instead of 5s"]),
