@@ -174,7 +174,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         }
         TenantCommand::Set { id, settings, unset, force, change } => {
             let call = patch(id, &Value::Object(settings.patch(unset)?));
-            change.send(id, call.with(Parameter::Force, force.then_some("true")))
+            change.send(id, call.with_force(*force))
         }
         TenantCommand::Suspend(TenantChange { id, change }) => {
             change.send(id, patch(id, &json!({ "suspended": true })))

@@ -209,14 +209,19 @@ impl Options {
         let Query(pairs) = pairs.map_err(|_| Refusal::parameter("query", "it cannot be read"))?;
         let mut options = Self::default();
         for (at, (key, value)) in pairs.iter().enumerate() {
-            let Some(parameter) = route.query().iter().find(|known| known.name() == key) else {
-                let known: Vec<_> = route.query().iter().map(|known| known.name()).collect();
-                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-                return Err(Refusal::parameter(key, format!("unknown parameter; this call has {known}")));
-            };
             if pairs[..at].iter().any(|(earlier, _)| earlier == key) {
                 return Err(Refusal::parameter(key, "expected it only once"));
             }
+            if route.force_flag() == Some(key.as_str()) {
+                options.force = flag(key, value)?;
+                continue;
+            }
+            let Some(parameter) = route.query().iter().find(|known| known.name() == key) else {
+                let known: Vec<_> =
+                    route.query().iter().map(|known| known.name()).chain(route.force_flag()).collect();
+                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+                return Err(Refusal::parameter(key, format!("unknown parameter; this call has {known}")));
+            };
             match parameter {
                 Parameter::After => options.after = Some(name(key, value)?),
                 Parameter::Plan => options.plan = Some(name(key, value)?),
@@ -242,7 +247,6 @@ impl Options {
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
                 Parameter::Now => options.now = flag(key, value)?,
-                Parameter::Force => options.force = flag(key, value)?,
                 Parameter::Adopt => options.adopt = flag(key, value)?,
                 Parameter::RequireAll => options.require_all = flag(key, value)?,
             }

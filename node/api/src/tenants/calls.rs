@@ -45,6 +45,15 @@ impl<T: DeserializeOwned> TenantCall<T> {
         self
     }
 
+    /// Forces the change if `is_forced`, and if the route has that flag.
+    pub fn with_force(mut self, is_forced: bool) -> Self {
+        if let Some(flag) = self.route.force_flag().filter(|_| is_forced) {
+            let separator = if self.path.contains('?') { "&" } else { "?" };
+            self.path.extend([separator, flag]);
+        }
+        self
+    }
+
     /// Sets the body.
     pub fn with_body(self, body: &Value) -> Self {
         Self { body: body.to_string().into_bytes(), ..self }

@@ -70,8 +70,13 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
             "schema": { "type": "string", "pattern": "^[!-~]{1,255}$" },
         })
     });
+    let force = route.force_flag().map(|name| {
+        let description = "Skips the checks of new regions, and of a primary that has moved";
+        json!({ "name": name, "in": "query", "description": description, "schema": { "type": "boolean" } })
+    });
     in_path
         .chain(route.query().iter().copied().map(in_query))
+        .chain(force)
         .chain(conditions)
         .chain(idempotency_key)
         .collect()
@@ -135,7 +140,6 @@ fn in_query(parameter: Parameter) -> Value {
         Parameter::Now => {
             ("Changes all nodes at once, and never rolls back; refused if the change needs stages", flag)
         }
-        Parameter::Force => ("Skips the checks of new regions, and of a primary that has moved", flag),
         Parameter::Adopt => ("Takes over a tenant that `graticule apply` manages; for operators only", flag),
         Parameter::RequireAll => (REQUIRE_ALL_SUMMARY, flag),
     };

@@ -86,9 +86,9 @@ routes! {
     GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
         &[], => TenantResource;
     PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains`, `suspended`, `owner`, `values`, `metadata` and uploaded APIs unless the body has them",
-        TENANT_CHANGE, TenantDocument => TenantResource;
+        CHANGE, TenantDocument => TenantResource;
     PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
-        TENANT_CHANGE, TenantPatch => TenantResource;
+        CHANGE, TenantPatch => TenantResource;
     DeleteTenant: DELETE "/v1/tenants/{id}", "Removes a tenant",
         CHANGE, => Removal;
     GetResolved: GET "/v1/tenants/{id}/resolved", "A tenant's document merged with its plan, and where each key comes from",
@@ -185,6 +185,13 @@ routes! {
         &[Parameter::DryRun, Parameter::RequireAll], NewFailover => Failover;
 }
 
+impl TenantRoute {
+    /// Returns the name of the flag that forces a change, if the route has it beside its [`query`](Self::query).
+    pub fn force_flag(self) -> Option<&'static str> {
+        matches!(self, Self::PutTenant | Self::PatchTenant).then_some("force")
+    }
+}
+
 /// A parameter of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Parameter {
@@ -232,8 +239,6 @@ pub enum Parameter {
     Adopt,
     /// Waits for rollouts, and fails unless all known nodes confirm the change.
     RequireAll,
-    /// Moves a tenant to other regions without checking them first.
-    Force,
 }
 
 impl Parameter {
@@ -264,7 +269,6 @@ impl Parameter {
             Self::Wait => "wait",
             Self::Now => "now",
             Self::Adopt => "adopt",
-            Self::Force => "force",
             Self::RequireAll => crate::confirmation::REQUIRE_ALL,
         }
     }
@@ -290,14 +294,6 @@ const API_CHANGE: &[Parameter] = &[
     Parameter::Now,
     Parameter::Adopt,
     Parameter::RequireAll,
-];
-const TENANT_CHANGE: &[Parameter] = &[
-    Parameter::DryRun,
-    Parameter::Wait,
-    Parameter::Now,
-    Parameter::Adopt,
-    Parameter::RequireAll,
-    Parameter::Force,
 ];
 const CHANGE: &[Parameter] =
     &[Parameter::DryRun, Parameter::Wait, Parameter::Now, Parameter::Adopt, Parameter::RequireAll];
