@@ -77,8 +77,8 @@ impl PlacementStore {
         }
     }
 
-    /// Lets writes pass once the node has the orders of another region, or has given up waiting for one. Its own region may
-    /// have been down during a failover. Returns whether they pass.
+    /// Lets writes pass once the node has the orders of the leader and of another region, or has given up waiting for them.
+    /// Others may lack a new hold, and its own region may have been down during a failover. Returns whether they pass.
     async fn catch_up(&self, history: &HistoryHandle) -> bool {
         let peers = &self.peers;
         let has_joined = !*peers.shared.readiness.joining.borrow();
@@ -89,7 +89,11 @@ impl PlacementStore {
         let is_informed = answers.replies.iter().any(|(node, ())| {
             peers.view.borrow().member(node).is_some_and(|member| member.announcement.region != peers.region)
         });
-        (is_informed || has_joined)
+        let leader = history.state().status.leader.clone();
+        let is_current = leader.is_some_and(|leader| {
+            leader == peers.node || answers.replies.iter().any(|(node, ())| *node == leader)
+        });
+        (is_informed && is_current || has_joined)
             && self.reconcile(history).await.is_ok()
             && self.update(|placements| placements.with_outdated(false)).await.is_ok()
     }
