@@ -54,8 +54,8 @@ pub(crate) struct Outages {
 impl Outages {
     /// Returns the regions in which a pool of a tenant cannot be relied on.
     fn of(&self, tenant: &Tenant, index: PoolIndex) -> RegionSet {
-        let pool = match &tenant.shared_pool {
-            Some(shared) if index == PoolIndex::UNNAMED => {
+        let pool = match tenant.shared_pool_at(index) {
+            Some(shared) => {
                 DownPool { tenant: None, name: Some(shared.to_string()) }
             }
             _ if index == PoolIndex::MODELS => return RegionSet::EMPTY,
