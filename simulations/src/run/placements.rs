@@ -75,20 +75,20 @@ async fn run<T: DeserializeOwned>(
     call: &TenantCall<T>,
     words: fn(&T) -> String,
 ) -> Option<T> {
-    let note =
+    let report =
         |node: &str, what: &str| context.recorder.note("primary", node, format!("{}: {what}", call.path()));
     let is_chosen = |node: &String| command.through.is_empty() || command.through.contains(node);
     let Some(node) = running_nodes(context).into_iter().find(is_chosen) else {
-        note("-", "failed: none of its nodes runs");
+        report("-", "failed: none of its nodes runs");
         return None;
     };
     match timeout(command.killed_after, send(context, &node, call)).await {
         Ok(Ok(result)) => {
-            note(&node, &words(&result));
+            report(&node, &words(&result));
             return Some(result);
         }
-        Ok(Err(error)) => note(&node, &format!("failed: {error}")),
-        Err(_) => note(&node, "killed"),
+        Ok(Err(error)) => report(&node, &format!("failed: {error}")),
+        Err(_) => report(&node, "killed"),
     }
     None
 }
