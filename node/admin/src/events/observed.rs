@@ -9,6 +9,7 @@ use bytes::Bytes;
 use graticule_node_api::Change;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{Policy, PoolName, TenantIndex};
+use graticule_node_routing::placement::{PlacementOrder, Placements};
 use graticule_node_routing::pool::{PoolId, PoolState, PoolStates};
 
 use super::super::{AdminState, pools, responses};
@@ -16,12 +17,13 @@ use super::super::{AdminState, pools, responses};
 /// The node state that events report, at one moment.
 #[derive(Debug)]
 pub(crate) struct ObservedState {
-    /// Everything except the backends.
+    /// Everything except backends and primaries.
     state: State,
     policy: Arc<Policy>,
     region: RegionIndex,
     /// Contains the conditions of the backends.
     pools: Arc<PoolStates>,
+    placements: Arc<Placements>,
 }
 
 /// Describes each subject in a word or two. The key is the topic and the subject.
@@ -48,6 +50,7 @@ impl ObservedState {
             policy: Arc::clone(&snapshot.policy),
             region: snapshot.here.region,
             pools: Arc::clone(&snapshot.pools),
+            placements: Arc::clone(&snapshot.placements),
         }
     }
 
@@ -56,6 +59,7 @@ impl ObservedState {
         self.state == before.state
             && Arc::ptr_eq(&self.policy, &before.policy)
             && Arc::ptr_eq(&self.pools, &before.pools)
+            && Arc::ptr_eq(&self.placements, &before.placements)
     }
 
     /// Returns what has changed since `before`, as server-sent events.
@@ -71,7 +75,24 @@ impl ObservedState {
         } else {
             (before.with_backends(before.tenants()), self.with_backends(self.tenants()))
         };
-        changes(&was, &is)
+        let mut changes = changes(&was, &is);
+        if !Arc::ptr_eq(&self.placements, &before.placements) {
+            changes.extend(self.holds_and_moves(&before.placements));
+        }
+        changes
+    }
+
+    fn holds_and_moves(&self, before: &Placements) -> impl Iterator<Item = Change> {
+        self.policy.tenants.iter().filter_map(move |tenant| {
+            let was = before.order_for(&self.policy, tenant).as_ref().map(describe);
+            let is = self.placements.order_for(&self.policy, tenant).as_ref().map(describe);
+            (was != is).then(|| Change {
+                topic: "primary".to_owned(),
+                subject: tenant.id.to_string(),
+                was,
+                is,
+            })
+        })
     }
 
     fn tenants(&self) -> impl Iterator<Item = TenantIndex> {
@@ -110,6 +131,11 @@ fn changes(before: &State, after: &State) -> Vec<Change> {
     let removed = removed.map(|(key, was)| change(key, Some(was), None));
     let changed = after.iter().filter(|(key, is)| before.get(*key) != Some(*is));
     removed.chain(changed.map(|(key, is)| change(key, before.get(key), Some(is)))).collect()
+}
+
+fn describe(order: &PlacementOrder) -> String {
+    let cell = order.pool.as_ref().map(|pool| format!("/{pool}")).unwrap_or_default();
+    format!("{}{cell} {}, epoch {}", order.region, order.phase.name(), order.epoch)
 }
 
 fn event(change: &Change) -> String {
@@ -176,6 +202,7 @@ mod tests {
             policy: Arc::clone(policy),
             region: region.unwrap(),
             pools: Arc::new(pools.states()),
+            placements: Arc::default(),
         };
         pools.adopt(&one, region, &Sources::default(), Moment::default());
         let first = observe(&pools, &one);
@@ -192,6 +219,24 @@ mod tests {
         let reported = lines(&observe(&pools, &other), &second);
         assert_eq!(reported.len(), 4, "two backends of acme are gone, two of gamma are new: {reported:?}");
         assert!(reported.iter().all(|line| !line.contains("beta/")), "{reported:?}");
+    }
+
+    #[test]
+    fn holds_and_moves_are_reported_but_not_the_first_order() {
+        let document = tenant("acme", &["DE"], &[("eu", SocketAddr::from(([10, 0, 0, 1], 80)))]);
+        let policy = Arc::new(policy(&[format!("primary.region = 'eu'\n{document}")]));
+        let observe = |order: Option<&str>| ObservedState {
+            state: State::new(),
+            policy: Arc::clone(&policy),
+            region: policy.fleet.region_by_name(&"eu".parse().unwrap()).unwrap(),
+            pools: Arc::new(Pools::default().states()),
+            placements: Arc::new(Placements::default().merged(order.map(|order| order.parse().unwrap()))),
+        };
+        assert!(lines(&observe(Some("acme first 0 0 eu - open")), &observe(None)).is_empty());
+        assert_eq!(
+            lines(&observe(Some("acme first 1 3 us =b open")), &observe(Some("acme first 0 2 eu - held:20"))),
+            [r#"{"topic":"primary","subject":"acme","was":"eu held, epoch 0","is":"us/b open, epoch 1"}"#]
+        );
     }
 
     #[test]

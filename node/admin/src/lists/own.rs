@@ -175,8 +175,9 @@ fn new_events(state: &AdminState, before: &mut ObservedState, audience: Audience
     let time_ms = state.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     let changes = observed.changes_since(before).into_iter();
     *before = observed;
-    // Other nodes detect by themselves which nodes are alive.
-    let changes = changes.filter(|change| audience == Audience::Own || change.topic != "node");
+    // Other nodes detect by themselves which nodes are alive, and where primaries are.
+    let changes = changes
+        .filter(|change| audience == Audience::Own || !matches!(change.topic.as_str(), "node" | "primary"));
     changes.map(|change| json(&api::Event { time_ms, change })).collect()
 }
 
