@@ -82,11 +82,14 @@ fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
     rows.collect()
 }
 
-/// Returns whether a pool is a tenant's own, or the one that it shares.
+/// Returns whether a pool is a tenant's own, or one that it shares: that of its document, or its present cell.
 pub(super) fn serves(fleet: &Fleet, pool: &Pool, id: &str) -> bool {
     pool.tenant == id
         || pool.tenant == "(shared)"
-            && fleet.tenants.items.get(id).is_some_and(|tenant| tenant.shared_pool == pool.name)
+            && fleet.tenants.items.get(id).is_some_and(|tenant| {
+                tenant.shared_pool == pool.name
+                    || tenant.placement.as_ref().is_some_and(|placement| placement.pool == pool.name)
+            })
 }
 
 fn backends(fleet: &Fleet) -> impl Iterator<Item = (&Reported<Pool>, &PoolBackend)> {

@@ -182,6 +182,11 @@ mod tests {
         assert!(keys(&state).is_empty());
         state.fleet.tenants.items.get_mut("globex").unwrap().shared_pool = Some("app".to_owned());
         assert_eq!(keys(&state).len(), 2);
+        let cell = r#"{ "tenant": "globex", "region": "us", "pool": "app", "epoch": 1, "state": "open" }"#;
+        let tenant = state.fleet.tenants.items.get_mut("globex").unwrap();
+        tenant.shared_pool = None;
+        tenant.placement = serde_json::from_str(cell).unwrap();
+        assert_eq!(keys(&state).len(), 2);
     }
 
     #[test]
