@@ -55,9 +55,7 @@ impl Outages {
     /// Returns the regions in which a pool of a tenant cannot be relied on.
     fn of(&self, tenant: &Tenant, index: PoolIndex) -> RegionSet {
         let pool = match tenant.shared_pool_at(index) {
-            Some(shared) => {
-                DownPool { tenant: None, name: Some(shared.to_string()) }
-            }
+            Some(shared) => DownPool { tenant: None, name: Some(shared.to_string()) },
             _ if index == PoolIndex::MODELS => return RegionSet::EMPTY,
             _ => DownPool {
                 tenant: Some(tenant.id.to_string()),

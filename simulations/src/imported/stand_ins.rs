@@ -81,9 +81,16 @@ fn placed(directory: &Directory, tenant: usize) -> io::Result<Table> {
     if let Some(primary) = directory.moved.get(&tenant)
         && let Some(region) = primary.region.and_then(|region| directory.policy().fleet.region(region))
     {
+        // This replaces the whole table, which may be that of the plan.
         let mut keys = Table::new();
         set(&mut keys, "region", region.name.as_str());
         set(&mut keys, "requests", primary.requests.name());
+        set(&mut keys, "read_after_write", format!("{}ms", primary.read_after_write.as_millis()));
+        let shared = directory.tenant(tenant).named.iter().skip(primary.first_shared_cell);
+        let cells: Vec<_> = shared.map(|cell| cell.name.as_str()).collect();
+        if !cells.is_empty() {
+            set(&mut keys, "cells", cells);
+        }
         if let Some(pool) = &primary.pool {
             set(&mut keys, "pool", pool.as_str());
         }
@@ -363,3 +370,48 @@ const PAGE: &str = "simulated-page.txt";
 const ALL_CLIENTS: &str = "0.0.0.0/0";
 const LONG_AGO: &str = "2000-01-01";
 const HOSTS_PER_CERTIFICATE_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::policy::Primary;
+
+    use super::*;
+    use crate::imported::Flows;
+
+    const FLEET: &str = "
+        version = 1
+        mesh = 'own'
+        regions.de = { country = 'DE', latitude = 50.11, longitude = 8.68 }
+        regions.ie = { country = 'IE', latitude = 53.35, longitude = -6.26 }
+        pools.first.de.backends = ['10.0.0.1:80']
+        pools.second.ie.backends = ['10.0.0.2:80']";
+    const PLAN: &str = "
+        match = [{ host = '{id}.test' }]
+        residency.allow = ['any']
+        pools = 'first'
+        primary = { region = 'de', cells = ['second'], requests = 'all', read_after_write = '9s' }";
+
+    fn read<'t>(files: impl IntoIterator<Item = (&'t str, &'t str)>) -> Directory {
+        let disk = MemoryDisk::default();
+        for (path, text) in files {
+            disk.put(format!("{HOME}/{path}"), text);
+        }
+        Directory::read(Path::new(HOME), Arc::new(disk)).unwrap()
+    }
+
+    #[test]
+    fn primary_of_a_plan_keeps_its_settings_in_the_shared_cell_that_it_has_moved_to() {
+        let tenant = "version = 1\nid = 'shop'\nplan = 'pro'";
+        let mut directory =
+            read([("fleet.toml", FLEET), ("plans/pro.toml", PLAN), ("tenants/shop.toml", tenant)]);
+        let region = directory.policy().fleet.region_by_name(&"ie".parse().unwrap());
+        let moved = Primary { region, pool: "second".parse().ok(), ..*directory.primary(0).unwrap() };
+        directory.moved.insert(0, moved.clone());
+        assert_eq!(directory.region_names(Flows::of(&directory, 0).flows[0].class.outlook.pools), ["ie"]);
+
+        let rewritten =
+            stand_ins(&directory, &directory.regions(), &[0].into(), &[], Limits::Lifted).unwrap();
+        let simulated = read(rewritten.documents.iter().map(|(path, text)| (path.as_str(), text.as_str())));
+        assert_eq!(simulated.primary(0), Some(&moved));
+    }
+}
