@@ -61,6 +61,18 @@ fn rollout_ends_although_the_leader_crashes_in_any_stage() {
 }
 
 #[test]
+fn change_of_residency_moves_a_tenant_only_to_working_backends() {
+    let moving = FLEET.replace(r#"["set:EU"], deny = ["country:IE"]"#, r#"["country:US"]"#);
+    let down = "[[fault]]\nkind = 'backends'\nat = '0s'\nregions = ['country:US']\ndown = true";
+    for (fault, state, nodes) in [("", "active", 4), (down, "rolled-back", 1)] {
+        let outcome = outcome(&format!("{moving}{fault}"), 1);
+        assert_eq!(outcome.findings(), [""; 0]);
+        assert!(outcome.trace.iter().any(|line| line.what == format!("the change of union is {state}")));
+        assert_eq!(nodes_with_new_version(&outcome.trace).len(), nodes);
+    }
+}
+
+#[test]
 fn nodes_catch_up_after_a_partition_and_after_the_loss_of_their_disk() {
     let events = rollout(
         r#"
