@@ -199,6 +199,11 @@ impl RequestBody {
         failure.await.map_or(Ok(()), Err)
     }
 
+    /// Reads a short body while its request waits. That an HTTP/1 client has left shows only after its body.
+    pub(crate) async fn read_while_waiting(&self) -> Result<(), Reason> {
+        self.read_ahead(WAITING_BYTES_MAX).await
+    }
+
     /// Takes the whole body if it was [read ahead](Self::read_ahead) to its end, and has had no reader.
     pub(crate) fn take_whole(&self) -> Option<Bytes> {
         self.0.as_ref().map_or(Some(Bytes::new()), |body| body.rest.borrow_mut().take_whole())
@@ -287,5 +292,6 @@ impl Body for Reader {
 
 /// The length up to which a body is kept for a request that a backend may have processed.
 pub(crate) const REPLAY_BYTES_MAX: usize = 64 * 1024;
+const WAITING_BYTES_MAX: usize = 32 << 10;
 #[cfg(test)]
 mod tests;

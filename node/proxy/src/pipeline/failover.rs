@@ -28,6 +28,8 @@ pub(super) struct Failover {
     tried_peers: SmallVec<[PeerId; 4]>,
     /// Whether this node's own pool has failed, so that the other nodes of its region take its place.
     has_tried_here: bool,
+    /// Whether the request has waited for its tenant's primary.
+    was_held: bool,
     /// How often the request has stayed in a region in which a node has found no backend.
     neighbour_retries: u8,
     retries: Retries,
@@ -44,6 +46,7 @@ impl Failover {
             declined: RegionSet::EMPTY,
             tried_peers: SmallVec::new(),
             has_tried_here: false,
+            was_held: false,
             neighbour_retries: 0,
             retries: Retries::default(),
             random,
@@ -241,11 +244,16 @@ impl Failover {
         }
     }
 
-    /// Lets a request that has waited for its tenant's primary go to any node again.
-    pub(super) fn forget_tried(&mut self) {
+    /// Records that the request waits for its tenant's primary. It may then go to any node again.
+    pub(super) fn note_hold(&mut self) {
+        self.was_held = true;
         self.tried_regions = RegionSet::EMPTY;
         self.tried_peers.clear();
         self.has_tried_here = false;
+    }
+
+    pub(super) fn was_held(&self) -> bool {
+        self.was_held
     }
 
     pub(super) fn tried_peers(&self) -> &[PeerId] {

@@ -17,7 +17,7 @@ use crate::gateway::{Gateway, PrimaryTerms, RequestRecord, Slot};
 pub(super) enum Awaited {
     /// This node knows of the hold, and will learn of its end.
     Release,
-    /// A serving node has another placement, and either node may be the one that is behind.
+    /// A serving node has another placement, and either node may be behind. Or it is not ready yet after a hold.
     Agreement,
 }
 

@@ -244,7 +244,7 @@ impl EdgeConnection<'_> {
         tenant: &Tenant,
         awaited: Awaited,
     ) -> Result<(), Reason> {
-        self.failover.forget_tried();
+        self.failover.note_hold();
         primary::wait(self.gateway, snapshot, tenant, &self.record, awaited, None).await
     }
 

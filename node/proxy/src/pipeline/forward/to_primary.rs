@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use graticule_node_base::Reason;
 use graticule_node_routing::decide::{PrimaryUse, cookie_after_write};
+use graticule_node_routing::retry::Failure;
 
 use super::attempt::attempt_with_options;
 use crate::pipeline::AttemptResult;
@@ -27,22 +28,51 @@ pub(super) async fn attempt(
             Awaited::Release
         } else {
             match send(edge, routed, usage, placement.epoch, caching).await {
-                Err(failure) if failure.reason == Reason::PrimaryHeld && edge.body.stream.is_whole() => {
-                    Awaited::Agreement
-                }
+                Err(failure) if waits_after(edge, failure) => Awaited::Agreement,
                 result => return Ok(Some(result)),
             }
         };
-        edge.body.stream.end_reader();
-        edge.failover.forget_tried();
-        edge.record_decision(routed);
-        primary::wait(&edge.gateway, &routed.snapshot, tenant, &edge.record, awaited, edge.deadline)
-            .await
-            .map_err(|reason| edge.refusal(reason))?;
+        wait(edge, routed, awaited).await?;
     }
-    *routed = route(edge).await;
-    authenticate(edge, routed, |_, routed| routed.is_forwarded()).await?;
-    Ok(None)
+    loop {
+        *routed = route(edge).await;
+        authenticate(edge, routed, |_, routed| routed.is_forwarded()).await?;
+        // Health checks and gossip take a while to notice that a database is back.
+        if !(edge.failover.was_held()
+            && routed.lacks_region()
+            && routed.explained.rationale.primary.is_some())
+        {
+            return Ok(None);
+        }
+        wait(edge, routed, Awaited::Agreement).await?;
+    }
+}
+
+fn waits_after(edge: &EdgeRequest, failure: Failure) -> bool {
+    let is_temporary = match failure.reason {
+        Reason::PrimaryHeld => true,
+        // All held requests arrive at once, and no other region can take the excess.
+        Reason::Overloaded | Reason::NoCompliantRegion => {
+            edge.failover.was_held() && failure.is_unprocessed()
+        }
+        _ => false,
+    };
+    is_temporary && edge.body.stream.is_whole()
+}
+
+async fn wait(edge: &mut EdgeRequest, routed: &Routed, awaited: Awaited) -> Result<(), Reason> {
+    let tenant = routed.tenant().ok_or(Reason::UnknownTenant)?;
+    edge.body.stream.end_reader();
+    edge.record.slot().leave_pool();
+    edge.failover.note_hold();
+    edge.record_decision(routed);
+    let waiting =
+        primary::wait(&edge.gateway, &routed.snapshot, tenant, &edge.record, awaited, edge.deadline);
+    tokio::select! {
+        biased;
+        result = waiting => result.map_err(|reason| edge.refusal(reason)),
+        Err(reason) = edge.body.stream.read_while_waiting(), if !edge.facts.request.is_upgrade => Err(reason),
+    }
 }
 
 async fn send(

@@ -42,8 +42,7 @@ impl<'a> Waiting<'a> {
         outgoing: OutgoingRequest<'_>,
         is_retry: bool,
     ) -> Result<(SharedSnapshot, TenantIndex, PoolIndex), Reason> {
-        // That an HTTP/1 client has left shows only after its body.
-        let reading = outgoing.body.read_ahead(READ_AHEAD_BYTES_MAX);
+        let reading = outgoing.body.read_while_waiting();
         tokio::select! {
             biased;
             usable = self.follow_snapshots(is_retry) => usable,
@@ -185,5 +184,4 @@ pub(in crate::pipeline) fn locate(
 const WAITING_REQUESTS_MAX: u32 = 256;
 /// How long before the end of a drain a request that cannot go elsewhere is refused.
 const DRAIN_MARGIN: Duration = Duration::from_secs(1);
-const READ_AHEAD_BYTES_MAX: usize = 32 << 10;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
