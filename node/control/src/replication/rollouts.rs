@@ -10,8 +10,8 @@ use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_consensus::history::{
     Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
-    Request, Response, RolloutStep, Rollouts, TenantReport, Trial, is_restriction, rollback_permits_more,
-    serving_regions,
+    Request, Response, RolloutStep, Rollouts, TenantReport, examine_change, is_restriction,
+    rollback_permits_more,
 };
 use graticule_node_consensus::replication::CatchUp;
 use graticule_node_policy::policy::{TenantId, TenantIndex};
@@ -76,14 +76,9 @@ impl RolloutConductor {
         }
         let is_forced = catalogue.change_at(change).is_some_and(|record| record.forced == Some(true));
         let catalogue = Arc::clone(catalogue);
-        let examine = move || {
-            (
-                serving_regions(&catalogue, change),
-                is_restriction(&catalogue, change),
-                Trial::of(&catalogue, change),
-            )
-        };
-        let (regions, is_restriction, trial) = self.context.background.run(examine).await.unwrap_or_default();
+        let examine = move || (examine_change(&catalogue, change), is_restriction(&catalogue, change));
+        let ((regions, trial), is_restriction) =
+            self.context.background.run(examine).await.unwrap_or_default();
         self.rollouts.begin(change, regions, self.context.now());
         if is_restriction {
             self.rollouts.tolerate_failures(change);
@@ -180,9 +175,9 @@ fn reporters<'n>(
 /// permit more, unless it is a move: that would leave its tenants in both the old and the new regions.
 pub(super) async fn halt(context: &Context, catalogue: &Arc<Catalogue>, change: u64, reason: String) -> Halt {
     let catalogue = Arc::clone(catalogue);
-    let comparing = context
-        .background
-        .run(move || rollback_permits_more(&catalogue, change) && Trial::of(&catalogue, change).is_none());
+    let comparing = context.background.run(move || {
+        rollback_permits_more(&catalogue, change) && examine_change(&catalogue, change).1.is_none()
+    });
     Halt { change, reason, is_kept: comparing.await.unwrap_or(true) }
 }
 

@@ -59,7 +59,7 @@ pub use pages::{PageError, Pages};
 pub use peer_histories::{Offer, PeerHistories};
 pub use permission::{is_restriction, is_routine, is_routine_after, permits_more, rollback_permits_more};
 pub use recovery_order::RecoveryOrder;
-pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, Trial, serving_regions};
+pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, Trial, examine_change};
 pub use signature::{Signature, SignedDocument};
 pub use signer_rights::{RecordProblem, RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 pub use summary::summary;

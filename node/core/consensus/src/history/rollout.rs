@@ -66,11 +66,11 @@ struct Rollout {
 /// A node that can receive requests, with its region.
 type LiveNode = (NodeName, RegionName);
 
-/// Returns the regions that can serve the tenants of a change according to the new documents.
-pub fn serving_regions(catalogue: &Catalogue, change: u64) -> BTreeSet<RegionName> {
+/// Returns the regions that can serve the tenants of a change according to the new documents, and its trial if it is a move.
+pub fn examine_change(catalogue: &Catalogue, change: u64) -> (BTreeSet<RegionName>, Option<Trial>) {
     let revisions = catalogue.candidates(change);
     let [before, Some(LoadedDocuments { policy, .. })] = versions(catalogue, &revisions) else {
-        return BTreeSet::new();
+        return (BTreeSet::new(), None);
     };
     let is_changed = |shared: &&NamedPools| {
         let old = before.as_ref().and_then(|before| before.policy.fleet.shared_pool(&shared.name));
@@ -79,7 +79,9 @@ pub fn serving_regions(catalogue: &Catalogue, change: u64) -> BTreeSet<RegionNam
     let of_shared_pools = policy.fleet.pools.iter().filter(is_changed).map(|shared| shared.regions);
     let of_tenants = policy.tenants.iter().map(|tenant| tenant.served_in());
     let served = of_tenants.chain(of_shared_pools).fold(RegionSet::EMPTY, RegionSet::union);
-    served.iter().filter_map(|region| Some(policy.fleet.region(region)?.name.clone())).collect()
+    let regions =
+        served.iter().filter_map(|region| Some(policy.fleet.region(region)?.name.clone())).collect();
+    (regions, before.as_ref().and_then(|before| Trial::between(&before.policy, &policy)))
 }
 
 impl Rollouts {
@@ -93,7 +95,7 @@ impl Rollouts {
         self.by_change.contains_key(&change)
     }
 
-    /// Begins to conduct a change. `regions` are its [`serving_regions`].
+    /// Begins to conduct a change. `regions` are those of [`examine_change`].
     pub fn begin(&mut self, change: u64, regions: BTreeSet<RegionName>, now: Moment) {
         self.by_change.insert(change, Rollout { regions, since: now, ..Rollout::default() });
     }

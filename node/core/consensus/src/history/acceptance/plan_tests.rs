@@ -4,7 +4,7 @@ use super::*;
 use crate::history::testing::{
     Author, BOTH, GERMANY, append, change, fleet, immediate, mesh, published, tenant,
 };
-use crate::history::{Revision, serving_regions, summary};
+use crate::history::{Revision, examine_change, summary};
 
 const PRO: &str = "pools = 'app'\naccess = 'consumers'\nmatch = [{ host = '{id}.app.example' }]\nresidency.allow = ['country:DE']\n";
 
@@ -244,7 +244,7 @@ fn plan_that_widens_the_residency_of_a_tenant_needs_stages() {
     );
     append(&mut history.catalogue, [published(vec![wider])]);
     assert_eq!(
-        serving_regions(&history.catalogue, history.catalogue.index()),
+        examine_change(&history.catalogue, history.catalogue.index()).0,
         ["us".parse().unwrap()].into()
     );
 }

@@ -39,7 +39,7 @@ impl Fleet {
     /// Lets a new leader conduct the change.
     fn lead(&mut self) {
         self.rollouts = Rollouts::new(self.rollouts.stage_time);
-        self.rollouts.begin(3, serving_regions(&self.catalogue, 3), self.now);
+        self.rollouts.begin(3, examine_change(&self.catalogue, 3).0, self.now);
     }
 
     fn nodes(&self) -> Vec<NodeName> {
@@ -293,7 +293,7 @@ fn serving_regions_follow_from_the_new_documents() {
     let regions = |places| {
         let mut catalogue = founded(&root);
         catalogue.apply(3, &published(vec![root.revise("acme", 2, [places, BOTH])])).unwrap();
-        serving_regions(&catalogue, 3).iter().map(ToString::to_string).collect::<Vec<_>>()
+        examine_change(&catalogue, 3).0.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     assert_eq!(regions(BOTH), ["eu", "us"]);
     assert_eq!(regions(GERMANY), ["eu"]);
@@ -352,7 +352,7 @@ fn moving(is_swap: bool) -> Fleet {
     let mut fleet = Fleet { catalogue, ..Fleet::new() };
     fleet.lead();
     fleet.rollouts.skip_second_stage(3);
-    fleet.rollouts.require_trial(3, Trial::of(&fleet.catalogue, 3).unwrap());
+    fleet.rollouts.require_trial(3, examine_change(&fleet.catalogue, 3).1.unwrap());
     fleet
 }
 

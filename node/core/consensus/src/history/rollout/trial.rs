@@ -6,11 +6,8 @@ use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_policy::document::changes::Move;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_shared::Moment;
-
-use crate::history::catalogue::Catalogue;
-use crate::history::permission::versions;
 
 /// The moves of one change, and what their destinations have said.
 #[derive(Debug, Default)]
@@ -37,12 +34,10 @@ impl Trial {
     /// The maximum number of tenants whose backends are checked in one region.
     pub const TENANTS_MAX: usize = 64;
 
-    /// Returns `None` unless a change that is being rolled out moves a tenant.
-    pub fn of(catalogue: &Catalogue, change: u64) -> Option<Self> {
-        let [before, after] = versions(catalogue, &catalogue.candidates(change));
-        let (before, after) = before.zip(after)?;
+    /// Returns `None` unless a tenant moves.
+    pub(super) fn between(before: &Policy, after: &Policy) -> Option<Self> {
         let mut trial = Self::default();
-        for found in Move::between(&before.policy, &after.policy) {
+        for found in Move::between(before, after) {
             trial.left.extend(found.left.iter().cloned());
             for region in &found.destinations {
                 let tenants = trial.arrivals.entry(region.clone()).or_default();
