@@ -218,11 +218,8 @@ impl Rollout {
         let reporting = live.iter().filter(|(node, _)| self.nodes.contains_key(node));
         let Some(obstacle) = trial.obstacle(&reporting.map(region).collect()) else { return Verdict::Passed };
         let may_yet_report = trial.obstacle(&live.iter().map(region).collect()).is_none();
-        if may_yet_report && now.since(self.since) < SURVEY_TIME_MAX {
-            Verdict::Pending
-        } else {
-            Verdict::Failed(obstacle)
-        }
+        let time = if may_yet_report { SURVEY_TIME_MAX } else { RECONNECT_TIME_MAX };
+        if now.since(self.since) < time { Verdict::Pending } else { Verdict::Failed(obstacle) }
     }
 
     /// Names a node of the stage whose backends have become unusable. Other regions may serve the requests as long as
@@ -356,6 +353,8 @@ const COMPARISON_TIME: Duration = Duration::from_millis(1_500);
 const SURVEY_TIME: Duration = Duration::from_secs(2);
 /// How long it waits for the first report from a region that serves the tenants. Nodes without a history send none.
 const SURVEY_TIME_MAX: Duration = Duration::from_secs(20);
+/// How long a move waits for a destination without a live node, whose tunnel may only have been interrupted.
+const RECONNECT_TIME_MAX: Duration = Duration::from_secs(8);
 
 #[cfg(test)]
 mod tests;

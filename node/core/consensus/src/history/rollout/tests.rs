@@ -360,13 +360,23 @@ fn moving(is_swap: bool) -> Fleet {
 fn move_reaches_no_node_while_its_destination_is_down() {
     let mut fleet = moving(false);
     fleet.live.truncate(2);
-    assert!(fleet.pass(3, |_, _| {}).unwrap().contains("cannot move to `us`"));
+    assert!(fleet.pass(8, |_, _| {}).unwrap().contains("cannot move to `us`"));
     assert!(fleet.nodes().is_empty());
 }
 
 #[test]
+fn move_outlasts_a_brief_absence_of_its_destination_and_a_slow_check() {
+    let mut fleet = moving(false);
+    let absent = fleet.live.split_off(2);
+    assert_eq!(fleet.pass(6, |_, _| {}), None);
+    fleet.live.extend(absent);
+    assert_eq!(fleet.pass(30, |_, _| {}), None);
+    assert!(fleet.pass(15, |_, _| {}).unwrap().contains("has not checked"));
+}
+
+#[test]
 fn move_is_not_tried_in_a_region_that_another_tenant_leaves() {
-    assert!(moving(true).pass(3, |_, _| {}).unwrap().contains("one move at a time"));
+    assert!(moving(true).pass(8, |_, _| {}).unwrap().contains("one move at a time"));
 }
 
 #[test]

@@ -85,16 +85,17 @@ impl Trial {
         now: Moment,
     ) -> Verdict {
         let since = *self.checking_since.get_or_insert(now);
-        match stage.find(|(node, region)| self.unconfirmed(node, region).is_some()) {
-            None => Verdict::Passed,
-            Some(_) if now.since(since) < CHECK_TIME_MAX => Verdict::Pending,
-            Some((node, _)) => {
-                let obstacle = self.obstacles.get(node).and_then(Option::as_deref);
-                Verdict::Failed(format!(
-                    "{node}: {}; {ADVICE}",
-                    obstacle.unwrap_or("it has not checked its backends")
-                ))
-            }
+        let Some((node, _)) = stage.find(|(node, region)| self.unconfirmed(node, region).is_some()) else {
+            return Verdict::Passed;
+        };
+        let (obstacle, time) = match self.obstacles.get(node).and_then(Option::as_deref) {
+            Some(obstacle) => (obstacle, CHECK_TIME_MAX),
+            None => ("it has not checked its backends", REPLY_TIME_MAX),
+        };
+        if now.since(since) < time {
+            Verdict::Pending
+        } else {
+            Verdict::Failed(format!("{node}: {obstacle}; {ADVICE}"))
         }
     }
 }
@@ -102,3 +103,5 @@ impl Trial {
 const ADVICE: &str = "repair that and repeat the change, or force it";
 /// For how long a failed check is repeated.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long the first check may take on a busy node.
+const REPLY_TIME_MAX: Duration = Duration::from_secs(30);
