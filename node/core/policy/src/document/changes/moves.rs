@@ -30,7 +30,9 @@ impl Move {
     fn of((old_fleet, old): (&Fleet, &Tenant), (new_fleet, new): (&Fleet, &Tenant)) -> BTreeSet<Self> {
         let paths = old.routes.iter().chain(new.routes.iter()).map(|route| route.path_prefix.as_path());
         let moves = paths.chain(["/"]).filter_map(|path| {
-            let before = names(old_fleet, old.residency_for(path).reach());
+            let mut before = names(old_fleet, old.residency_for(path).reach());
+            // The region that replaces a removed one can have no node before the change.
+            before.retain(|region| new_fleet.region_by_name(region).is_some());
             let after = names(new_fleet, new.residency_for(path).reach());
             if before.is_subset(&after) || after.is_subset(&before) {
                 return None;
@@ -69,8 +71,11 @@ fn names(fleet: &Fleet, regions: RegionSet) -> BTreeSet<RegionName> {
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_reader::source::Source;
+
     use super::*;
-    use crate::document::testing::{loaded, tenant};
+    use crate::document::load;
+    use crate::document::testing::{FLEET, loaded, tenant};
 
     fn destinations(before: &str, after: &str) -> Vec<String> {
         let [before, after] = [before, after].map(|rules| loaded(&[tenant("a", rules)]).policy);
@@ -86,6 +91,17 @@ mod tests {
         assert_eq!(from_eu("'country:US'"), ["us"]);
         assert_eq!(from_eu("'country:DE', 'set:NEAR'"), ["ch", "gb"]);
         assert!(from_eu("'country:DE'").is_empty() && from_eu("'any'").is_empty());
+    }
+
+    #[test]
+    fn replacing_a_region_of_the_fleet_is_no_move() {
+        let [before, after] = ["us", "west"].map(|region| {
+            let fleet = Source::new("fleet.toml", FLEET.replace("us = {", &format!("{region} = {{")));
+            let head = "version = 1\nid = 'a'\nmatch = [{ host = 'a.example' }]\nresidency.allow = ['any']";
+            let text = format!("{head}\npools.{region}.backends = ['10.0.0.1:80']");
+            load(&fleet, &[Source::new("tenants/a.toml", text)]).unwrap().policy
+        });
+        assert_eq!(Move::between(&before, &after).next(), None);
     }
 
     #[test]
