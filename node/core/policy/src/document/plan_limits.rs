@@ -23,6 +23,8 @@ pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>, may_rou
             tenant_keys.extend(ROUTING_KEYS.split(' '));
             consumer_keys.extend(PASSWORD_KEYS);
             check_routing(&tree, &diagnostics);
+        } else if let Some(primary) = tree.get("primary") {
+            check_primary(primary, &diagnostics);
         }
         check_keys(entries(Some(&tree)), &tenant_keys, &diagnostics);
         for consumer in entries(tree.get("consumers")) {
@@ -34,8 +36,9 @@ pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>, may_rou
 
 /// Checks that the plan confines a document with routing keys or consumers, and that it uses no shared pool.
 fn check_routing(tree: &Node, diagnostics: &Diagnostics) {
-    let needs_bounds =
-        |key: &str| ROUTING_KEYS.split(' ').chain(["consumers", "residency"]).any(|own| own == key);
+    let needs_bounds = |key: &str| {
+        ROUTING_KEYS.split(' ').chain(["consumers", "residency", "primary"]).any(|own| own == key)
+    };
     if !within_plan::is_set(tree)
         && let Some(entry) = entries(Some(tree)).iter().find(|entry| needs_bounds(&entry.key))
     {
@@ -46,6 +49,23 @@ fn check_routing(tree: &Node, diagnostics: &Diagnostics) {
     if let Some(shared) = tree.get("pools").filter(|pools| pools.as_table().is_none()).or(cells) {
         let message = "a signer that is limited to plans cannot choose a shared pool";
         diagnostics.error_with(shared.location, message, "list the backends, or put the pool into the plan");
+    }
+    let own_pool =
+        |name: &str| if name == "default" { tree.get("pools") } else { tree.get("named_pools")?.get(name) };
+    if let Some(cell) = tree.get("primary").and_then(|primary| primary.get("pool"))
+        && cell.as_text().and_then(own_pool).is_none()
+    {
+        let message = "a signer that is limited to plans cannot choose a cell of the plan";
+        diagnostics.error_with(cell.location, message, "leave it out, or name one of the tenant's own pools");
+    }
+}
+
+/// Checks that the tenant stays in the cell of its plan, and that its reads are no staler than the plan permits.
+fn check_primary(primary: &Node, diagnostics: &Diagnostics) {
+    check_keys(entries(Some(primary)), &["region", "requests"], diagnostics);
+    if let Some(requests) = primary.get("requests").filter(|requests| requests.as_text() != Some("all")) {
+        let message = "a signer that is limited to plans can set `requests` only to \"all\"";
+        diagnostics.error_with(requests.location, message, "leave it out, so that the plan decides");
     }
 }
 
@@ -108,9 +128,10 @@ const TENANT_KEYS: &[&str] = &[
     "metadata",
     "owner",
     "portal_epoch",
+    "primary",
 ];
 /// The further keys of a signer with `may_route`.
-const ROUTING_KEYS: &str = "within_plan content route pools named_pools primary mode forward_http redirect_http informational \
+const ROUTING_KEYS: &str = "within_plan content route pools named_pools mode forward_http redirect_http informational \
     access networks ask waf limits cors headers respond compression budgets";
 const PASSWORD_KEYS: [&str; 2] = ["users", "realm"];
 const CONSUMER_KEYS: &[&str] = &["keys", "scopes", "header", "pending", "models", "team", "requested"];

@@ -261,10 +261,11 @@ impl Resolver<'_> {
         } else {
             return;
         };
+        let location = primary.region.location;
         self.diagnostics.warn(
-            primary.region.location,
-            format!("the primary region `{}` {fault}, so writes get 503", primary.region.value),
-            "choose a region with a pool that all rules permit; if the tenant has moved, name its new region",
+            if location.is_inherited() { document.residency.location } else { location },
+            format!("the first primary region `{}` {fault}, so writes get 503 unless the tenant has moved", primary.region.value),
+            "set `primary.region` to a region with a pool that all rules permit, or to the one that it has moved to",
         );
     }
 

@@ -227,6 +227,34 @@ fn cells_are_shared_pools_that_only_the_plan_may_choose() {
 }
 
 #[test]
+fn tenant_chooses_its_primary_region_and_keeps_the_rest_of_the_plan() {
+    let keys = "primary = { region = 'de', cells = ['app'], pool = 'app', read_after_write = '9s' }";
+    let own = "primary.region = 'us'\nresidency.allow = ['country:US']";
+    let policy = loaded(&[plan(&format!("{PRO}{keys}")), tenant("a", own)]).policy;
+    let primary = policy.tenants[0].primary.as_ref().unwrap();
+    assert_eq!(primary.region, policy.fleet.region_by_name(&"us".parse().unwrap()));
+    assert_eq!((primary.pool.as_ref().unwrap().as_str(), primary.read_after_write.as_secs()), ("app", 9));
+    assert!(errors(&[plan(PRO), tenant("a", "primary.requests = 'all'")]).contains("region"));
+}
+
+#[test]
+fn limited_signer_neither_changes_the_cell_nor_weakens_the_primary() {
+    for (keys, may_route, is_accepted) in [
+        ("primary = { region = 'us', requests = 'all' }", false, true),
+        ("primary.requests = 'writes'", false, false),
+        ("primary.read_after_write = '0s'", false, false),
+        ("primary.pool = 'default'", false, false),
+        ("primary.cells = []", false, false),
+        ("within_plan = true\nprimary.pool = 'default'", true, false),
+        ("within_plan = true\nprimary.pool = 'b'", true, false),
+        ("within_plan = true\nprimary.pool = 'b'\nnamed_pools.b.de.backends = ['10.0.0.3:80']", true, true),
+    ] {
+        let exceeded = exceeded_plan_limits(&tenant("a", keys), &["pro".parse().unwrap()].into(), may_route);
+        assert_eq!(exceeded.is_empty(), is_accepted, "{keys}");
+    }
+}
+
+#[test]
 fn shared_pools_are_checked_and_compared() {
     let with = |old, new| Source::new("fleet.toml", fleet().decoded().unwrap().replace(old, new));
     assert!(

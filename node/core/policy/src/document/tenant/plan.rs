@@ -110,7 +110,7 @@ fn merge_key(inherited: &mut Entry, mut own: Entry) {
         ("consumers", Value::Table(named), Value::Table(more)) => {
             merge_entries(named, std::mem::take(more), replace_consumer);
         }
-        ("models" | "named_pools" | "portal", Value::Table(named), Value::Table(more)) => {
+        ("models" | "named_pools" | "portal" | "primary", Value::Table(named), Value::Table(more)) => {
             merge_entries(named, std::mem::take(more), replace);
         }
         ("match", Value::List(matches), Value::List(more)) => matches.append(more),

@@ -23,7 +23,8 @@ pub(in crate::document) struct PrimaryDocument {
     pub(in crate::document) read_after_write: Duration,
 }
 
-/// `pools` are the named pools. If the document `is_part`, its plan or tenant may have the pool, or the table.
+/// `pools` are the named pools. If the document `is_part`, its plan or tenant may have the pool or the table, and its
+/// plan the region.
 pub(super) fn read(
     document: &Table<'_>,
     pools: &[&PoolName],
@@ -62,6 +63,9 @@ pub(super) fn read(
     let requests = table.or("requests", PrimaryRequests::Writes, one_of(REQUESTS));
     let read_after_write =
         table.or("read_after_write", READ_AFTER_WRITE, duration(Duration::ZERO..=READ_AFTER_WRITE_MAX));
+    if is_part && document.entry("plan").is_some() && table.entry("region").is_none() {
+        return None;
+    }
     let region = table.required("region", parsed)?;
     Some(Box::new(PrimaryDocument {
         region,
