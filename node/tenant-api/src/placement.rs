@@ -98,8 +98,7 @@ async fn carry_out(state: &TenantApiState, call: &Call, body: Bytes) -> Result<R
     Ok(Box::pin(repetition.finish(response)).await)
 }
 
-/// Lets a token of the role `tenants` move only a primary that it could have written itself. The other cells of a plan
-/// may have the databases of other customers.
+/// Lets a token of the role `tenants` move only a tenant whose document it could change.
 async fn authorize(state: &TenantApiState, call: &Call) -> Result<(), Refusal> {
     if call.caller.role == AdminRole::Operator {
         return Ok(());
@@ -108,10 +107,10 @@ async fn authorize(state: &TenantApiState, call: &Call) -> Result<(), Refusal> {
     let latest = Latest::of(&history.state().catalogue, call.tenant()?);
     let is_managed = latest.is_managed();
     let document = state.background.run(move || latest.document()).await.ok_or_else(panicked)??;
-    if document.is_none_or(|document| is_managed && document.contains_key("primary")) {
+    if is_managed || document.is_none() {
         return Ok(());
     }
-    require_role(call, AdminRole::Operator, "the tenant API has not set `primary` of this tenant")
+    require_role(call, AdminRole::Operator, "this tenant is published with `graticule apply`")
 }
 
 fn require_role(call: &Call, role: AdminRole, reason: &str) -> Result<(), Refusal> {

@@ -7,10 +7,12 @@ use std::fmt::Display;
 use graticule_geo::Place;
 use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{MoveStep, NewMove, PlacementChange, PlacementSpread};
+use graticule_node_config::config::AdminRole;
 use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_policy::policy::{PoolIndex, PoolName};
 use graticule_node_routing::placement::{Misplacement, Phase, PlacementOrder};
 
+use super::require_role;
 use super::residency::ResidencyChange;
 use super::steps::{Coordinator, hold_expired, invalid, no_primary, resource};
 use crate::destination;
@@ -88,6 +90,14 @@ impl Move<'_> {
             return Err(hold_expired(coordinator.id()));
         }
         let (policy, tenant) = coordinator.tenant()?;
+        // The other cells of a plan may have the databases of other customers.
+        if target.pool != origin.pool && tenant.plan.is_some() {
+            require_role(
+                coordinator.call,
+                AdminRole::Operator,
+                "this changes the cell of a tenant with a plan",
+            )?;
+        }
         match target.locate(&policy, &tenant) {
             Ok(_) => {}
             Err(Misplacement::Forbidden) if !wanted.allow.is_empty() => {}

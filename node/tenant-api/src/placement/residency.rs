@@ -4,6 +4,7 @@ use graticule_node_api::tenants::{PlacementSpread, RolloutState, TenantRoute};
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::problems::panicked;
 use graticule_node_editing::{Action, Edit, Object, SideEffect, Target, entity_tag};
+use graticule_node_policy::policy::PoolName;
 use graticule_node_routing::placement::PlacementOrder;
 use serde_json::{Value, json};
 
@@ -39,13 +40,15 @@ struct Rules {
     residency: Object,
     has_own_residency: bool,
     has_own_primary: bool,
+    /// Whether the tenant chooses its cell, and not its plan.
+    has_own_cell: bool,
 }
 
 impl ResidencyChange<'_> {
     /// Permits the new places as the last tier, so that reads stay where they are. A tenant without a primary gets one for
     /// all requests. Returns what undoes this, if it has changed anything.
     pub(super) async fn widen(&self, origin: &PlacementOrder) -> Result<Option<Undo>, Refusal> {
-        let Rules { version, mut residency, has_own_residency, has_own_primary } = self.rules().await?;
+        let Rules { version, mut residency, has_own_residency, has_own_primary, .. } = self.rules().await?;
         let mut keys = Object::new();
         let mut undo = Object::new();
         let allow = json!(self.allow);
@@ -59,8 +62,14 @@ impl ResidencyChange<'_> {
                 if has_own_residency { json!({ "fallback": earlier }) } else { Value::Null },
             );
         }
-        if !has_own_primary && self.coordinator.tenant()?.1.primary.is_none() {
-            keys.insert(PRIMARY.to_owned(), json!({ "region": origin.region.as_str(), "requests": "all" }));
+        let lacks_primary = self.coordinator.tenant()?.1.primary.is_none();
+        // A rollback recognizes a move by the regions that the tenant's own versions name.
+        if !has_own_primary && (lacks_primary || !keys.is_empty()) {
+            let mut primary = json!({ "region": origin.region.as_str() });
+            if lacks_primary {
+                primary["requests"] = "all".into();
+            }
+            keys.insert(PRIMARY.to_owned(), primary);
             undo.insert(PRIMARY.to_owned(), Value::Null);
         }
         // An empty patch waits for the rollout that an interrupted call has begun.
@@ -90,14 +99,18 @@ impl ResidencyChange<'_> {
         target: &PlacementOrder,
         dry_run: bool,
     ) -> Result<PlacementSpread, Refusal> {
-        let Rules { version, mut residency, has_own_primary, .. } = self.rules().await?;
+        let Rules { version, mut residency, has_own_cell, .. } = self.rules().await?;
         residency.insert("allow".to_owned(), json!(self.allow));
         residency.insert("fallback".to_owned(), Value::Null);
-        let mut keys = Object::from_iter([(RESIDENCY.to_owned(), Value::Object(residency))]);
-        if has_own_primary {
-            let pool = target.pool.as_ref().map(ToString::to_string);
-            keys.insert(PRIMARY.to_owned(), json!({ "region": target.region.as_str(), "pool": pool }));
+        let mut primary = json!({ "region": target.region.as_str() });
+        if has_own_cell {
+            let unnamed = self.coordinator.tenant()?.1.plan.is_some().then_some("default");
+            primary["pool"] = json!(target.pool.as_ref().map(PoolName::as_str).or(unnamed));
         }
+        let keys = Object::from_iter([
+            (RESIDENCY.to_owned(), Value::Object(residency)),
+            (PRIMARY.to_owned(), primary),
+        ]);
         Ok(self.publish(Patch { keys, version }, dry_run).await?.1)
     }
 
@@ -118,11 +131,13 @@ impl ResidencyChange<'_> {
             let document = own.document()?.unwrap_or_default();
             let has_own_residency = document.contains_key(RESIDENCY);
             let has_own_primary = document.contains_key(PRIMARY);
+            let has_own_cell = !document.contains_key("plan")
+                || document.get(PRIMARY).is_some_and(|primary| primary.get("pool").is_some());
             let source = if has_own_residency { document } else { plan.document()?.unwrap_or_default() };
             let mut residency = source.get(RESIDENCY).and_then(Value::as_object).cloned().unwrap_or_default();
             // Only a plan may have this key, and it goes on applying.
             residency.remove("binding");
-            Ok(Rules { version: own.version, residency, has_own_residency, has_own_primary })
+            Ok(Rules { version: own.version, residency, has_own_residency, has_own_primary, has_own_cell })
         };
         state.background.run(read).await.ok_or_else(panicked)?
     }
