@@ -12,9 +12,9 @@ use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_policy::policy::{PoolIndex, PoolName};
 use graticule_node_routing::placement::{Misplacement, Phase, PlacementOrder};
 
-use super::require_role;
 use super::residency::ResidencyChange;
 use super::steps::{Coordinator, hold_expired, invalid, no_primary, resource};
+use super::{HOLD_S_MAX, require_role};
 use crate::destination;
 use crate::refusal::Refusal;
 
@@ -103,18 +103,6 @@ impl Move<'_> {
             Err(Misplacement::Forbidden) if !wanted.allow.is_empty() => {}
             Err(misplacement) => return Err(self.refusal(misplacement.description())),
         }
-        let fleet = &policy.fleet;
-        let region = fleet.region_by_name(&target.region).and_then(|index| fleet.region(index));
-        let mut is_allowed = wanted.allow.is_empty();
-        for place in &wanted.allow {
-            let place: Place = place.parse().map_err(|error| invalid("/allow", error))?;
-            is_allowed |= region.is_some_and(|region| {
-                fleet.sets.includes(&place, region.country, &region.labels) == Ok(true)
-            });
-        }
-        if !is_allowed {
-            return Err(invalid("/allow", format!("none of these places includes `{}`", target.region)));
-        }
         let is_alive = coordinator.state.peers.view.borrow().live_in(&target.region).next().is_some();
         if is_alive { Ok(()) } else { Err(self.refusal("no node there is alive")) }
     }
@@ -129,9 +117,52 @@ impl Move<'_> {
         }
     }
 
-    async fn change_residency(&self) -> Result<PlacementChange, Refusal> {
+    /// Returns the regions in the places of `allow`, which must include the destination.
+    fn allowed_regions(&self) -> Result<Vec<RegionName>, Refusal> {
+        let (policy, _) = self.coordinator.tenant()?;
+        let places: Result<Vec<Place>, _> = self.wanted.allow.iter().map(|place| place.parse()).collect();
+        let places = places.map_err(|error| invalid("/allow", error))?;
+        let regions = policy.fleet.regions.iter().filter(|region| {
+            places
+                .iter()
+                .any(|place| policy.fleet.sets.includes(place, region.country, &region.labels) == Ok(true))
+        });
+        let regions: Vec<_> = regions.map(|region| region.name.clone()).collect();
+        if !regions.contains(&self.target.region) {
+            return Err(invalid("/allow", format!("none of these places includes `{}`", self.target.region)));
+        }
+        Ok(regions)
+    }
+
+    /// Makes a hold outlast the rollout of the rules, because its caller may have promoted the database already.
+    async fn change_residency(mut self) -> Result<PlacementChange, Refusal> {
+        let Self { coordinator, wanted, .. } = self;
+        let residency =
+            ResidencyChange { coordinator, allow: &wanted.allow, regions: self.allowed_regions()? };
+        let phase = self.origin.phase;
+        let extends_hold = matches!(phase, Phase::Held { .. })
+            && self.origin != self.target
+            && !coordinator.call.options.dry_run
+            && !residency.is_prepared()?;
+        if extends_hold {
+            self.origin = coordinator.change_phase(&self.origin, LONGEST_HOLD).await?;
+        }
+        let change = Box::pin(self.switch_between_rules(&residency)).await;
+        if extends_hold
+            && let Ok(current) = coordinator.confirmed().await
+            && (current.epoch, current.phase) == (self.origin.epoch, LONGEST_HOLD)
+        {
+            // If this fails, the hold only ends later.
+            drop(coordinator.change_phase(&current, phase).await);
+        }
+        change
+    }
+
+    async fn switch_between_rules(
+        &self,
+        residency: &ResidencyChange<'_>,
+    ) -> Result<PlacementChange, Refusal> {
         let Self { coordinator, wanted, origin, target } = self;
-        let residency = ResidencyChange { coordinator, allow: &wanted.allow };
         // The last step must not turn out to be invalid after the switch.
         let warnings = residency.narrow(target, true).await?.warnings;
         if coordinator.call.options.dry_run {
@@ -222,3 +253,5 @@ impl Move<'_> {
 fn unchanged(order: &PlacementOrder) -> PlacementChange {
     PlacementChange { placement: resource(order), spread: PlacementSpread::default() }
 }
+
+const LONGEST_HOLD: Phase = Phase::Held { max_s: HOLD_S_MAX as u16 };

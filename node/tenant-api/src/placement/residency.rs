@@ -1,5 +1,6 @@
 //! Changes the residency rules around a move, as ordinary changes of the tenant's document.
 
+use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{PlacementSpread, RolloutState, TenantRoute};
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::problems::panicked;
@@ -18,6 +19,8 @@ pub(super) struct ResidencyChange<'r> {
     pub(super) coordinator: &'r Coordinator<'r>,
     /// The places that are permitted in the end.
     pub(super) allow: &'r [String],
+    /// The regions in those places.
+    pub(super) regions: Vec<RegionName>,
 }
 
 /// A merge patch for one version of the tenant's document.
@@ -45,6 +48,12 @@ struct Rules {
 }
 
 impl ResidencyChange<'_> {
+    /// Returns whether the switch need not wait for a rollout.
+    pub(super) fn is_prepared(&self) -> Result<bool, Refusal> {
+        let (_, tenant) = self.coordinator.tenant()?;
+        Ok(self.is_all_permitted()? && self.coordinator.history.state().catalogue.is_settled(&tenant))
+    }
+
     /// Permits the new places as the last tier, so that reads stay where they are. A tenant without a primary gets one for
     /// all requests. Returns what undoes this, if it has changed anything.
     pub(super) async fn widen(&self, origin: &PlacementOrder) -> Result<Option<Undo>, Refusal> {
@@ -114,10 +123,11 @@ impl ResidencyChange<'_> {
         Ok(self.publish(Patch { keys, version }, dry_run).await?.1)
     }
 
-    /// Returns whether the rules permit every region, so that a further tier would add nothing.
+    /// Returns whether the rules permit all new regions, so that a further tier would add nothing.
     fn is_all_permitted(&self) -> Result<bool, Refusal> {
         let (policy, tenant) = self.coordinator.tenant()?;
-        Ok(tenant.residency.permission.all.iter().count() == policy.fleet.regions.len())
+        let mut regions = self.regions.iter().filter_map(|name| policy.fleet.region_by_name(name));
+        Ok(regions.all(|region| tenant.residency.permission.all.contains(region)))
     }
 
     async fn rules(&self) -> Result<Rules, Refusal> {

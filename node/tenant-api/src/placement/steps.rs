@@ -83,8 +83,7 @@ impl<'c> Coordinator<'c> {
     /// Returns when no write is in flight. A tenant that is held already gets more time.
     pub(super) async fn hold(&self, max_s: u16) -> Result<PlacementChange, Refusal> {
         let drained = self.drain(self.confirmed().await?).await?;
-        let held = drained.in_phase(Phase::Held { max_s });
-        self.take(&drained, &held).await?;
+        let held = self.change_phase(&drained, Phase::Held { max_s }).await?;
         // The voters have it, whatever this node's disk does.
         drop(self.state.placements.adopt(vec![held.clone()]).await);
         Ok(self.result(&held, Vec::new()))
@@ -112,7 +111,7 @@ impl<'c> Coordinator<'c> {
             Phase::Draining { .. } => Phase::Open,
             held @ Phase::Held { .. } => held,
         };
-        self.take(&current, &current.in_phase(phase)).await?;
+        self.change_phase(&current, phase).await?;
         self.confirmed().await.map(drop)
     }
 
@@ -124,8 +123,7 @@ impl<'c> Coordinator<'c> {
         if current.phase == Phase::Open {
             return Ok(self.spread(&current).await);
         }
-        let released = current.in_phase(Phase::Open);
-        self.take(&current, &released).await?;
+        let released = self.change_phase(&current, Phase::Open).await?;
         Ok(self.spread(&released).await)
     }
 
@@ -182,9 +180,8 @@ impl<'c> Coordinator<'c> {
         self.take(&current, &draining).await?;
         let unconfirmed = Box::pin(self.state.placements.drain(&draining, DRAIN_TIME_MAX)).await;
         let Some(UnconfirmedNode { node, error }) = unconfirmed.first() else { return Ok(draining) };
-        let restored =
-            draining.in_phase(if current.phase == Phase::Expired { Phase::Expired } else { Phase::Open });
-        self.take(&draining, &restored).await?;
+        let phase = if current.phase == Phase::Expired { Phase::Expired } else { Phase::Open };
+        let restored = self.change_phase(&draining, phase).await?;
         self.spread(&restored).await;
         let detail = format!(
             "`{}` stays in `{}` and is not held, because `{node}` has not confirmed: {error}; repair that node and try \
@@ -193,6 +190,17 @@ impl<'c> Coordinator<'c> {
             current.region
         );
         Err(Refusal::new(409, "hold-unconfirmed", "Hold not confirmed", detail))
+    }
+
+    /// Records the next order in the same place, and returns it.
+    pub(super) async fn change_phase(
+        &self,
+        current: &PlacementOrder,
+        phase: Phase,
+    ) -> Result<PlacementOrder, Refusal> {
+        let next = current.in_phase(phase);
+        self.take(current, &next).await?;
+        Ok(next)
     }
 
     /// Returns the index of the step's entry.
