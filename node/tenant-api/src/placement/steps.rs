@@ -89,17 +89,29 @@ impl<'c> Coordinator<'c> {
         Ok(self.result(&held, Vec::new()))
     }
 
-    /// Drains the primary unless it is held, and begins the next epoch. Returns its order and the index of its entry.
+    /// Drains the primary unless it is held, and begins the next epoch. Returns its order, and an index of the history
+    /// that has it.
     pub(super) async fn switch(
         &self,
         current: PlacementOrder,
         region: RegionName,
         pool: Option<PoolName>,
     ) -> Result<(PlacementOrder, u64), Refusal> {
-        let drained = self.drain(current).await?;
-        let moved = drained.moved(region, pool);
-        let index = self.take(&drained, &moved).await?;
-        Ok((moved, index))
+        let switching = async {
+            let drained = self.drain(current.clone()).await?;
+            let moved = drained.moved(region.clone(), pool.clone());
+            self.take(&drained, &moved).await.map(|index| (moved, index))
+        };
+        let switched = Box::pin(switching).await;
+        // The call of a killed command may have made the same move.
+        if switched.is_err()
+            && let Ok(latest) = self.confirmed().await
+            && latest.epoch > current.epoch
+            && (&latest.region, &latest.pool) == (&region, &pool)
+        {
+            return Ok((latest, self.history.state().catalogue.index()));
+        }
+        switched
     }
 
     /// Makes sure that a switch from `origin` whose response was lost never takes effect. A confirmed hold goes on.
@@ -176,8 +188,11 @@ impl<'c> Coordinator<'c> {
             );
             return Err(Refusal::new(409, crate::refusal::IN_PROGRESS, "Rollout in progress", detail));
         }
-        let draining = current.in_phase(Phase::Draining { max_s: DRAINING_S_MAX });
-        self.take(&current, &draining).await?;
+        let draining = match current.phase {
+            // The call of a killed command may still be waiting, and would fail at a later order.
+            Phase::Draining { .. } => current.clone(),
+            _ => self.change_phase(&current, Phase::Draining { max_s: DRAINING_S_MAX }).await?,
+        };
         let unconfirmed = Box::pin(self.state.placements.drain(&draining, DRAIN_TIME_MAX)).await;
         let Some(UnconfirmedNode { node, error }) = unconfirmed.first() else { return Ok(draining) };
         let phase = if current.phase == Phase::Expired { Phase::Expired } else { Phase::Open };
