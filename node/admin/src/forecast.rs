@@ -109,7 +109,10 @@ fn estimate(
         }
         has_backend(&snapshot, tenant, region)
     };
-    let forecast = forecast::forecast(&snapshot.policy, &nodes, &served, has_backend);
+    let mut forecast = forecast::forecast(&snapshot.policy, &nodes, &served, has_backend);
+    forecast.refused.extend(lost_primaries(&snapshot, &nodes));
+    forecast.refused.sort_unstable();
+    forecast.refused.dedup();
     let is_unknown = |node: &&NodeName| status.get(node).is_none_or(|status| status.received_per_s.is_none());
     Forecast {
         nodes: leaving.iter().cloned().collect(),
@@ -117,6 +120,14 @@ fn estimate(
         endangered_majority: endangered_majority(state, |node| leaving.contains(node)),
         ..described(&snapshot, &nodes, &forecast)
     }
+}
+
+/// Returns the tenants whose primary region loses its last node. No other region takes their writes.
+fn lost_primaries(snapshot: &Snapshot, nodes: &[RegionNodes]) -> impl Iterator<Item = TenantIndex> {
+    snapshot.policy.tenants.iter().enumerate().filter_map(move |(at, tenant)| {
+        let nodes = nodes.get(snapshot.placement(tenant)?.region?.position())?;
+        (nodes.staying == 0 && nodes.leaving > 0).then_some(TenantIndex(at as u32))
+    })
 }
 
 /// Returns the voters if some of them leave, and those that stay are no majority.

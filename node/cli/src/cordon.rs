@@ -9,6 +9,7 @@ use super::client::{Caller, block_on, call_as};
 use super::confirmation::Confirmation;
 use super::drain::{query, report};
 use super::output::{print, print_error, print_json};
+use super::status::advice_on_primaries;
 use super::{AdminOptions, Failure};
 
 /// Take traffic away from a node or a region, which keeps running.
@@ -58,7 +59,7 @@ pub(super) fn cordon(options: &CordonOptions) -> Result<(), Failure> {
             if admin.json {
                 return print_json(&forecast?);
             }
-            print(consequences(forecast?));
+            print(consequences(caller, forecast?).await);
             return Ok(());
         }
         let mut results = call_as(caller, &client::cordon(&query)).await?;
@@ -71,7 +72,7 @@ pub(super) fn cordon(options: &CordonOptions) -> Result<(), Failure> {
         }
         // The cordon holds even if its consequences are unknown.
         if let Ok(forecast) = forecast {
-            print_error(consequences(forecast));
+            print_error(consequences(caller, forecast).await);
         }
         report(&results, *confirmation, admin.json)
     })?
@@ -136,13 +137,14 @@ async fn forecast(caller: Caller<'_>, query: &DrainQuery) -> Result<Forecast, Fa
 }
 
 /// Describes a forecast for a cordon, which still serves the tenants that a drain would refuse.
-fn consequences(mut forecast: Forecast) -> String {
+async fn consequences(caller: Caller<'_>, mut forecast: Forecast) -> String {
     let mut lines = Vec::new();
     if forecast.refused_count > 0 {
         let tenants = forecast.refused_tenants();
         lines.push(format!(
             "warning: cordoned nodes keep serving {tenants}: no other region may and can serve them"
         ));
+        lines.extend(advice_on_primaries(caller, &forecast).await);
         forecast.refused_count = 0;
     }
     for region in forecast.emptied.drain(..) {

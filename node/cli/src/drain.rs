@@ -5,6 +5,7 @@ use graticule_node_api::{DrainQuery, Drained, Forecast, ForecastQuery, Tenant, c
 use super::client::{Caller, block_on, call_as};
 use super::confirmation::Confirmation;
 use super::output::{is_confirmed, is_interactive, listed, print, print_error, print_json, table};
+use super::status::advice_on_primaries;
 use super::{AdminOptions, Failure};
 
 mod wait;
@@ -99,6 +100,7 @@ fn predict(options: &UndrainOptions) -> Result<(), Failure> {
     }
     let text = forecast.to_string();
     print(if text.is_empty() { "nothing else changes" } else { text.trim_end() });
+    block_on(advice_on_primaries(admin, &forecast))?.iter().for_each(print);
     Ok(())
 }
 
@@ -141,6 +143,10 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
         Some(forecast) if forecast.refused_count > 0 => Some(forecast.refused_tenants()),
         _ => only_served_by(query, &tenants),
     };
+    let advice = match &forecast {
+        Some(forecast) => advice_on_primaries(admin, forecast).await,
+        None => Vec::new(),
+    };
     let forecast = forecast.map(|forecast| Forecast {
         // Warnings cover the rest.
         refused_count: if warning.is_some() { 0 } else { forecast.refused_count },
@@ -150,7 +156,7 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
     });
     let forecast = forecast.map(|forecast| forecast.to_string().trim_end().to_owned());
     Consequences {
-        texts: forecast.into_iter().filter(|text| !text.is_empty()).chain(warning).collect(),
+        texts: forecast.into_iter().filter(|text| !text.is_empty()).chain(warning).chain(advice).collect(),
         refused,
     }
 }
@@ -189,6 +195,7 @@ fn only_served_by(query: &DrainQuery, tenants: &[Tenant]) -> Option<String> {
     let serves = |tenant: &Tenant| {
         let mut able = tenant.tiers.iter().flatten().filter(|able| tenant.pools.contains(able)).peekable();
         able.peek().is_some() && able.all(|able| able == region)
+            || tenant.placement.as_ref().is_some_and(|placement| placement.region == region.as_str())
     };
     let stranded: Vec<&str> =
         tenants.iter().filter(|tenant| serves(tenant)).map(|tenant| tenant.id.as_str()).collect();

@@ -16,7 +16,7 @@ mod pools;
 mod problems;
 
 pub(super) use history::{history_notes, voter_warning};
-pub(super) use placements::described_placement;
+pub(super) use placements::{advice_on_primaries, described_placement};
 
 /// List what is wrong in the fleet, and show it as one node sees it.
 #[derive(Debug, clap::Args)]

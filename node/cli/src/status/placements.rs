@@ -1,5 +1,6 @@
 //! Says where the primaries of tenants are, and which are held.
 
+use graticule_node_api::Forecast;
 use graticule_node_api::tenants::{PlacementResource, PlacementSummary, TenantCall, TenantRoute};
 
 use crate::client::{Caller, call_tenants};
@@ -8,6 +9,19 @@ use crate::client::{Caller, call_tenants};
 pub(super) async fn ask(admin: Caller<'_>) -> Option<PlacementSummary> {
     let call = TenantCall::<PlacementSummary>::new(TenantRoute::ListPlacements, &[]);
     call_tenants(admin, &call).await.ok()?.ok().filter(|summary| !summary.primaries.is_empty())
+}
+
+/// Returns a line for each region with primaries that would have no node left.
+pub(crate) async fn advice_on_primaries(admin: Caller<'_>, forecast: &Forecast) -> Vec<String> {
+    if forecast.refused_count == 0 {
+        return Vec::new();
+    }
+    let primaries = Box::pin(ask(admin)).await.unwrap_or_default().primaries;
+    let lines = forecast.emptied.iter().filter_map(|region| {
+        let count = primaries.get(region.as_str())?;
+        Some(format!("{region} is the primary of {count} of these tenants: only `graticule tenant move` or `failover` moves their writes"))
+    });
+    lines.collect()
 }
 
 pub(super) fn summary(summary: &PlacementSummary) -> String {
