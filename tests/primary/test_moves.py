@@ -8,10 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import TIMEOUT_S, Case, Echo, EchoServer, Fleet, eventually
 from harness.clients import exchange
+from harness.keys import new_signer
 
 EU, WEST, US = "eu-central", "eu-west", "us-east"
-PORTS = {EU: 3001, US: 3002, "cell2": 3003}
+PORTS = {EU: 3001, US: 3002, "cell2": 3003, WEST: 3004}
 POOLS = {region: {"backends": [f"127.0.0.1:{PORTS[region]}"]} for region in (EU, US)}
+SILENT = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+TO_US = {"region": US, "allow": ["country:US"]}
 SHOP = """version = {version}
 id = "shop"
 match = [{{ host = "shop.test" }}]
@@ -24,11 +27,11 @@ named_pools.cell2.eu-central.backends = ["127.0.0.1:3003"]
 
 
 class Database(Echo):
-    """Notes the place and epoch of each write. One to /slow lasts until the test lets it end."""
+    """Notes the tenant and epoch of each write. One to /slow lasts until the test lets it end."""
 
     def do_POST(self):
         write = (self.server.place, int(self.headers.get("x-graticule-epoch", "-1")))
-        self.server.case.writes.append(write)
+        self.server.case.writes.append((self.headers["x-graticule-tenant"], write[1]))
         if self.path == "/slow":
             self.server.case.may_finish.wait(TIMEOUT_S)
         body = json.dumps(write).encode()
@@ -42,11 +45,12 @@ class Placing(Case):
     """Each test has a fleet of its own. `shop` writes to eu-central, whose node leads at first."""
 
     all_vote = True
+    stage_s = 1
 
     def setUp(self):
         self.writes = []
         self.may_finish = threading.Event()
-        self.threads = self.enterContext(ThreadPoolExecutor())
+        self.threads = self.enterContext(ThreadPoolExecutor(8))
         self.addCleanup(self.may_finish.set)
         for place, port in PORTS.items():
             server = self.enterContext(EchoServer(("127.0.0.1", port), Database))
@@ -54,12 +58,15 @@ class Placing(Case):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             self.addCleanup(server.shutdown)
         self.fleet = self.enterContext(Fleet(self.directory / self._testMethodName, ""))
-        settings = 'workers = 2\ndrain.delay = "0s"\nhistory.stage_time = "1s"\n' + self.fleet.create_root_key("root.key")
+        settings = f'workers = 2\ndrain.delay = "0s"\nhistory.stage_time = "{self.stage_s}s"\n' + self.credentials()
         for node in self.fleet:
             node.configure(self.fleet, settings)
         self.prepare()
         self.fleet.start_history(self.all_vote)
         self.eu, self.west, self.us = self.fleet
+
+    def credentials(self):
+        return self.fleet.create_root_key("root.key")
 
     def prepare(self):
         self.fleet.write("tenants/shop.toml", SHOP.format(version=1, region=EU))
@@ -73,8 +80,8 @@ class Placing(Case):
         for node in filter(lambda node: node.is_running(), self.fleet):
             self.assertEqual(eventually("a write passes", lambda node=node: self.write(node, tenant=tenant)), (place, epoch))
 
-    def until_state(self, state):
-        eventually(state, lambda: self.west.get_json("/v1/tenants/shop/placement")["state"] == state, pause_s=0.05)
+    def until_state(self, state, tenant="shop"):
+        eventually(state, lambda: self.west.get_json(f"/v1/tenants/{tenant}/placement")["state"] == state, pause_s=0.05)
 
     def add(self, tenant, **keys):
         document = {"match": [{"host": f"{tenant}.test"}], "residency": {"allow": ["set:EU"]}, "pools": POOLS} | keys
@@ -86,16 +93,18 @@ class Placing(Case):
             self.west.admin("tenant", *arguments)
 
     def assert_epochs_rise(self):
-        epochs = [epoch for _, epoch in self.writes]
-        self.assertEqual(epochs, sorted(epochs))
+        self.assertEqual(sorted(self.writes, key=lambda write: write[0]), sorted(self.writes))
+
+    def start_command(self, node, *arguments):
+        command = self.enterContext(subprocess.Popen(["graticule", *arguments, "--admin", node.admin_address], **SILENT))
+        self.addCleanup(command.kill)
+        return command
 
     def begin_move(self, node):
         """Returns the command, which waits for a write in flight."""
         self.threads.submit(self.write, self.eu, "/slow")
         eventually("a write is in flight", lambda: self.writes)
-        arguments = ["graticule", "tenant", "move", "shop", US, "--admin", node.admin_address]
-        command = self.enterContext(subprocess.Popen(arguments, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        self.addCleanup(command.kill)
+        command = self.start_command(node, "tenant", "move", "shop", US)
         self.until_state("draining")
         return command
 
@@ -122,6 +131,12 @@ class Moves(Placing):
             self.west.admin("tenant", *end, "--require-all")
             self.assertEqual([write.result() for write in waiting], [expected] * 3)
         self.assertIn("epoch 1", self.eu.admin("tenant", "move", "shop", US))
+
+    def test_drain_and_cordon_name_the_tenants_of_the_present_primary(self):
+        self.west.admin("tenant", "move", "shop", US)
+        self.assertNotIn("shop", self.west.admin("drain", EU, "--dry-run"))
+        for command in ("drain", US), ("drain", self.us.name), ("cordon", US):
+            self.assertRegex(self.west.admin(*command, "--dry-run"), f"(?s)shop.*{US} is the primary of 1 ")
 
     def test_no_write_fails_or_goes_back_during_moves(self):
         def keep_writing(node):
@@ -214,6 +229,138 @@ class Moves(Placing):
         self.eu.admin("snapshot", "restore", snapshot, "--key", self.fleet.root_key)
         for node in self.fleet:
             eventually("the placement is restored", lambda node=node: self.write(node) == (US, 1))
+
+
+class SlowRollouts(Placing):
+    stage_s = 4
+
+    def test_hold_outlasts_the_rollout_and_then_has_its_own_limit(self):
+        def hold_and_move(tenant, until):
+            self.add(tenant, primary={"region": EU})
+            for call, body in ("hold", {"max_s": 5}), ("move", TO_US | {"until": until}):
+                response = self.west.call("POST", f"/v1/tenants/{tenant}/{call}", body)
+                self.assertEqual(response.status, 200, response)
+
+        list(self.threads.map(hold_and_move, ["bank", "idle"], ["switched", "prepared"]))
+        self.until_written_to(US, 1, "bank")
+        self.until_state("expired", "idle")
+
+
+class Customers(Placing):
+    """The tenant API signs with a key that is limited to plans. Only the plan `pro` has a primary, in the cell `second`."""
+
+    def credentials(self):
+        return self.fleet.create_root_key() + self.fleet.create_tokens("viewer", "tenants")
+
+    def prepare(self):
+        super().prepare()
+        text = (self.fleet.documents / "fleet.toml").read_text()
+        text += f'signers.signup = {{ key = "{new_signer(self.fleet.directory / "signup.key")}", plans = ["free", "pro"] }}\n'
+        for pool, region, place in ("app", EU, EU), ("app", US, US), ("second", EU, WEST), ("second", US, "cell2"):
+            text += f'pools.{pool}.{region}.backends = ["127.0.0.1:{PORTS[place]}"]\n'
+        self.fleet.write("fleet.toml", text)
+        plan = 'pools = "app"\nmatch = [{ host = "{id}.test" }]\nresidency.allow = ["set:EU"]\n'
+        self.fleet.write("plans/free.toml", plan)
+        self.fleet.write("plans/pro.toml", plan + f'primary = {{ region = "{EU}", pool = "second", cells = ["second"] }}')
+
+    def call(self, status, method, path, body=None, role="tenants"):
+        response = self.west.call(method, f"/v1/{path}", body, self.fleet.tokens[role])
+        self.assertEqual(response.status, status, response)
+        return json.loads(response.body)
+
+    def test_sign_up_service_moves_customers_within_their_cells(self):
+        def move(plan, place):
+            self.call(201, "PUT", f"tenants/{plan}?wait", {"plan": plan})
+            for query in "?dry_run", "":
+                self.assertNotIn("503", str(self.call(200, "POST", f"tenants/{plan}/move{query}", TO_US)["warnings"]))
+            self.until_written_to(place, 1, plan)
+            document = self.call(200, "GET", f"tenants/{plan}")["document"]
+            self.assertEqual((document["residency"], document["primary"]["region"]), ({"allow": ["country:US"]}, US))
+
+        list(self.threads.map(move, ["free", "pro"], [US, "cell2"]))
+
+    def test_only_operators_change_cells_and_other_tenants(self):
+        self.call(201, "PUT", "tenants/bank?wait", {"plan": "pro", "residency": {"allow": ["any"]}, "primary": {"region": US}})
+        self.until_written_to("cell2", 0, "bank")
+        self.call(422, "PATCH", "tenants/bank", {"primary": {"pool": "default"}})
+        for force in False, True:
+            self.call(403, "POST", "tenants/bank/move", {"pool": "default", "force": force})
+        for call, body in ("hold", {}), ("release", {}), ("move", {"region": EU}):
+            self.call(403, "POST", f"tenants/shop/{call}", body)
+            self.call(403, "POST", f"tenants/bank/{call}", body, "viewer")
+            self.call(200, "POST", f"tenants/bank/{call}", body)
+        for role, status in ("tenants", 403), ("viewer", 200):
+            self.call(status, "GET", "placements", role=role)
+            self.call(403, "POST", "failovers", {"from": EU}, role)
+        self.call(200, "POST", "tenants/bank/move", {"pool": "default"}, "operator")
+        self.until_written_to(EU, 2, "bank")
+
+
+class EachStep(Placing):
+    """One tenant is at each step of a move from eu-west to us-east, whose node is called. That of eu-central only leads."""
+
+    stage_s = 2
+    steps = "widening", "prepared", "draining", "held", "switched", "narrowing"
+
+    def setUp(self):
+        super().setUp()
+        list(self.threads.map(self.approach, self.steps))
+        self.us.admin("tenant", "hold", "held", "--max", "10m")
+        self.threads.submit(self.write, self.west, "/slow", "draining")
+        eventually("a write is in flight", lambda: self.writes)
+        self.commands = [self.start_command(self.us, *self.move(tenant)) for tenant in ("widening", "narrowing", "draining")]
+        self.until_state("draining", "draining")
+        for tenant in "widening", "narrowing":
+            eventually(tenant, lambda tenant=tenant: self.us.get_json(f"/v1/tenants/{tenant}").get("rollout"), pause_s=0.05)
+
+    def approach(self, tenant):
+        self.add(tenant, primary={"region": WEST}, pools={WEST: {"backends": [f"127.0.0.1:{PORTS[WEST]}"]}, US: POOLS[US]})
+        if tenant != "widening":
+            until = "switched" if tenant in ("switched", "narrowing") else "prepared"
+            response = self.us.call("POST", f"/v1/tenants/{tenant}/move", TO_US | {"until": until})
+            self.assertEqual(response.status, 200, response)
+
+    def move(self, tenant):
+        return "tenant", "move", tenant, US, "--allow", "country:US"
+
+    def assert_served_after_loss_of(self, lost):
+        lost.kill()
+        self.may_finish.set()
+        lost.start()
+        self.fleet.until_connected()
+        for command in self.commands:
+            command.wait(2 * TIMEOUT_S)
+        for tenant in set(self.steps) - {"held"}:
+            self.until_state("open", tenant)
+            placement = self.us.get_json(f"/v1/tenants/{tenant}/placement")
+            self.until_written_to(placement["region"], placement["epoch"], tenant)
+        self.until_state("held", "held")
+
+    def assert_repetition_completes(self):
+        list(self.threads.map(lambda tenant: self.west.admin(*self.move(tenant)), self.steps))
+        for tenant in self.steps:
+            self.until_written_to(US, 1, tenant)
+            self.assertEqual(self.west.get_json(f"/v1/tenants/{tenant}")["document"]["residency"], {"allow": ["country:US"]})
+        self.assert_epochs_rise()
+
+    def test_command_is_killed(self):
+        for command in self.commands:
+            command.kill()
+        # The repetition meets the first call, which still waits for this write.
+        threading.Timer(2, self.may_finish.set).start()
+        self.assert_repetition_completes()
+
+    def test_leader_is_killed(self):
+        self.assert_served_after_loss_of(self.fleet.leader())
+        self.assert_repetition_completes()
+
+    def test_node_of_the_origin_is_killed(self):
+        self.assert_served_after_loss_of(self.west)
+        self.assert_repetition_completes()
+
+    def test_called_node_of_the_destination_is_killed(self):
+        self.assert_served_after_loss_of(self.us)
+        self.assert_repetition_completes()
 
 
 class Interruptions(Placing):
