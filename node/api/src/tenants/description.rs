@@ -56,9 +56,7 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
         };
         json!({ "name": name, "in": "path", "required": true, "schema": schema })
     });
-    let has_conditions = route.query().contains(&Parameter::DryRun)
-        && !matches!(route, TenantRoute::MoveTenant | TenantRoute::FailOver);
-    let conditions = CONDITIONS.iter().filter(|_| has_conditions);
+    let conditions = CONDITIONS.iter().filter(|_| changes_document(route));
     let conditions = conditions.map(|(name, description)| {
         json!({ "name": name, "in": "header", "description": description, "schema": { "type": "string" } })
     });
@@ -148,7 +146,7 @@ fn in_query(parameter: Parameter) -> Value {
 
 fn responses(route: TenantRoute, schemas: &mut SchemaGenerator) -> Map<String, Value> {
     let method = route.method();
-    let is_change = route.query().contains(&Parameter::DryRun);
+    let is_change = changes_document(route);
     let content = json!({ "application/json": { "schema": route.response(schemas) } });
     let headers = json!({
         "ETag": { "description": "The version of the tenant's document", "schema": { "type": "string" } },
@@ -171,12 +169,27 @@ fn responses(route: TenantRoute, schemas: &mut SchemaGenerator) -> Map<String, V
     let problem =
         json!({ "application/problem+json": { "schema": schemas.subschema_for::<TenantProblem>() } });
     let errors = ERRORS.iter().chain(CHANGE_ERRORS.iter().filter(|_| is_change));
+    let errors = errors.chain(changes_placement(route).then_some(&PLACEMENT_ERROR));
     let errors = errors.chain(is_upload.then_some(&UPLOAD_ERROR)).map(|(status, description)| {
         ((*status).to_owned(), json!({ "description": description, "content": problem }))
     });
     let unconfirmed =
         route.query().contains(&Parameter::RequireAll).then(|| UnconfirmedProblem::described(schemas));
     successes.chain(errors).chain(unconfirmed).collect()
+}
+
+fn changes_document(route: TenantRoute) -> bool {
+    route.query().contains(&Parameter::DryRun) && !changes_placement(route)
+}
+
+fn changes_placement(route: TenantRoute) -> bool {
+    matches!(
+        route,
+        TenantRoute::HoldTenant
+            | TenantRoute::MoveTenant
+            | TenantRoute::ReleaseTenant
+            | TenantRoute::FailOver
+    )
 }
 
 const CONDITIONS: [(&str, &str); 2] = [
@@ -196,6 +209,8 @@ const ERRORS: [(&str, &str); 8] = [
 ];
 
 const UPLOAD_ERROR: (&str, &str) = ("422", "The certificate or the key cannot be used; see `pointer`");
+
+const PLACEMENT_ERROR: (&str, &str) = ("422", "A value of the body cannot be used; see `pointer`");
 
 const CHANGE_ERRORS: [(&str, &str); 3] = [
     ("412", "The condition of a header does not hold"),
