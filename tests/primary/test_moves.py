@@ -174,6 +174,7 @@ class Moves(Placing):
         self.until_state("expired")
         self.assert_refused("has expired", "move", "shop", US)
         self.until_written_to(EU, 0)
+        self.assertIn("earlier hold has expired", self.west.admin("tenant", "hold", "shop", "--json"))
 
     def test_residency_changes_with_the_move_or_not_at_all(self):
         self.add("broken", pools=POOLS | {US: {"backends": ["127.0.0.1:3009"]}})

@@ -116,7 +116,9 @@ pub(super) fn run(command: &PlacementCommand) -> Result<(), Failure> {
         }
         PlacementCommand::Hold { id, max, admin } => {
             let call = TenantCall::new(TenantRoute::HoldTenant, &[id.as_str()]);
-            show(&get(admin, &call.with_body(&json!({ "max_s": max.as_secs() })))?, admin)
+            let change: PlacementChange = get(admin, &call.with_body(&json!({ "max_s": max.as_secs() })))?;
+            warn(&change.spread);
+            show(&change, admin)
         }
         PlacementCommand::Move(options) => move_tenant(options),
         PlacementCommand::Release { id, force, confirmation, admin } => {

@@ -82,11 +82,18 @@ impl<'c> Coordinator<'c> {
 
     /// Returns when no write is in flight. A tenant that is held already gets more time.
     pub(super) async fn hold(&self, max_s: u16) -> Result<PlacementChange, Refusal> {
-        let drained = self.drain(self.confirmed().await?).await?;
+        let current = self.confirmed().await?;
+        let has_expired = current.phase == Phase::Expired;
+        let drained = self.drain(current).await?;
         let held = self.change_phase(&drained, Phase::Held { max_s }).await?;
         // The voters have it, whatever this node's disk does.
         drop(self.state.placements.adopt(vec![held.clone()]).await);
-        Ok(self.result(&held, Vec::new()))
+        let mut change = self.result(&held, Vec::new());
+        if has_expired {
+            let warning = "the earlier hold has expired; copy the writes since then before you move";
+            change.spread.warnings.push(warning.to_owned());
+        }
+        Ok(change)
     }
 
     /// Drains the primary unless it is held, and begins the next epoch. Returns its order, and an index of the history
@@ -252,7 +259,8 @@ pub fn resource(order: &PlacementOrder) -> PlacementResource {
 pub(super) fn check_releases(state: &TenantApiState, counts_dead: bool) -> Result<(), Refusal> {
     let Some(node) = state.placements.earlier_release(counts_dead) else { return Ok(()) };
     let detail = format!(
-        "`{node}` runs an earlier release, which ignores holds and moves; upgrade it, or stop and forget it"
+        "`{node}` runs an earlier release, which ignores holds and moves; upgrade it, or stop and forget it; \
+         a forced release still ends a hold"
     );
     Err(Refusal::new(409, "earlier-release", "Earlier release", detail))
 }
