@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
@@ -64,6 +65,18 @@ impl PlacementStore {
     /// Sends an order to all nodes, and returns those that have not confirmed it.
     pub async fn spread(&self, order: &PlacementOrder) -> Vec<UnconfirmedNode> {
         self.ask_all(SPREAD_TIME_MAX, async |node| self.confirm_at(node, order).await).await
+    }
+
+    /// Like [`spread`](Self::spread), but returns `None` if a node has a later order.
+    pub async fn spread_latest(&self, order: &PlacementOrder) -> Option<Vec<UnconfirmedNode>> {
+        let is_latest = AtomicBool::new(true);
+        let ask = async |node: &NodeName| {
+            let verdict = self.confirm_at(node, order).await;
+            is_latest.fetch_and(!matches!(verdict, Ok(Verdict::Superseded)), Ordering::Relaxed);
+            verdict
+        };
+        let unconfirmed = self.ask_all(SPREAD_TIME_MAX, ask).await;
+        is_latest.into_inner().then_some(unconfirmed)
     }
 
     /// Has all nodes copy this node's orders, and returns those that have not confirmed that.

@@ -82,20 +82,23 @@ impl PlacementStore {
     async fn catch_up(&self, history: &HistoryHandle) -> bool {
         let peers = &self.peers;
         let has_joined = !*peers.shared.readiness.joining.borrow();
-        let ask = |node: NodeName| async move { self.copy_from(&node).await };
-        let answers = peers
-            .ask_all(Audience::Nodes(self.live_peers()), Pace::Limited, Deadline::Total(COPY_TIME_MAX), ask)
-            .await;
-        let is_informed = answers.replies.iter().any(|(node, ())| {
+        let copied = self.copy_from_all(START_ROUND_MAX).await;
+        let is_informed = copied.iter().any(|node| {
             peers.view.borrow().member(node).is_some_and(|member| member.announcement.region != peers.region)
         });
         let leader = history.state().status.leader.clone();
-        let is_current = leader.is_some_and(|leader| {
-            leader == peers.node || answers.replies.iter().any(|(node, ())| *node == leader)
-        });
+        let is_current = leader.is_some_and(|leader| leader == peers.node || copied.contains(&leader));
         (is_informed && is_current || has_joined)
             && self.reconcile(history).await.is_ok()
             && self.update(|placements| placements.with_outdated(false)).await.is_ok()
+    }
+
+    /// Copies the orders of the live nodes, and returns those from which it has all within `time`.
+    pub async fn copy_from_all(&self, time: Duration) -> Vec<NodeName> {
+        let ask = |node: NodeName| async move { self.copy_from(&node).await };
+        let asking =
+            self.peers.ask_all(Audience::Nodes(self.live_peers()), Pace::Limited, Deadline::Total(time), ask);
+        asking.await.replies.into_iter().map(|(node, ())| node).collect()
     }
 
     /// Returns the live nodes that need not be dialled.
@@ -139,6 +142,8 @@ impl PlacementStore {
 }
 
 const START_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a stalled peer can delay the writes of a starting node.
+const START_ROUND_MAX: Duration = Duration::from_secs(5);
 const LEAD_INTERVAL: Duration = Duration::from_millis(500);
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 const COPY_TIME_MAX: Duration = Duration::from_secs(30);

@@ -8,7 +8,7 @@ use graticule_node_control::problems::panicked;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::placement::PlacementOrder;
 
-use super::steps::{invalid, resource, unsaved};
+use super::steps::{catch_up, invalid, resource, unsaved};
 use crate::TenantApiState;
 use crate::refusal::Refusal;
 
@@ -17,6 +17,7 @@ pub(super) async fn run(
     wanted: NewFailover,
     dry_run: bool,
 ) -> Result<Failover, Refusal> {
+    catch_up(state).await;
     let snapshot = state.shared.snapshot();
     let from: RegionName = wanted.from.parse().map_err(|error| invalid("/from", error))?;
     let mut standbys: BTreeSet<_> =

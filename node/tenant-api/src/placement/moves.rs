@@ -13,7 +13,7 @@ use graticule_node_policy::policy::{PoolIndex, PoolName};
 use graticule_node_routing::placement::{Misplacement, Phase, PlacementOrder};
 
 use super::residency::ResidencyChange;
-use super::steps::{Coordinator, hold_expired, invalid, no_primary, resource};
+use super::steps::{Coordinator, catch_up, hold_expired, invalid, no_primary, resource};
 use super::{HOLD_S_MAX, require_role};
 use crate::destination;
 use crate::refusal::Refusal;
@@ -32,6 +32,9 @@ pub(super) async fn run(coordinator: &Coordinator<'_>, wanted: &NewMove) -> Resu
     }
     if wanted.force && (!wanted.allow.is_empty() || wanted.until == MoveStep::Prepared) {
         return Err(invalid("/force", "a forced move has no preparation, and cannot change residency"));
+    }
+    if wanted.force {
+        catch_up(coordinator.state).await;
     }
     let origin = origin(coordinator, wanted).await?;
     let region: RegionName = match &wanted.region {

@@ -136,6 +136,7 @@ impl<'c> Coordinator<'c> {
 
     pub(super) async fn release(&self, is_forced: bool) -> Result<PlacementChange, Refusal> {
         if is_forced {
+            catch_up(self.state).await;
             return self.force(self.known()?.in_phase(Phase::Open)).await;
         }
         let current = self.confirmed().await?;
@@ -160,8 +161,10 @@ impl<'c> Coordinator<'c> {
         let order = order.forced();
         tracing::warn!(%order, "operator has forced a placement");
         self.state.placements.adopt(vec![order.clone()]).await.map_err(|error| unsaved(&error))?;
-        let change = self.spread(&order).await;
-        if self.known()? == order { Ok(change) } else { Err(overtaken(self.id())) }
+        match Box::pin(self.state.placements.spread_latest(&order)).await {
+            Some(unconfirmed) if self.known()? == order => Ok(self.result(&order, unconfirmed)),
+            _ => Err(overtaken(self.id())),
+        }
     }
 
     pub(super) async fn spread(&self, order: &PlacementOrder) -> PlacementChange {
@@ -256,6 +259,11 @@ pub fn resource(order: &PlacementOrder) -> PlacementResource {
     }
 }
 
+/// Precedes a forced order, which would lose against the orders that this node has missed.
+pub(super) async fn catch_up(state: &TenantApiState) {
+    Box::pin(state.placements.copy_from_all(CATCH_UP_TIME_MAX)).await;
+}
+
 pub(super) fn check_releases(state: &TenantApiState, counts_dead: bool) -> Result<(), Refusal> {
     let Some(node) = state.placements.earlier_release(counts_dead) else { return Ok(()) };
     let detail = format!(
@@ -295,6 +303,8 @@ fn overtaken(id: &TenantId) -> Refusal {
     Refusal::new(409, "placement-changed", "Placement changed", detail)
 }
 
+/// Nodes of a lost region may still count as alive.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(1);
 /// Longer than workers let a write go on during a hold.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(15);
 /// When writes resume if the coordinator is lost. Edges let them wait longer.
