@@ -41,8 +41,6 @@ pub(super) fn epoch(snapshot: &Snapshot, tenant: TenantIndex) -> u64 {
 
 /// Tells the serving node or the backend the epoch.
 pub(super) fn attest(headers: &mut Headers, epoch: u64) {
-    // An edge that does not know of the primary yet passes the client's copies on.
-    headers.remove_in_any_spelling(tenant_header::EPOCH);
     headers.insert(tenant_header::EPOCH, epoch.to_string());
 }
 

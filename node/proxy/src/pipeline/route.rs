@@ -1,9 +1,6 @@
 //! The phase that finds a request's tenant, and the nearest usable region that its rules permit.
 
-use std::rc::Rc;
-
 use graticule_node_base::Reason;
-use graticule_node_http::headers::tenant_header;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Rationale};
 
 use super::edge_request::{EdgeRequest, Routed};
@@ -18,23 +15,12 @@ pub(super) async fn route(edge: &mut EdgeRequest) -> Routed {
     if routed.explained.rationale.selected_by.is_some() {
         Box::pin(verify_selection(edge, &mut routed)).await;
     }
-    if routed.snapshot.policy.has_primaries {
-        remove_epoch(edge, &routed);
-    }
     let gateway = &edge.gateway;
     gateway.shared.confirmations.enforce(&routed.snapshot, &mut routed.explained, &*gateway.world.clock);
     if let Some(witness) = &gateway.witness {
         evidence::routed(witness, &mut edge.record, &routed, &edge.facts, &gateway.settings.client_address);
     }
     routed
-}
-
-/// Removes the epoch of the client or of an earlier attempt. For a tenant without a primary, it is an ordinary header.
-#[cold]
-fn remove_epoch(edge: &mut EdgeRequest, routed: &Routed) {
-    if routed.tenant().is_some_and(|tenant| tenant.primary.is_some()) {
-        Rc::make_mut(&mut edge.facts.request).headers.remove_in_any_spelling(tenant_header::EPOCH);
-    }
 }
 
 /// Lets a request without a usable region wait for news of a suspect node, and routes it again. Returns `false` at once

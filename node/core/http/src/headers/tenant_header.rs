@@ -8,10 +8,11 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::Headers;
 
-/// Removes the sender's copies, in every spelling.
+/// Removes the sender's copies, and those of [`EPOCH`], in every spelling.
 #[inline]
 pub fn remove(headers: &mut Headers) {
     headers.remove_in_any_spelling(NAME);
+    headers.remove_in_any_spelling(EPOCH);
 }
 
 /// Names `tenant` in a request that the HTTP library writes.
@@ -57,6 +58,7 @@ mod tests {
         for strip in [remove, strip_trailers] {
             let names = ["X-Graticule-Tenant", "x_graticule_tenant", "x-tenant", "X.Graticule~Tenant", NAME];
             let mut headers: Headers = names.into_iter().map(|name| (name, "other")).collect();
+            headers.append("x_graticule_epoch", "9");
             strip(&mut headers);
             assert_eq!(headers, Headers::from_iter([("x-tenant", "other")]));
         }

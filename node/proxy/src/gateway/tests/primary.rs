@@ -70,11 +70,11 @@ fn method_and_rules_decide_what_goes_to_the_primary_with_its_epoch() {
 }
 
 #[test]
-fn tenant_without_a_primary_gets_the_epoch_of_its_client() {
+fn client_of_a_tenant_without_a_primary_cannot_send_an_epoch() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
         let fleet = start("", backend.address, backend.address).await;
-        assert_eq!(served(&fleet.edge.get("/", "x-graticule-epoch: 9\r\n").await), "us 9");
+        assert_eq!(served(&fleet.edge.get("/", "x-graticule-epoch: 9\r\n").await), "us");
     });
 }
 

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use graticule_node_base::Reason;
+use graticule_node_http::headers::tenant_header;
 use graticule_node_routing::decide::{PrimaryUse, cookie_after_write};
 use graticule_node_routing::retry::Failure;
 
@@ -85,9 +86,10 @@ async fn send(
     primary::attest(&mut Rc::make_mut(&mut edge.facts.request).headers, epoch);
     edge.record_attempt(routed);
     primary::mark(edge.record.slot(), usage, epoch, &edge.facts.request.method, &edge.facts.request.headers);
-    let mut response = Box::pin(attempt_with_options(edge, routed, caching))
-        .await
-        .inspect_err(|_| primary::unmark(edge.record.slot()))?;
+    let mut response = Box::pin(attempt_with_options(edge, routed, caching)).await.inspect_err(|_| {
+        primary::unmark(edge.record.slot());
+        Rc::make_mut(&mut edge.facts.request).headers.remove(tenant_header::EPOCH);
+    })?;
     if usage == PrimaryUse::Write
         && let Some(primary) = routed.tenant().and_then(|tenant| tenant.primary.as_deref())
         && let Some(cookie) = cookie_after_write(primary, epoch, &edge.facts.request.headers)
