@@ -81,7 +81,9 @@ impl Stages<'_> {
         let rules = if let Some(portal) = document.portal_at(request.host) {
             rationale.is_portal = true;
             &portal.residency
-        } else if document.rules_agree(&request.content(), request.alternatives) {
+        } else if request.alternatives.is_empty()
+            || document.rules_agree(&request.content(), request.alternatives)
+        {
             document.residency_for(request.path)
         } else {
             return Err(Reason::BadRequest);
@@ -319,7 +321,8 @@ pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(Tenan
     let consistent = permitted.filter(|(_, document)| {
         document.serves_requests()
             && !document.suspended
-            && document.rules_agree(&relayed.content, relayed.alternatives)
+            && (relayed.alternatives.is_empty()
+                || document.rules_agree(&relayed.content, relayed.alternatives))
     });
     let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
     let mut split = document.forward_http.as_ref().unwrap_or_else(|| document.split_for(&relayed.content));

@@ -145,7 +145,7 @@ pub fn set_trace_parent(headers: &mut Headers, parent: u64) {
 pub fn request_id(headers: &mut Headers, random: u128) {
     let is_valid =
         |id: &[u8]| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic);
-    if !headers.get_only(X_REQUEST_ID.as_str()).is_some_and(is_valid) {
+    if !headers.get_only(REQUEST_ID.name()).is_some_and(is_valid) {
         headers.insert_known(REQUEST_ID, hex_digits(random).as_flattened());
     }
 }

@@ -154,11 +154,16 @@ pub fn write_response_head(
     framing: Option<Framing>,
 ) {
     output.reserve(HEAD_BYTES_EXPECTED);
-    output.put_slice(if version == Version::HTTP_10 { b"HTTP/1.0 " } else { b"HTTP/1.1 " });
-    output.put_slice(status.as_str().as_bytes());
-    output.put_u8(b' ');
-    output.put_slice(status.canonical_reason().unwrap_or_default().as_bytes());
-    output.put_slice(b"\r\n");
+    if version == Version::HTTP_11 && status == StatusCode::OK {
+        // The usual line takes one copy instead of five.
+        output.put_slice(b"HTTP/1.1 200 OK\r\n");
+    } else {
+        output.put_slice(if version == Version::HTTP_10 { b"HTTP/1.0 " } else { b"HTTP/1.1 " });
+        output.put_slice(status.as_str().as_bytes());
+        output.put_u8(b' ');
+        output.put_slice(status.canonical_reason().unwrap_or_default().as_bytes());
+        output.put_slice(b"\r\n");
+    }
     write_fields(output, headers, framing, has_content_length(status));
 }
 

@@ -54,7 +54,7 @@ impl Handler for Gateway {
     }
 
     fn wants_spellings(&self) -> bool {
-        self.snapshots.active(&self.snapshot()).policy.preserves_header_case
+        self.snapshot().policy.preserves_header_case
     }
 
     fn client_authorities(&self, server_name: Option<&str>) -> Option<AuthorityNames> {
