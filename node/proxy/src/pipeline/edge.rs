@@ -30,8 +30,9 @@ mod duty;
 mod handler;
 mod immediate;
 
+use abandoned::GuardedResponse;
 use admit::{admit, charge_unauthorized, needs_access};
-use immediate::{FutureResponse, respond_now};
+use immediate::respond_now;
 
 /// Parses a client's request that has a slot, has [`respond`] get the response, and finishes that. Only the returned
 /// future waits.
@@ -40,7 +41,7 @@ fn serve(
     request: Box<ClientRequest<Upload>>,
     client: &Client,
     guard: InFlightGuard,
-) -> FutureResponse {
+) -> GuardedResponse {
     let protocol = Protocol::of(request.version);
     let error_format = ErrorFormat::of(&request.headers);
     let parsed = parse::client_request(&gateway, request, client);
@@ -55,7 +56,7 @@ fn serve(
             let mut response = responses::refuse_unread(&gateway.settings, error_format, reason);
             record.refused(reason);
             record.attach_to(&mut response);
-            return respond_now(&gateway, client, response);
+            return respond_now(&gateway, client, response).into();
         }
     };
     let body = EdgeBody::new(upload, &facts, gateway.settings.body_timeout);
@@ -65,7 +66,7 @@ fn serve(
         last_message::prepare_upgrade(&gateway, record.slot(), &facts.request.headers, &body.stream);
     }
     let failover = Failover::new(gateway.random.next_u32());
-    let possible_write = gateway.snapshot().policy.has_primaries.then(|| record.slot().revocable());
+    let revocable = record.slot().revocable();
     let mut edge = EdgeRequest {
         gateway,
         facts,
@@ -93,10 +94,7 @@ fn serve(
         edge.record.attach_to(&mut response);
         response
     });
-    match possible_write {
-        Some(request) => abandoned::guard(responding, request),
-        None => responding,
-    }
+    GuardedResponse::new(responding, revocable)
 }
 
 /// Takes a parsed request to its response or refusal. Each phase runs once; one that has waited routes the request again.

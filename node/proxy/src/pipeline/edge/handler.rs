@@ -10,7 +10,8 @@ use graticule_node_routing::slots::Admission as SlotAdmission;
 use graticule_node_shared::Rejection;
 use http::Version;
 
-use super::immediate::{self, refuse_overloaded};
+use super::abandoned::GuardedResponse;
+use super::immediate::{self, FutureResponse, refuse_overloaded};
 use super::serve;
 use crate::gateway::Gateway;
 use crate::ingress::{Client, Handler, Upload};
@@ -27,12 +28,15 @@ impl Handler for Gateway {
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
         if let Some(response) = immediate::of_node(&self, &request, client) {
             // It takes no request slot, so that a full node responds too.
-            return response;
+            return GuardedResponse::from(response);
         }
         match self.slots.acquire(|| parse::client_key(&self.settings, &request.headers, client)) {
             Ok(guard) => serve(self, request, client, guard),
-            Err(SlotAdmission::Queue) => Box::pin(serve_queued(self, request, client.clone())),
-            Err(_) => refuse_overloaded(&self, &request, client),
+            Err(SlotAdmission::Queue) => {
+                let queued: FutureResponse = Box::pin(serve_queued(self, request, client.clone()));
+                queued.into()
+            }
+            Err(_) => refuse_overloaded(&self, &request, client).into(),
         }
     }
 
