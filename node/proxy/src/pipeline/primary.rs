@@ -7,6 +7,7 @@ use graticule_node_base::Reason;
 use graticule_node_http::headers::{Headers, tenant_header};
 use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::decide::{PrimaryUse, Snapshot};
+use graticule_node_routing::review::same_tenant;
 use http::Method;
 use tokio::time::Instant;
 
@@ -47,6 +48,20 @@ pub(super) fn attest(headers: &mut Headers, epoch: u64) {
 /// Returns whether a decision about a primary that was made with `decided` is still that of `newest`.
 pub(super) fn is_current(decided: &Snapshot, newest: &Snapshot) -> bool {
     Arc::ptr_eq(&decided.placements, &newest.placements) && Arc::ptr_eq(&decided.policy, &newest.policy)
+}
+
+/// Returns whether a tenant without a primary in `decided` has got one since, which is held, has moved or is elsewhere.
+#[inline]
+pub(super) fn is_overtaken(gateway: &Gateway, decided: &Snapshot, tenant: TenantIndex) -> bool {
+    let newest = gateway.snapshot();
+    let new_placement = || {
+        let before = decided.policy.tenant(tenant).filter(|tenant| tenant.primary.is_none())?;
+        newest.placement(same_tenant(&newest, &before.id, &before.life).ok()?.1)
+    };
+    !Arc::ptr_eq(&decided.policy, &newest.policy)
+        && new_placement().is_some_and(|placement| {
+            placement.is_held || placement.epoch > 0 || placement.region != Some(newest.here.region)
+        })
 }
 
 /// Returns when a request that was decided with `decided` should be routed again. Fails if it may not wait that long.

@@ -15,7 +15,7 @@ use graticule_node_policy::policy::{PoolIndex, TenantIndex};
 use graticule_node_routing::decide::{PrimaryUse, Snapshot};
 use graticule_node_routing::retry::Failure;
 use graticule_node_routing::spill::{Destination, Source};
-use http::Version;
+use http::{Method, Version};
 
 use super::cache::region::CachedInRegion;
 use super::fields::{FieldStage, Next};
@@ -64,6 +64,13 @@ impl RelayedRequest {
             let scope = RegionalScope { gateway, snapshot, tenant, slot: record.slot() };
             let result = record.slot().eviction().unless_evicted(portal::serve(scope, request, body)).await;
             return result.ok_or(Reason::RequestTimeout)?.map_err(|failure| failure.reason);
+        }
+        // No hold could count it while its acceptance waited for the tunnel.
+        if (request.method != Method::GET || request.is_upgrade)
+            && pool != PoolIndex::MODELS
+            && primary::is_overtaken(gateway, snapshot, tenant)
+        {
+            return Err(Reason::PrimaryHeld);
         }
         let content_rule = self.content_rule;
         let target = pool::target(gateway, snapshot, tenant, pool, &request.headers);
@@ -227,9 +234,11 @@ impl RelayHandler for Gateway {
         if let Some(span) = record.span() {
             headers::set_trace_parent(&mut Rc::make_mut(&mut request).headers, span);
         }
-        let kept = match gate {
-            None => HeldHead::Whole(Rc::clone(&request)),
-            Some(_) => HeldHead::Target(Box::new(request.target.clone())),
+        // If the tenant gets a primary, only the whole head tells an upgrade from a download.
+        let kept = if gate.is_none() || request.is_upgrade {
+            HeldHead::Whole(Rc::clone(&request))
+        } else {
+            HeldHead::Target(Box::new(request.target.clone()))
         };
         record.bind(Origin { head: kept, address: client, edge: Some(edge) });
         if let Some(usage) = primary {

@@ -41,12 +41,13 @@ pub(super) async fn await_suspect(edge: &mut EdgeRequest, routed: &mut Routed) -
 /// If it is not genuine, the decision becomes that for a credential that names no tenant. The response then shows neither
 /// the tenant's policies nor its regions, and the request is not counted for it.
 async fn verify_selection(edge: &mut EdgeRequest, routed: &mut Routed) {
-    let EdgeRequest { gateway, facts, record, .. } = edge;
+    let EdgeRequest { gateway, facts, failover, record, .. } = edge;
     let authenticator = &gateway.authenticator;
-    let Some(selected_by) = routed.explained.rationale.selected_by else { return };
-    let gated = routed.tenant().and_then(|tenant| Some((tenant, tenant.gate.as_deref()?)));
     let mut key_deadline = None;
-    while let Some((tenant, gate)) = gated {
+    loop {
+        let Some(selected_by) = routed.explained.rationale.selected_by else { return };
+        let gated = routed.tenant().and_then(|tenant| Some((tenant, tenant.gate.as_deref()?)));
+        let Some((tenant, gate)) = gated else { break };
         match authenticator.verify_selection(tenant, gate, selected_by, &facts.request.headers, key_deadline)
         {
             Ok(()) => return,
@@ -56,6 +57,9 @@ async fn verify_selection(edge: &mut EdgeRequest, routed: &mut Routed) {
                 break;
             }
         }
+        // The rules may have changed while it waited.
+        routed.snapshot = gateway.snapshot();
+        routed.explained = failover.route(&routed.snapshot, facts);
     }
     routed.explained = ExplainedDecision {
         decision: Decision::Refuse(Reason::ConsumerUnknown),

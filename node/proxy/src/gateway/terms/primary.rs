@@ -100,13 +100,13 @@ impl Terms {
         let Some(terms) = self.details.as_mut().and_then(|details| details.primary.as_mut()) else {
             return Ok(());
         };
-        let has_moved = terms.epoch != placement.epoch;
-        let is_outdated = has_moved || serving != placement.region || is_write_here && placement.is_held;
+        let has_moved = terms.epoch != placement.epoch || serving != placement.region;
+        let is_outdated = has_moved || is_write_here && placement.is_held;
         if !is_outdated {
             terms.outdated_since = None;
             return Ok(());
         }
-        // Only a forced move leaves writes at the old primary.
+        // A forced move or a new `[primary]` leaves writes at a standby, where no hold counts them.
         let grace = if has_moved && is_write_here { Duration::ZERO } else { terms.kind.grace(stage) };
         if now.since(*terms.outdated_since.get_or_insert(now)) >= grace {
             Err(Revocation::Primary)

@@ -211,6 +211,34 @@ fn write_without_its_client_counts_until_the_backend_responds() {
     });
 }
 
+#[test]
+fn forced_move_or_new_primary_ends_a_write_in_flight_at_a_standby() {
+    run(async {
+        let listener = TcpListener::bind(LOOPBACK).await.unwrap();
+        let (us, eu) = (nowhere(), listener.local_addr().unwrap());
+        for (keys, order) in [(PRIMARY, "1 9 us - open"), ("", "0 0 us - open")] {
+            let fleet = start(keys, us, eu).await;
+            let (answer, ()) = tokio::join!(fleet.edge.ask("POST", "/", WRITE), async {
+                let (mut backend, _) = listener.accept().await.unwrap();
+                read_until(&mut backend, b"\r\n\r\nrow").await;
+                add_primary(&fleet.node, us, eu);
+                place(&fleet.node, order);
+                assert_eq!(writes(&fleet.node).await, 1);
+                // A hold would give it longer.
+                let closed = tokio::time::timeout(Duration::from_secs(9), backend.read_u8()).await;
+                assert!(closed.unwrap().is_err());
+            });
+            assert_refused(&answer, Reason::PrimaryChanged);
+            assert!(values(&answer, "retry-after").is_empty(), "{answer}");
+            assert_eq!(writes(&fleet.node).await, 0);
+        }
+    });
+}
+
+fn add_primary(node: &TestNode, us: SocketAddr, eu: SocketAddr) {
+    node.gateway.shared.update(|snapshot| snapshot.policy = Arc::new(documents(PRIMARY, us, eu)));
+}
+
 async fn read_until(stream: &mut TcpStream, end: &[u8]) {
     let mut read = Vec::new();
     while !read.ends_with(end) {
@@ -235,11 +263,7 @@ fn hold_closes_a_websocket_with_1012_even_if_it_is_older_than_the_primary() {
             backend.write_all(response.as_bytes()).await.unwrap();
             read_until(&mut client, b"\r\n\r\n").await;
 
-            fleet
-                .node
-                .gateway
-                .shared
-                .update(|snapshot| snapshot.policy = Arc::new(documents(PRIMARY, us, eu)));
+            add_primary(&fleet.node, us, eu);
             assert_eq!(writes(&fleet.node).await, 1);
             place(&fleet.node, "0 1 eu - draining:20");
             read_until(&mut client, b"\x03\xf4primary-changed").await;
