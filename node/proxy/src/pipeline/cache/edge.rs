@@ -170,7 +170,9 @@ async fn pass_on(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarde
         .and_then(|gate| bypass_reason(edge, routed, &gate.cache()?.table, gate.privacy()));
     let Some(reason) = reason else {
         return match Box::pin(forward(edge, &mut routed.clone(), Caching::InRegion)).await {
-            Err(Reason::NoCompliantRegion) => Box::pin(outage::ask_live_nodes(edge, routed, forward)).await,
+            Err(Reason::NoCompliantRegion | Reason::PrimaryUnavailable) => {
+                Box::pin(outage::ask_live_nodes(edge, routed, forward)).await
+            }
             result => result,
         };
     };

@@ -45,10 +45,16 @@ pub(super) async fn ask_live_nodes(
     let (index, tenant) = rationale.tenant.zip(decided.tenant()).ok_or(Reason::NoCompliantRegion)?;
     let split = tenant.split_for(&edge.facts.content());
     let mut regions = permitted_regions(tenant, edge.facts.path(), rationale.client);
+    if rationale.primary.is_some() {
+        let primary = decided.snapshot.placement(tenant).and_then(|placement| placement.region);
+        regions = regions.iter().filter(|region| Some(*region) == primary).collect();
+    }
     for _ in 0..ATTEMPTS_MAX {
         let mut routed = Routed { snapshot: edge.gateway.snapshot(), explained: decided.explained.clone() };
-        // The request has passed the checks of these documents only.
-        if !Arc::ptr_eq(&routed.snapshot.policy, &decided.snapshot.policy) {
+        // The request has passed the checks of these documents and this placement only.
+        if !Arc::ptr_eq(&routed.snapshot.policy, &decided.snapshot.policy)
+            || routed.snapshot.placement(tenant) != decided.snapshot.placement(tenant)
+        {
             break;
         }
         let Some(decision) = next_decision(edge, &routed, index, split, &mut regions) else { break };
@@ -60,7 +66,7 @@ pub(super) async fn ask_live_nodes(
             result => return result,
         }
     }
-    Err(Reason::NoCompliantRegion)
+    Err(rationale.refusal(Reason::NoCompliantRegion))
 }
 
 /// Selects this node, which it removes from `regions`, or else the nearest of them with a live node that was not asked.
