@@ -192,7 +192,10 @@ impl EdgeConnection<'_> {
                 continue;
             }
             let tenant = snapshot.policy.tenant(index).ok_or(Reason::UnknownTenant)?;
-            if snapshot.placement(tenant).is_some_and(|placement| placement.is_held) {
+            if rationale.primary.is_some()
+                && snapshot.placement(tenant).is_some_and(|placement| placement.is_held)
+            {
+                self.bind();
                 self.await_primary(&snapshot, tenant, Awaited::Release).await?;
                 continue;
             }
@@ -201,8 +204,7 @@ impl EdgeConnection<'_> {
             self.record.witness(|| {
                 Some(if is_local { Handling::ConnectionServed } else { Handling::ConnectionForwarded })
             });
-            self.record.bind(self.facts.origin());
-            self.record.slot().add_terms(|terms| terms.port = Some(self.connection.port));
+            self.bind();
             mark_for_primary(&self.record, &snapshot, index, rationale.primary);
             let head = head::of(&self.connection, &snapshot, tenant, routed.rationale.client);
             let result = if is_local {
@@ -236,6 +238,12 @@ impl EdgeConnection<'_> {
             }
             self.record.slot().leave_pool();
         }
+    }
+
+    /// Subjects the connection to later documents and orders, on the terms of its last decision.
+    fn bind(&self) {
+        self.record.bind(self.facts.origin());
+        self.record.slot().add_terms(|terms| terms.port = Some(self.connection.port));
     }
 
     async fn await_primary(
