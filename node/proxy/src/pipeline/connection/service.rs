@@ -172,6 +172,13 @@ impl EdgeConnection<'_> {
             let (index, region) = match routed.decision {
                 Decision::Local { tenant, .. } => (tenant, here),
                 Decision::Relay { tenant, region } => (tenant, region),
+                // Health checks and gossip take a while to notice that a database is back.
+                Decision::Refuse(Reason::NoCompliantRegion) if self.failover.was_held() => {
+                    let tenant = rationale.tenant.and_then(|index| snapshot.policy.tenant(index));
+                    let tenant = tenant.ok_or(Reason::UnknownTenant)?;
+                    self.await_primary(&snapshot, tenant, Awaited::Agreement).await?;
+                    continue;
+                }
                 Decision::Refuse(reason @ Reason::NoCompliantRegion) => {
                     let until =
                         self.failover.await_suspect_until(gateway, &snapshot, &self.facts, &routed, None);
