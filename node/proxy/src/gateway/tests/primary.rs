@@ -2,7 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use graticule_node_link::testing::FLEET;
 use graticule_node_mesh::mesh::Cost;
+use graticule_node_policy::document;
+use graticule_node_reader::source::Source;
+use graticule_node_routing::fair::{Capacity, Ending};
 use graticule_node_routing::placement::Placements;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -231,6 +235,36 @@ fn forced_move_or_new_primary_ends_a_write_in_flight_at_a_standby() {
             assert_refused(&answer, Reason::PrimaryChanged);
             assert!(values(&answer, "retry-after").is_empty(), "{answer}");
             assert_eq!(writes(&fleet.node).await, 0);
+        }
+    });
+}
+
+#[test]
+fn write_that_was_queued_before_the_primary_is_counted_there_and_stopped_elsewhere() {
+    run(async {
+        let backend = Backend::on_loopback(echo).await;
+        let pool = format!("{{ backends = ['{}'], limits.requests_max = 1 }}", backend.address);
+        let fleet = Source::new("fleet.toml", format!("{FLEET}[pools.app]\neu = {pool}\nus = {pool}\n"));
+        let sharing = |keys: &str| {
+            let text = format!("{keys}\npools = 'app'\n{}", tenant("acme", &["DE", "US"], &[]));
+            document::load(&fleet, &[Source::new("acme.toml", text)]).unwrap().policy
+        };
+        for (region, expected) in [("eu", 200), ("us", 503)] {
+            let node = TestNode::new(snapshot(sharing(""), ("node-1", region), &[]));
+            let gateway = &node.gateway;
+            let _reviewer = task::spawn("reviewer", Reviewer::new(Rc::clone(gateway)).run());
+            let (policy, capacity) = (sharing(""), Capacity::Fixed(1));
+            let queue =
+                gateway.shared.capacity.fair_queues.get(&"app".parse().unwrap(), capacity, &policy.fleet);
+            let taken = queue.enter(&policy.tenants[0], capacity, &*gateway.world.clock).await.unwrap();
+            let (answer, ()) = tokio::join!(node.ask("POST", "/", WRITE), async {
+                eventually("it is queued", || gateway.slots.in_flight.count() == 1).await;
+                gateway.shared.update(|snapshot| snapshot.policy = Arc::new(sharing(PRIMARY)));
+                place(&node, "0 1 eu - draining:20");
+                assert_eq!(writes(&node).await, 1);
+                taken.release(Ending::Abandoned);
+            });
+            assert_eq!((status(&answer), backend.seen.requests.get()), (expected, 1), "{answer}");
         }
     });
 }
