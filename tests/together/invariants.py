@@ -373,6 +373,9 @@ def usage_bounds(journal, possible):
         is_near_crash = any(fault.is_stopping_during(exchange.sent, exchange.responded + CRASH_LOSS_S) for fault in crashes)
         # A region that loses its permission before the response begins counts the request without the consumer's name.
         nameless = sum(may_lose_permission(exchange, arrival.caller, possible) for arrival in answered if exchange.key)
+        # So does a cache, if the request has waited for an authorizer, a firewall or the fetch of another.
+        may_be_hit = exchange.is_hit or (is_cacheable and exchange.status is None)
+        nameless += bool(exchange.key) and may_be_hit and may_meet_a_move(exchange, possible)
         most[exchange.life.tenant, exchange.life.name, ANONYMOUS] += nameless
         least[account] += exchange.is_served and not is_near_crash and not nameless
         # If a tunnel fails, the edge repeats a request that is safe to repeat, if it has not seen its response.
@@ -384,6 +387,12 @@ def usage_bounds(journal, possible):
 def may_lose_permission(exchange, region, possible):
     meanwhile = possible.at(region, exchange.life.tenant, exchange.sent, min(exchange.responded, exchange.ended))
     return any(rules.life == exchange.life.number and region not in rules.regions for rules in meanwhile)
+
+
+def may_meet_a_move(exchange, possible) -> bool:
+    life, until = exchange.life, min(exchange.responded, exchange.ended)
+    meanwhile = (rules for region in REGIONS for rules in possible.at(region, life.tenant, exchange.sent, until))
+    return len({rules.regions for rules in meanwhile if rules.life == life.number}) > 1
 
 
 INVARIANTS = (

@@ -266,6 +266,16 @@ class Invariants(unittest.TestCase):
         self.change(MOVED)
         self.expect()
 
+    def test_only_a_move_excuses_a_hit_without_the_consumer(self) -> None:
+        hit = self.send(15, Request("/account", response_headers=BY_KEY))
+        hit.arrivals, hit.headers = [], {"x-marker": "earlier"}
+        del self.journal.usage_records[0]["consumer"]
+        self.expect("usage_equals_responses")
+        self.change(MOVED)
+        self.expect()
+        hit.sent, hit.responded = 5, 6
+        self.expect("usage_equals_responses")
+
     def test_erasure_keeps_the_requests_and_not_the_consumer(self):
         self.send(5)
         self.life.is_erased = True
