@@ -47,6 +47,7 @@ class PortalCase(Case):
     calls = "calls = {}"
     evidence = "evidence = {}"
     settings = ""
+    stage_time = "1s"
 
     fleet: Fleet
     german: Node
@@ -67,7 +68,7 @@ class PortalCase(Case):
         cls.secrets = cls.directory / "secrets"
         write(cls.secrets / "fleet/portal", secrets.token_hex(32))
         cls.root_key = cls.directory / "root.key"
-        history = f'history = {{ root = ["{new_signer(cls.root_key)}"], stage_time = "1s" }}'
+        history = f'history = {{ root = ["{new_signer(cls.root_key)}"], stage_time = "{cls.stage_time}" }}'
         settings = f"{SETTINGS}{history}\n{cls.calls}\n{cls.evidence}\n{cls.settings}"
         cls.fleet = cls.enterClassContext(Fleet(cls.directory, settings))
         cls.german, cls.irish, cls.american = cls.fleet.nodes

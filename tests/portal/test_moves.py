@@ -1,25 +1,29 @@
 """A change of residency moves a tenant with its totals and keys, or leaves it as it was."""
 
+import socket
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from case import PortalCase, write
-from harness import Node, eventually, self_signed
+from harness import TIMEOUT_S, Node, eventually, self_signed
 
 GERMANY = {"allow": ["country:DE"]}
 USA = {"allow": ["country:US"]}
 SEALED = {"receive": "allowed"}
 PORTAL = 'match = [{ host = "{id}.api.test" }]\nportal.host = "{id}.portal.test"\n'
+# More than the failures that a rollout takes for chance.
+POLLS = 8
 
 
 class Moves(PortalCase):
     @classmethod
     def prepare(cls) -> None:
         # Nothing listens at the second port, and no health check says so.
-        ports = {cls.german.region: 3000, cls.american.region: 3999}
-        pools = "".join(f'pools.{region}.backends = ["127.0.0.1:{port}"]\n' for region, port in ports.items())
+        pools = pools_at({cls.german.region: 3000, cls.american.region: 3999})
         plans = cls.fleet.documents / "plans"
         write(plans / "open.toml", PORTAL + 'pools = "app"\n')
         write(plans / "sealed.toml", PORTAL + 'pools = "app"\nresidency = { allow = ["country:DE"], receive = "allowed" }\n')
+        write(plans / "writer.toml", PORTAL + f'pools = "app"\nprimary.region = "{cls.german.region}"\n')
         write(plans / "broken.toml", PORTAL + pools)
         write(plans / "german.toml", PORTAL + pools + 'residency.allow = ["country:DE"]\n')
 
@@ -79,6 +83,12 @@ class Moves(PortalCase):
         self.assertTrue(self.get(f"{tenant}/certificate", self.german)["has_key"])
         eventually("the key counts as present", lambda: self.get(f"{tenant}/certificate", self.american)["state"] != "key-lost")
 
+    def test_move_that_forbids_the_primary_is_rolled_back(self) -> None:
+        tenant = self.sign_up(plan="writer", residency=GERMANY)
+        self.fail_to_move(tenant, USA, "forbid the primary region .* `graticule tenant move`")
+        for node in self.fleet:
+            eventually("writes are served", lambda node=node: self.request(tenant, "/", node=node, method="POST").status == 200)
+
     def test_key_arrives_in_two_steps_and_the_dry_run_warns_of_one(self) -> None:
         tenant = self.sign_up(plan="open", residency=GERMANY | SEALED)
         self.upload(tenant)
@@ -105,3 +115,29 @@ class Moves(PortalCase):
             self.german.admin("apply", plan, "--key", self.root_key, "--note", "(forced)")
         self.use(tenant)
         self.german.admin("apply", plan, "--key", self.root_key, "--force")
+
+
+class LongPolls(PortalCase):
+    # The stage must outlast the reprieve of the polls.
+    stage_time = "5s"
+
+    @classmethod
+    def prepare(cls) -> None:
+        write(cls.fleet.documents / "plans/polls.toml", PORTAL + pools_at({cls.german.region: 3001, cls.american.region: 3000}))
+
+    def test_requests_that_a_move_ends_do_not_halt_it(self) -> None:
+        tenant = self.sign_up(plan="polls", residency=GERMANY)
+        clients = self.enterContext(ThreadPoolExecutor(POLLS))
+        silent_backend = self.enterContext(socket.create_server(("127.0.0.1", 3001)))
+        silent_backend.settimeout(TIMEOUT_S)
+        polls = [clients.submit(self.request, tenant, "/", node=self.american, method="POST") for _ in range(POLLS)]
+        for _ in polls:
+            self.enterContext(silent_backend.accept()[0])
+        self.change("PATCH", tenant, {"residency": USA})
+        for poll in polls:
+            self.assertIn("rules-changed", poll.result().headers["proxy-status"])
+        eventually("the new region serves", lambda: self.request(tenant, "/").status == 200)
+
+
+def pools_at(ports: dict[str, int]) -> str:
+    return "".join(f'pools.{region}.backends = ["127.0.0.1:{port}"]\n' for region, port in ports.items())
