@@ -131,6 +131,7 @@ PAYMENT_WITH_KEY = replace(PAYMENT, headers={"idempotency-key": "order"})
 IDEMPOTENCY_KEYS = Feature(
     "idempotency keys",
     plan={"idempotency_keys": True},
+    requests=(PAYMENT_WITH_KEY,),
     is_permanent=True,
     shows=lambda exchange: any(arrival.values("idempotency-key") for arrival in exchange.reached("backend")),
 )
