@@ -21,7 +21,7 @@ from traffic import LINGER_S, Clients
 CALL_TIMEOUT_S = 600
 PATIENCE_S = 15
 # Why a fault can keep a primary from being held or moved for a while.
-OBSTACLES = "hold-unconfirmed", "destination-unavailable", "placement-changed", "precondition"
+OBSTACLES = "hold-unconfirmed", "destination-unavailable", "placement-changed", "precondition", "move-incomplete"
 
 
 class RolloutFailed(Exception):

@@ -17,6 +17,8 @@ USAGE_DELAY_S = 3
 CRASH_LOSS_S = 2
 # A node first has the leader confirm its documents, and then deletes from the archive.
 ARCHIVE_GRACE_S = 20
+# A forgotten node is listed as alive before it has the entries of the history that it has missed.
+CATCH_UP_S = 30
 UPLOADS = "data/acme/uploads/"
 
 
@@ -112,7 +114,7 @@ def epochs_never_go_back(journal, _):
         for exchange, arrival in sorted(writes(life.exchanges), key=lambda write: write[1].time):
             epoch = arrival.epoch or 0
             was_awaited = exchange.is_served and len(exchange.reached("backend")) == 1
-            if epoch < highest and was_awaited and not was_forgotten(journal, arrival.caller, arrival.time):
+            if epoch < highest and was_awaited and not was_forgotten(journal, arrival.caller, arrival.time, CATCH_UP_S):
                 yield life.tenant, f"{arrival.region} got {exchange} in epoch {epoch} at {arrival.time:.2f}, after epoch {highest}"
             highest = max(highest, epoch)
 
@@ -284,10 +286,10 @@ def erased_lives_leave_no_consumers(journal, _):
             yield record["tenant"], f"a usage record has outlasted the erasure with its consumer: {record}"
 
 
-def was_forgotten(journal, region: str, time: float) -> bool:
+def was_forgotten(journal, region: str, time: float, grace_s: float = GRACE_S) -> bool:
     """Nobody waits for the confirmation of a node that is forgotten."""
     forgotten = [fault for fault in journal.faults if fault.kind == "forget" and region in fault.regions]
-    return any(fault.began < time < fault.ended + GRACE_S for fault in forgotten)
+    return any(fault.began < time < fault.ended + grace_s for fault in forgotten)
 
 
 def applications_call_only_their_apis(journal, _):

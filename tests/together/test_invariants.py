@@ -107,6 +107,8 @@ class Invariants(unittest.TestCase):
         self.expect("epochs_never_go_back")
         self.journal.faults.append(Fault("forget", ("us",), 4, ended=8))
         self.expect()
+        self.write(40, 0)
+        self.expect("epochs_never_go_back")
 
     def test_move_closes_only_the_writes_of_earlier_epochs(self) -> None:
         for kind, epoch, may_close in ("websocket", 0, True), ("websocket", 2, False), ("stream", 0, False):
