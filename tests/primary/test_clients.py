@@ -2,12 +2,11 @@
 
 import contextlib
 import http.client
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import TIMEOUT_S, Case, Echo, EchoServer, Fleet, eventually
+from harness import TIMEOUT_S, Case, Echo, EchoServer, Fleet, eventually, run
 from harness.clients import Response, exchange
 
 EU, US = "eu-central", "us-east"
@@ -38,7 +37,7 @@ class Application(Echo):
     def do_GET(self):
         case = self.server.case
         self.send_response(503 if self.path == "/health" and case.is_down.is_set() else 200)
-        self.send_header("set-cookie", "session=1")
+        self.send_header("set-cookie", f"session={self.path}")
         self.send_header("content-length", str(len(self.server.region)))
         self.end_headers()
         self.wfile.write(self.server.region.encode())
@@ -63,9 +62,10 @@ class Clients(Case):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             cls.addClassCleanup(server.shutdown)
         cls.fleet = cls.enterClassContext(Fleet(cls.directory / "fleet", "", (EU, US)))
-        settings = 'workers = 1\ndrain.delay = "0s"\n' + cls.fleet.create_root_key("root.key")
+        settings = cls.fleet.create_root_key("root.key")
         for node in cls.fleet:
-            node.configure(cls.fleet, settings)
+            config = node.home / "node.toml"
+            config.write_text(settings + config.read_text())
         cls.fleet.write("tenants/shop.toml", SHOP)
         cls.fleet.start_history(all_vote=False)
         cls.eu, cls.us = cls.fleet
@@ -86,11 +86,10 @@ class Clients(Case):
             self.assertEqual(served(exchange(self.us.http_address, "GET", path, HOST | headers)), region, headers)
 
     def test_cookie_joins_that_of_the_application_and_covers_other_paths(self):
-        command = "curl", "--silent", "--cookie", "", "--connect-to", f"::{self.us.address}:"
+        jar = self.directory / "cookies"
         urls = "http://shop.test/orders/1", "http://shop.test/authorize", "http://shop.test/orders/1"
-        output = subprocess.check_output([*command, "--cookie-jar", "-", *urls], text=True, timeout=TIMEOUT_S)
-        self.assertIn(US + EU + EU, output)
-        self.assertIn("session", output)
+        self.assertEqual(run("curl", "--cookie-jar", jar, "--connect-to", f"::{self.us.address}:", *urls), US + EU + EU)
+        self.assertIn("session\t/authorize", jar.read_text())
 
     def test_long_uploads_wait_with_or_without_expect(self):
         body = bytes(range(256)) * 12_000
