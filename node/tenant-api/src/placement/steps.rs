@@ -205,6 +205,10 @@ impl<'c> Coordinator<'c> {
         };
         let unconfirmed = Box::pin(self.state.placements.drain(&draining, DRAIN_TIME_MAX)).await;
         let Some(UnconfirmedNode { node, error }) = unconfirmed.first() else { return Ok(draining) };
+        // A release is the same step as the one below, which would then succeed and blame a node.
+        if self.known()? > draining {
+            return Err(overtaken(self.id()));
+        }
         let phase = if current.phase == Phase::Expired { Phase::Expired } else { Phase::Open };
         let restored = self.change_phase(&draining, phase).await?;
         self.spread(&restored).await;
