@@ -58,9 +58,10 @@ class Placing(Case):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             self.addCleanup(server.shutdown)
         self.fleet = self.enterContext(Fleet(self.directory / self._testMethodName, ""))
-        settings = f'workers = 2\ndrain.delay = "0s"\nhistory.stage_time = "{self.stage_s}s"\n' + self.credentials()
+        settings = f'history.stage_time = "{self.stage_s}s"\n' + self.credentials()
         for node in self.fleet:
-            node.configure(self.fleet, settings)
+            config = node.home / "node.toml"
+            config.write_text(config.read_text().replace("[mesh]", settings + "[mesh]"))
         self.prepare()
         self.fleet.start_history(self.all_vote)
         self.eu, self.west, self.us = self.fleet
