@@ -67,6 +67,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
         preserves_header_case: false,
         plan_domains: Vec::new(),
         needs_confirmations: false,
+        has_primaries: false,
         digest: Digest([0; 32]),
     })
 }
