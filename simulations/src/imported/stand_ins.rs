@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule_node_control::documents::Documents;
-use graticule_node_policy::policy::HostPattern;
+use graticule_node_policy::policy::{HostPattern, PoolName};
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::toml_tree::{self, Node};
 use graticule_node_reader::value_readers;
@@ -81,19 +81,9 @@ fn placed(directory: &Directory, tenant: usize) -> io::Result<Table> {
     if let Some(primary) = directory.moved.get(&tenant)
         && let Some(region) = primary.region.and_then(|region| directory.policy().fleet.region(region))
     {
-        // This replaces the whole table, which may be that of the plan.
-        let mut keys = Table::new();
+        let mut keys = document.get("primary").and_then(Value::as_table).cloned().unwrap_or_default();
         set(&mut keys, "region", region.name.as_str());
-        set(&mut keys, "requests", primary.requests.name());
-        set(&mut keys, "read_after_write", format!("{}ms", primary.read_after_write.as_millis()));
-        let shared = directory.tenant(tenant).named.iter().skip(primary.first_shared_cell);
-        let cells: Vec<_> = shared.map(|cell| cell.name.as_str()).collect();
-        if !cells.is_empty() {
-            set(&mut keys, "cells", cells);
-        }
-        if let Some(pool) = &primary.pool {
-            set(&mut keys, "pool", pool.as_str());
-        }
+        set(&mut keys, "pool", primary.pool.as_ref().map_or("default", PoolName::as_str));
         set(&mut document, "primary", keys);
     }
     Ok(document)
