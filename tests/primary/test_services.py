@@ -12,7 +12,7 @@ from harness import TIMEOUT_S, Case, EchoServer, Fleet, eventually, self_signed
 EU, US = "eu-central", "us-east"
 MATCHES = {"tcp": "port = 5432", "tls": 'host = "tls.test"', "http": 'host = "http.test"'}
 POOLS = {EU: f"pools.{EU}", US: f"pools.{US}", "cell2": f"named_pools.cell2.{US}"}
-SETTINGS = 'workers = 2\ndrain.delay = "0s"\ningress.https = "{address}:443"\ningress.tcp = ["{address}:5432"]\n'
+SETTINGS = 'ingress.tcp = ["{address}:5432"]\n'
 
 
 class Database(socketserver.BaseRequestHandler):
@@ -42,7 +42,7 @@ class Services(Case):
         cls.certificate, key = self_signed(cls.directory, "tls.test")
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(cls.certificate, key)
-        cls.fleet = cls.enterClassContext(Fleet(cls.directory / "fleet", "", (EU, US)))
+        cls.fleet = cls.enterClassContext(Fleet(cls.directory / "fleet", SETTINGS, (EU, US)))
         for mode, match in MATCHES.items():
             text = f'version = 1\nid = "{mode}"\nmode = "{mode}"\nmatch = [{{ {match} }}]\n'
             text += f'residency.allow = ["any"]\nprimary.region = "{EU}"\n'
@@ -53,9 +53,10 @@ class Services(Case):
                 cls.addClassCleanup(server.shutdown)
                 text += f'{pool}.backends = ["127.0.0.1:{server.server_port}"]\n'
             cls.fleet.write(f"tenants/{mode}.toml", text)
-        settings = SETTINGS + cls.fleet.create_root_key("root.key")
+        settings = cls.fleet.create_root_key("root.key")
         for node in cls.fleet:
-            node.configure(cls.fleet, settings)
+            config = node.home / "node.toml"
+            config.write_text(config.read_text().replace("[mesh]", settings + "[mesh]"))
         cls.fleet.start_history(all_vote=False)
         cls.eu, cls.us = cls.fleet
 
@@ -79,7 +80,7 @@ class Services(Case):
         connections = [self.connect(node, mode) for node in self.fleet]
         self.assertEqual(list(map(query, connections)), [EU, EU])
         for place, end in (EU, ["release", mode]), (US, ["move", mode, US]), ("cell2", ["move", mode, "--pool", "cell2"]):
-            self.eu.admin("tenant", "hold", mode, "--max", "1m", "--require-all")
+            self.eu.admin("tenant", "hold", mode, "--max", "1m")
             self.assertEqual(list(map(query, connections)), ["", ""])
             waiting = self.connect_during_hold(mode)
             self.eu.admin("tenant", *end, "--require-all")
@@ -89,7 +90,7 @@ class Services(Case):
 
     def test_tcp_connections_follow_the_primary_and_can_be_ended_while_held(self):
         self.hold_and_move("tcp")
-        self.eu.admin("tenant", "hold", "tcp", "--max", "1m", "--require-all")
+        self.eu.admin("tenant", "hold", "tcp", "--max", "1m")
         waiting = self.connect_during_hold("tcp")
         self.eu.admin("tenant", "disconnect", "tcp")
         self.eu.admin("tenant", "release", "tcp")
@@ -111,7 +112,8 @@ class Services(Case):
         eventually("nothing is held", lambda: "held" not in why("POST")[0])
         self.assertEqual(why("GET"), (f"{EU}, epoch 0; this request need not go there", "chosen"))
         self.assertEqual(why("POST"), (f"{EU}, epoch 0; this write goes only there", "standby"))
-        self.eu.admin("tenant", "hold", "http", "--max", "1m", "--require-all")
+        self.eu.admin("tenant", "hold", "http", "--max", "1m")
+        eventually("the standby knows", lambda: "held" in why("POST")[0])
         self.assertEqual(why("POST"), (f"{EU}, epoch 0, writes are held; this write waits for a move or a release", "standby"))
         self.eu.admin("tenant", "move", "http", US, "--pool", "cell2", "--require-all")
         self.assertEqual(why("POST"), (f"{US}, pool cell2, epoch 1; this write goes only there", "chosen"))
