@@ -1,9 +1,11 @@
 """Holds, moves and failovers, also while commands and nodes are killed."""
 
 import json
+import os
 import shutil
 import subprocess
 import threading
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import TIMEOUT_S, Case, Echo, EchoServer, Fleet, eventually
@@ -111,6 +113,7 @@ class Placing(Case):
 
 
 class Moves(Placing):
+    @unittest.skipUnless(os.environ.get("OPTIMISED"), "too slow without optimisation; .ci/heavy runs it")
     def test_rehearsal_finds_the_primary_where_it_has_moved(self):
         self.west.admin("tenant", "move", "shop", US, "--require-all")
         arguments = ["graticule-sim", "rehearse", "--admin", self.west.admin_address, "--json"]

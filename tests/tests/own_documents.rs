@@ -136,6 +136,7 @@ fn every_kind_of_tenant_is_exercised_and_fails_over() {
 }
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn lost_primary_fails_a_rehearsal_only_without_a_standby() {
     run_test(LIMIT, async {
         let directory = documents(&[
