@@ -59,11 +59,11 @@ class Customers:
             if portal_users:
                 await portal_users.get_access()
             try:
-                for _ in range(self.random.choice([0, 0, 1, 1, 2]) if self.life.primaries else 0):
+                for move in self.run.primary_moves.draw() if self.life.primaries else ():
                     await asyncio.sleep(self.random.uniform(2, 4))
                     destination = self.random.choice(sorted(REGIONS.keys() - {self.life.primaries[-1]}))
                     self.life.primaries.append(destination)
-                    await self.random.choice([self.move_primary, self.move_primary_abroad])(destination)
+                    await move(self, destination)
                 for _ in range(self.random.choice([0, 0, 1, 1, 2])):
                     await asyncio.sleep(self.random.uniform(2, 4))
                     await self.run.steps.draw()(self)
@@ -293,6 +293,13 @@ class Customers:
 
 # Moves take longest, and fail most often.
 STEPS = (Customers.rotate_key, Customers.suspend, Customers.change_plan, Customers.move, Customers.move, Customers.roll_back)
+# Those of one life. Amid faults, a move abroad keeps its id from all other steps for minutes, so most lives have none.
+PRIMARY_MOVES = (
+    *[()] * 4,
+    (Customers.move_primary,),
+    (Customers.move_primary_abroad,),
+    (Customers.move_primary, Customers.move_primary_abroad),
+)
 
 
 def residency(regions):

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from buckets import Bucket
-from customers import STEPS, Customers
+from customers import PRIMARY_MOVES, STEPS, Customers
 from domains import claim_as_stranger
 from evidence import collect_audits
 from faults import inject_faults, until_ready
@@ -35,6 +35,7 @@ class Run:
         plans = draw_plans(self.random("plans"))
         self.plans = Deck(self.random("sign-ups"), plans)
         self.steps = Deck(self.random("steps"), STEPS)
+        self.primary_moves = Deck(self.random("moves of primaries"), PRIMARY_MOVES)
         self.fleet = Fleet(directory, plans)
         # The settings of clients, by application protocol.
         self.tls = {}
