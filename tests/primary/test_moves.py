@@ -5,8 +5,10 @@ import os
 import shutil
 import subprocess
 import threading
+import tomllib
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 from harness import TIMEOUT_S, Case, Echo, EchoServer, Fleet, eventually
 from harness.clients import exchange
@@ -33,9 +35,9 @@ class Database(Echo):
 
     def do_POST(self):
         write = (self.server.place, int(self.headers.get("x-graticule-epoch", "-1")))
-        self.server.case.writes.append((self.headers["x-graticule-tenant"], write[1]))
+        self.writes.append((self.headers["x-graticule-tenant"], write[1]))
         if self.path == "/slow":
-            self.server.case.may_finish.wait(TIMEOUT_S)
+            self.may_finish.wait(TIMEOUT_S)
         body = json.dumps(write).encode()
         self.send_response(200)
         self.send_header("content-length", str(len(body)))
@@ -50,29 +52,38 @@ class Placing(Case):
     stage_s = 1
 
     def setUp(self):
-        self.writes = []
-        self.may_finish = threading.Event()
+        self.start_fleet(self.enterContext(ExitStack()), self._testMethodName)
+        self.watch_writes()
+
+    def watch_writes(self):
+        self.writes = Database.writes = []
+        self.may_finish = Database.may_finish = threading.Event()
         self.threads = self.enterContext(ThreadPoolExecutor(8))
         self.addCleanup(self.may_finish.set)
+
+    @classmethod
+    def start_fleet(cls, stack, name):
         for place, port in PORTS.items():
-            server = self.enterContext(EchoServer(("127.0.0.1", port), Database))
-            server.place, server.case = place, self
+            server = stack.enter_context(EchoServer(("127.0.0.1", port), Database))
+            server.place = place
             threading.Thread(target=server.serve_forever, daemon=True).start()
-            self.addCleanup(server.shutdown)
-        self.fleet = self.enterContext(Fleet(self.directory / self._testMethodName, ""))
-        settings = f'history.stage_time = "{self.stage_s}s"\n' + self.credentials()
-        for node in self.fleet:
+            stack.callback(server.shutdown)
+        cls.fleet = stack.enter_context(Fleet(cls.directory / name, ""))
+        settings = f'history.stage_time = "{cls.stage_s}s"\n' + cls.credentials()
+        for node in cls.fleet:
             config = node.home / "node.toml"
             config.write_text(config.read_text().replace("[mesh]", settings + "[mesh]"))
-        self.prepare()
-        self.fleet.start_history(self.all_vote)
-        self.eu, self.west, self.us = self.fleet
+        cls.prepare()
+        cls.fleet.start_history(cls.all_vote)
+        cls.eu, cls.west, cls.us = cls.fleet
 
-    def credentials(self):
-        return self.fleet.create_root_key("root.key")
+    @classmethod
+    def credentials(cls):
+        return cls.fleet.create_root_key("root.key")
 
-    def prepare(self):
-        self.fleet.write("tenants/shop.toml", SHOP.format(version=1, region=EU))
+    @classmethod
+    def prepare(cls):
+        cls.fleet.write("tenants/shop.toml", SHOP.format(version=1, region=EU))
 
     def write(self, node, path="/", tenant="shop"):
         response = exchange(f"{node.address}:80", "POST", path, {"host": f"{tenant}.test"})
@@ -113,6 +124,25 @@ class Placing(Case):
 
 
 class Moves(Placing):
+    """These tests share a fleet, in which each gets a new `shop`."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.start_fleet(cls.enterClassContext(ExitStack()), "shared")
+
+    @classmethod
+    def prepare(cls):
+        text = (cls.fleet.documents / "fleet.toml").read_text()
+        cls.fleet.write("fleet.toml", f'{text}\n[pools.second.{EU}]\nbackends = ["127.0.0.1:3003"]\n')
+
+    def setUp(self):
+        self.watch_writes()
+        for tenant in self.west.get_json("/v1/tenants"):
+            self.assertEqual(self.west.call("DELETE", f"/v1/tenants/{tenant['id']}?wait").status, 200)
+        shop = tomllib.loads(SHOP.format(version=1, region=EU))
+        self.add("shop", **{key: shop[key] for key in ("residency", "primary", "named_pools")})
+
     @unittest.skipUnless(os.environ.get("OPTIMISED"), "too slow without optimisation; .ci/heavy runs it")
     def test_rehearsal_finds_the_primary_where_it_has_moved(self):
         self.west.admin("tenant", "move", "shop", US, "--require-all")
@@ -158,9 +188,6 @@ class Moves(Placing):
         self.assert_epochs_rise()
 
     def test_shared_pool_is_a_cell(self):
-        text = (self.fleet.documents / "fleet.toml").read_text()
-        self.fleet.write("fleet.toml", f'{text}\n[pools.second.{EU}]\nbackends = ["127.0.0.1:3003"]\n')
-        self.west.admin("apply", self.fleet.documents, "--key", self.fleet.root_key)
         self.add("bank", primary={"region": EU, "cells": ["second"]})
         self.west.admin("tenant", "move", "bank", "--pool", "second")
         self.until_written_to("cell2", 1, "bank")
@@ -210,6 +237,23 @@ class Moves(Placing):
         self.add("bank", **keys)
         self.until_written_to(EU, 0, "bank")
 
+    def test_move_goes_on_without_its_command(self):
+        self.begin_move(self.west).kill()
+        self.may_finish.set()
+        self.until_state("open")
+        self.until_written_to(US, 1)
+
+    def test_writes_resume_without_the_called_node(self):
+        self.begin_move(self.us)
+        self.us.kill()
+        self.addCleanup(self.fleet.until_connected)
+        self.addCleanup(self.us.start)
+        self.may_finish.set()
+        self.until_state("open")
+        self.until_written_to(EU, 0)
+
+
+class Documents(Placing):
     def test_only_force_removes_a_primary_that_has_moved(self):
         self.west.admin("tenant", "move", "shop", US)
         self.fleet.write("tenants/shop.toml", SHOP.format(version=2, region=EU).replace("primary.region", "#"))
@@ -254,19 +298,21 @@ class SlowRollouts(Placing):
 class Customers(Placing):
     """The tenant API signs with a key that is limited to plans. Only the plan `pro` has a primary, in the cell `second`."""
 
-    def credentials(self):
-        return self.fleet.create_root_key() + self.fleet.create_tokens("viewer", "tenants")
+    @classmethod
+    def credentials(cls):
+        return cls.fleet.create_root_key() + cls.fleet.create_tokens("viewer", "tenants")
 
-    def prepare(self):
+    @classmethod
+    def prepare(cls):
         super().prepare()
-        text = (self.fleet.documents / "fleet.toml").read_text()
-        text += f'signers.signup = {{ key = "{new_signer(self.fleet.directory / "signup.key")}", plans = ["free", "pro"] }}\n'
+        text = (cls.fleet.documents / "fleet.toml").read_text()
+        text += f'signers.signup = {{ key = "{new_signer(cls.fleet.directory / "signup.key")}", plans = ["free", "pro"] }}\n'
         for pool, region, place in ("app", EU, EU), ("app", US, US), ("second", EU, WEST), ("second", US, "cell2"):
             text += f'pools.{pool}.{region}.backends = ["127.0.0.1:{PORTS[place]}"]\n'
-        self.fleet.write("fleet.toml", text)
+        cls.fleet.write("fleet.toml", text)
         plan = 'pools = "app"\nmatch = [{ host = "{id}.test" }]\nresidency.allow = ["set:EU"]\n'
-        self.fleet.write("plans/free.toml", plan)
-        self.fleet.write("plans/pro.toml", plan + f'primary = {{ region = "{EU}", pool = "second", cells = ["second"] }}')
+        cls.fleet.write("plans/free.toml", plan)
+        cls.fleet.write("plans/pro.toml", plan + f'primary = {{ region = "{EU}", pool = "second", cells = ["second"] }}')
 
     def call(self, status, method, path, body=None, role="tenants"):
         response = self.west.call(method, f"/v1/{path}", body, self.fleet.tokens[role])
@@ -369,19 +415,6 @@ class EachStep(Placing):
 
 
 class Interruptions(Placing):
-    def test_move_goes_on_without_its_command(self):
-        self.begin_move(self.west).kill()
-        self.may_finish.set()
-        self.until_state("open")
-        self.until_written_to(US, 1)
-
-    def test_writes_resume_without_the_called_node(self):
-        self.begin_move(self.us)
-        self.us.kill()
-        self.may_finish.set()
-        self.until_state("open")
-        self.until_written_to(EU, 0)
-
     def test_lost_serving_node_stops_a_move_until_it_is_back(self):
         command = self.begin_move(self.west)
         self.eu.kill()

@@ -14,11 +14,12 @@ class FollowerIsOld(Placing):
     old_name = f"{US}-1"
     refusal = f"`{old_name}` runs an earlier release that cannot read `primary`"
 
-    def prepare(self) -> None:
-        self.old = self.fleet[self.old_name]
-        self.old.command = PREVIOUS, *self.old.command[1:]
+    @classmethod
+    def prepare(cls) -> None:
+        cls.old = cls.fleet[cls.old_name]
+        cls.old.command = PREVIOUS, *cls.old.command[1:]
         lines = SHOP.format(version=1, region=EU).splitlines(keepends=True)
-        self.fleet.write("tenants/shop.toml", "".join(line for line in lines if not line.startswith(("primary", "named_pools"))))
+        cls.fleet.write("tenants/shop.toml", "".join(line for line in lines if not line.startswith(("primary", "named_pools"))))
 
     def test_primary_is_refused_until_the_upgrade(self) -> None:
         self.fleet.write("tenants/shop.toml", SHOP.format(version=2, region=EU))
