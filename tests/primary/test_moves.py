@@ -198,6 +198,7 @@ class Moves(Placing):
         self.assert_refused("no such region", "move", "shop", "mars")
         self.assert_refused("no such pool", "move", "shop", WEST, "--force")
         self.assert_refused("none of these places", "move", "shop", US, "--allow", "set:EU")
+        self.assert_refused(f"one of its standbys: `{US}`", "failover", EU, "--to", WEST, "--dry-run")
         self.assert_refused("1 to 600", "hold", "shop", "--max", "1h")
         self.assertEqual(self.west.call("POST", "/v1/tenants/shop/move", {"regoin": US}).status, 400)
         self.west.admin("tenant", "move", "shop", US, "--dry-run")
@@ -210,6 +211,7 @@ class Moves(Placing):
     def test_residency_changes_with_the_move_or_not_at_all(self):
         self.add("broken", pools=POOLS | {US: {"backends": ["127.0.0.1:3009"]}})
         before = self.west.get_json("/v1/tenants/broken")["document"]
+        self.assertIn("not checked", self.west.admin("tenant", "move", "broken", US, "--allow", "country:US", "--dry-run", "--json"))
         self.assert_refused("cannot move", "move", "broken", US, "--allow", "country:US")
         self.assertEqual(self.west.get_json("/v1/tenants/broken")["document"], before)
         self.add("bank")
@@ -329,8 +331,12 @@ class Customers(Placing):
             self.assertEqual((document["residency"], document["primary"]["region"]), ({"allow": ["country:US"]}, US))
 
         list(self.threads.map(move, ["free", "pro"], [US, "cell2"]))
+        self.west.admin("history", "rollback", "pro", "--key", self.fleet.root_key)
+        self.assertEqual(self.call(200, "GET", "tenants/pro")["document"]["residency"], {"allow": ["country:US"]})
 
     def test_only_operators_change_cells_and_other_tenants(self):
+        without_primary = self.call(422, "PUT", "tenants/bank", {"plan": "pro", "residency": {"allow": ["country:US"]}})
+        self.assertEqual(without_primary["pointer"], "/primary/region")
         self.call(201, "PUT", "tenants/bank?wait", {"plan": "pro", "residency": {"allow": ["any"]}, "primary": {"region": US}})
         self.until_written_to("cell2", 0, "bank")
         self.call(422, "PATCH", "tenants/bank", {"primary": {"pool": "default"}})

@@ -232,6 +232,10 @@ impl Proposal<'_> {
         draft.warnings.extend(validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?);
         draft.warnings.extend(self.check_upload(old.as_ref(), draft.result.as_ref())?);
         self.check_signer(&revision)?;
+        // Such a tenant has a warning, so other sign-ups are not loaded again.
+        if let Some(new) = new.as_ref().filter(|_| old.is_none() && !draft.warnings.is_empty()) {
+            self.check_first_primary(&revision.document, new)?;
+        }
         let both = old.as_ref().zip(new.as_ref());
         let is_domain = matches!(self.edit.target, Target::Domain { .. });
         let is_access = is_domain || both.is_none_or(|(old, new)| Edit::changes_only_access(old, new));

@@ -148,10 +148,13 @@ fn move_tenant(options: &MoveOptions) -> Result<(), Failure> {
     };
     if options.dry_run {
         print_error(DRY_RUN);
+    } else if options.prepare && allow.is_empty() {
+        print_error("checking the destination");
     } else if options.prepare {
-        print_error("preparing the destination");
+        print_error(format_args!("permitting {} too, and checking the destination", listed(allow)));
     } else if !allow.is_empty() {
         print_error(format_args!("permitting {}, then {SWITCHING}", listed(allow)));
+        print_error("an interruption does not stop that; repeat the command to forbid the earlier places");
         let switched = advance(MoveStep::Switched)?;
         warn(&switched.spread);
         print_error(format_args!(
@@ -222,4 +225,4 @@ fn whole_seconds(text: &str) -> Result<Duration, &'static str> {
 }
 
 const SWITCHING: &str = "checking the destination, holding writes and switching";
-const DRY_RUN: &str = "dry run: nothing changes";
+const DRY_RUN: &str = "dry run: nothing changes; the result would be";

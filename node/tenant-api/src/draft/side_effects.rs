@@ -1,13 +1,16 @@
-//! Warns the caller of what its change takes away from the tenant.
+//! Finds what a valid document does to its tenant that the caller may not intend.
 
+use graticule_node_api::tenants::FieldError;
 use graticule_node_consensus::history::{DocumentPath, SignedDocument};
 use graticule_node_editing::{Object, SideEffect, side_effects};
 use graticule_node_policy::document::changes::{Move, key_regions};
 use graticule_node_policy::document::load;
 use graticule_node_policy::policy::Policy;
+use graticule_node_routing::placement::Placements;
 
 use super::{Draft, FINDINGS_MAX, Proposal};
 use crate::destination::{Relocation, warning};
+use crate::refusal::Refusal;
 
 impl Proposal<'_> {
     /// Compares `signed`, the text of `document`, with the tenant in force.
@@ -25,6 +28,25 @@ impl Proposal<'_> {
             moves: Move::between(self.policy, &policy).collect(),
             key_regions: [key_regions(&self.policy.fleet, old), key_regions(&policy.fleet, new)],
         }));
+    }
+
+    /// Refuses a new tenant that could never write, usually because it forbids the primary region of its plan.
+    pub(super) fn check_first_primary(
+        &self,
+        signed: &SignedDocument,
+        document: &Object,
+    ) -> Result<(), Refusal> {
+        let error = self.load_alone(signed, document).and_then(|policy| {
+            let tenant = policy.tenants.first()?;
+            let order = Placements::default().order_for(&policy, tenant)?;
+            let cause = order.locate(&policy, tenant).err()?.description();
+            Some(FieldError {
+                pointer: "/primary/region".to_owned(),
+                detail: format!("`{}` cannot be the primary: {cause}", order.region),
+                help: Some("set `primary.region` to the region that has the tenant's database".to_owned()),
+            })
+        });
+        error.map_or(Ok(()), |error| Err(Refusal::invalid(vec![error])))
     }
 
     fn load_alone(&self, signed: &SignedDocument, document: &Object) -> Option<Policy> {

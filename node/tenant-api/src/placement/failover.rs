@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{Failover, NewFailover};
 use graticule_node_control::problems::panicked;
+use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::placement::PlacementOrder;
 
@@ -22,19 +23,24 @@ pub(super) async fn run(
     let from: RegionName = wanted.from.parse().map_err(|error| invalid("/from", error))?;
     let mut standbys: BTreeSet<_> =
         state.peers.view.borrow().live().map(|node| node.region.clone()).collect();
-    standbys.remove(&from);
-    if let Some(to) = &wanted.to {
-        standbys.retain(|region| region.as_str() == to);
-        if standbys.is_empty() {
-            return Err(invalid("/to", "expected another region with a live node; see `graticule status`"));
-        }
+    let is_alive = standbys.remove(&from);
+    if wanted.to.as_ref().is_some_and(|to| !standbys.iter().any(|region| region.as_str() == to)) {
+        return Err(invalid("/to", "expected another region with a live node; see `graticule status`"));
     }
     let is_known = snapshot.policy.fleet.region_by_name(&from).is_some();
-    let (orders, mut failover) =
-        state.background.run(move || plan(&snapshot, &from, &standbys)).await.ok_or_else(panicked)?;
+    let (orders, mut failover) = state
+        .background
+        .run(move || plan(&snapshot, &from, wanted.to.as_deref(), &standbys))
+        .await
+        .ok_or_else(panicked)?;
     // A region that was removed from the fleet can still have primaries.
     if !is_known && failover == Failover::default() {
         return Err(invalid("/from", "the fleet has no such region; see `graticule status`"));
+    }
+    if is_alive && !orders.is_empty() {
+        let warning =
+            format!("`{}` has a live node; only a move without force waits for its writes", wanted.from);
+        failover.spread.warnings.push(warning);
     }
     if !dry_run {
         tracing::warn!(region = wanted.from, tenants = orders.len(), "operator has ordered a failover");
@@ -49,6 +55,7 @@ pub(super) async fn run(
 fn plan(
     snapshot: &Snapshot,
     from: &RegionName,
+    to: Option<&str>,
     standbys: &BTreeSet<RegionName>,
 ) -> (Vec<PlacementOrder>, Failover) {
     let Snapshot { policy, placements, .. } = snapshot;
@@ -60,17 +67,21 @@ fn plan(
         };
         let candidates =
             standbys.iter().map(|region| current.moved(region.clone(), current.pool.clone()).forced());
-        let mut possible = candidates.filter(|order| order.locate(policy, tenant).is_ok());
-        let reason = match (possible.next(), possible.next()) {
+        let possible: Vec<_> = candidates.filter(|order| order.locate(policy, tenant).is_ok()).collect();
+        let mut chosen = possible.iter().filter(|order| to.is_none_or(|to| order.region.as_str() == to));
+        let reason = match (chosen.next(), chosen.next()) {
             (Some(order), None) => {
-                failover.moved.push(resource(&order));
-                orders.push(order);
+                failover.moved.push(resource(order));
+                orders.push(order.clone());
                 continue;
             }
-            (Some(_), Some(_)) => "it has several standbys; name one",
-            (None, _) => "no standby is permitted, has its pool and is alive",
+            _ if possible.is_empty() => "no standby is permitted, has its pool and is alive".to_owned(),
+            _ => format!(
+                "name one of its standbys: {}",
+                listed(possible.iter().map(|order| order.region.as_str()))
+            ),
         };
-        failover.skipped.insert(tenant.id.to_string(), reason.to_owned());
+        failover.skipped.insert(tenant.id.to_string(), reason);
     }
     (orders, failover)
 }

@@ -104,6 +104,9 @@ impl Move<'_> {
         match target.locate(&policy, &tenant) {
             Ok(_) => {}
             Err(Misplacement::Forbidden) if !wanted.allow.is_empty() => {}
+            Err(Misplacement::Forbidden) if !wanted.force => {
+                return Err(self.refusal("the tenant's residency rules forbid that region, and the move names no places to `allow`"));
+            }
             Err(misplacement) => return Err(self.refusal(misplacement.description())),
         }
         let is_alive = coordinator.state.peers.view.borrow().live_in(&target.region).next().is_some();
@@ -167,8 +170,16 @@ impl Move<'_> {
     ) -> Result<PlacementChange, Refusal> {
         let Self { coordinator, wanted, origin, target } = self;
         // The last step must not turn out to be invalid after the switch.
-        let warnings = residency.narrow(target, true).await?.warnings;
+        let mut warnings = residency.narrow(target, true).await?.warnings;
         if coordinator.call.options.dry_run {
+            if residency.is_prepared()? {
+                Box::pin(self.switch()).await?;
+            } else {
+                warnings.push(format!(
+                    "the backends in `{}` are not checked until the move is prepared",
+                    target.region
+                ));
+            }
             let spread = PlacementSpread { warnings, ..PlacementSpread::default() };
             return Ok(PlacementChange { placement: resource(target), spread });
         }
@@ -193,6 +204,8 @@ impl Move<'_> {
             spread.unconfirmed_nodes.extend(narrowed.unconfirmed_nodes);
             spread.unconfirmed_nodes.sort_by(|one, other| one.node.cmp(&other.node));
             spread.unconfirmed_nodes.dedup_by(|one, other| one.node == other.node);
+        } else if wanted.until == MoveStep::Prepared {
+            change.spread.warnings.extend(warnings);
         }
         Ok(change)
     }

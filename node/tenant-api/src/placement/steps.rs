@@ -278,7 +278,8 @@ pub(super) fn check_releases(state: &TenantApiState, counts_dead: bool) -> Resul
 }
 
 pub(super) fn invalid(pointer: &str, detail: impl Display) -> Refusal {
-    Refusal::invalid(vec![FieldError { pointer: pointer.to_owned(), detail: detail.to_string(), help: None }])
+    let error = FieldError { pointer: pointer.to_owned(), detail: detail.to_string(), help: None };
+    Refusal::new(422, "invalid-document", "Invalid value", "").with_errors(vec![error])
 }
 
 pub(super) fn no_primary(id: &TenantId) -> Refusal {
