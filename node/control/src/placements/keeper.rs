@@ -31,6 +31,7 @@ impl PlacementStore {
     pub fn start(self: &Arc<Self>, world: World) -> Option<Task> {
         let history = self.history.clone()?;
         Some(supervise("placements", Arc::clone(self), async move |store| {
+            let started = Instant::now();
             let shared = &store.peers.shared;
             let mut published = shared.published();
             // These cannot fail, because `shared` holds the senders.
@@ -40,7 +41,7 @@ impl PlacementStore {
             let _ = shared.readiness.outdated.subscribe().wait_for(|is_outdated| !is_outdated).await;
             tokio::join!(
                 Box::pin(store.follow_history(&history)),
-                Box::pin(store.follow_peers(&history, &world)),
+                Box::pin(store.follow_peers(&history, &world, started)),
                 Box::pin(store.lead(&history)),
             );
         }))
@@ -62,8 +63,19 @@ impl PlacementStore {
         }
     }
 
-    async fn follow_peers(&self, history: &HistoryHandle, world: &World) {
-        while !self.catch_up(history).await {
+    async fn follow_peers(&self, history: &HistoryHandle, world: &World, started: Instant) {
+        let peers = &self.peers;
+        let mut has_reached_another = false;
+        loop {
+            // A node can join before the regions that it reaches answer its calls.
+            has_reached_another |= peers
+                .tunnels
+                .borrow()
+                .iter()
+                .any(|tunnel| tunnel.reason.is_none() && tunnel.region != peers.region);
+            if self.catch_up(history, has_reached_another && started.elapsed() < COPY_TIME_MAX).await {
+                break;
+            }
             sleep(START_INTERVAL).await;
         }
         loop {
@@ -79,7 +91,7 @@ impl PlacementStore {
 
     /// Lets writes pass once the node has the orders of the leader and of another region, or has given up waiting for them.
     /// Others may lack a new hold, and its own region may have been down during a failover. Returns whether they pass.
-    async fn catch_up(&self, history: &HistoryHandle) -> bool {
+    async fn catch_up(&self, history: &HistoryHandle, expects_answer: bool) -> bool {
         let peers = &self.peers;
         let has_joined = !*peers.shared.readiness.joining.borrow();
         let copied = self.copy_from_all(START_ROUND_MAX).await;
@@ -88,7 +100,8 @@ impl PlacementStore {
         });
         let leader = history.state().status.leader.clone();
         let is_current = leader.is_some_and(|leader| leader == peers.node || copied.contains(&leader));
-        (is_informed && is_current || has_joined)
+        let may_write = if is_informed { is_current || has_joined } else { has_joined && !expects_answer };
+        may_write
             && self.reconcile(history).await.is_ok()
             && self.update(|placements| placements.with_outdated(false)).await.is_ok()
     }
