@@ -232,7 +232,8 @@ fn forced_move_or_new_primary_ends_a_write_in_flight_at_a_standby() {
                 let closed = tokio::time::timeout(Duration::from_secs(9), backend.read_u8()).await;
                 assert!(closed.unwrap().is_err());
             });
-            assert_refused(&answer, Reason::PrimaryChanged);
+            assert_eq!(status(&answer), 503);
+            assert!(values(&answer, "proxy-status").concat().contains("primary-changed"), "{answer}");
             assert!(values(&answer, "retry-after").is_empty(), "{answer}");
             assert_eq!(writes(&fleet.node).await, 0);
         }

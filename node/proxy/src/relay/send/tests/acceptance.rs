@@ -35,6 +35,8 @@ fn refusal_after_acceptance_shows_whether_a_backend_may_have_seen_the_request() 
                 PolicySkew,
                 ProviderUnavailable,
                 Reason::Draining,
+                Reason::PrimaryHeld,
+                Reason::PrimaryUnavailable,
                 Reason::WafUnavailable,
             ];
             let expected = match reason {
