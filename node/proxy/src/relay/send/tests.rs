@@ -76,7 +76,7 @@ impl RelayHandler for Script {
         false
     }
 
-    fn is_write(&self, _: &Self::Admission) -> bool {
+    fn is_write(&self, (): &()) -> bool {
         false
     }
 
