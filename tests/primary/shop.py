@@ -11,7 +11,8 @@ from aiohttp import web
 
 PORT = 3001
 SCHEMA = "CREATE TABLE orders (name text, region text, epoch int, written timestamptz DEFAULT clock_timestamp())"
-RESTARTING = (OSError, asyncpg.InterfaceError, asyncpg.PostgresConnectionError, asyncpg.OperatorInterventionError)
+# The driver reports the loss of a connection in many ways, depending on what that was doing.
+RESTARTING = (OSError, asyncpg.InterfaceError, asyncpg.InternalClientError, asyncpg.PostgresError)
 
 
 class Shop:

@@ -331,7 +331,8 @@ class Customers(Placing):
             self.assertEqual((document["residency"], document["primary"]["region"]), ({"allow": ["country:US"]}, US))
 
         list(self.threads.map(move, ["free", "pro"], [US, "cell2"]))
-        self.west.admin("history", "rollback", "pro", "--key", self.fleet.root_key)
+        with self.assertRaisesRegex(AssertionError, "kept: the primary and the residency rules of its move"):
+            self.west.admin("history", "rollback", "pro", "--key", self.fleet.root_key)
         self.assertEqual(self.call(200, "GET", "tenants/pro")["document"]["residency"], {"allow": ["country:US"]})
 
     def test_only_operators_change_cells_and_other_tenants(self):
