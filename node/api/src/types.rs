@@ -332,8 +332,8 @@ pub struct TunnelTraffic {
 /// The data of an event of `GET /v1/events`: a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Change {
-    /// The kind of the subject: `ready`, `documents`, `node`, `peer`, `detour` or `backend`. It is also the name
-    /// of the event.
+    /// The kind of the subject: `ready`, `documents`, `node`, `peer`, `detour`, `backend` or `primary`. It is also
+    /// the name of the event.
     pub topic: String,
     /// The subject that has changed. A backend is written as `TENANT/POOL/ADDRESS`.
     pub subject: String,
