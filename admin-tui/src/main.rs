@@ -3,13 +3,12 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
 use clap_complete::Shell;
 use graticule_tui::console;
-use graticule_tui::options::Options;
+use graticule_tui::options::{Options, program};
 
 fn main() -> ExitCode {
-    let options = Options::parse();
+    let options: Options = graticule_node_help::parse(program());
     match options.completions.map_or_else(|| console::run(&options), write_completions) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -24,6 +23,6 @@ fn main() -> ExitCode {
 fn write_completions(shell: Shell) -> Result<(), String> {
     // Generated in memory first, because the generator panics if standard output is closed.
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Options::command(), "graticule-tui", &mut script);
+    clap_complete::generate(shell, &mut program(), "graticule-tui", &mut script);
     std::io::stdout().write_all(&script).map_err(|error| format!("cannot write completions: {error}"))
 }

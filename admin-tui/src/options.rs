@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use graticule_node_access::{AccessOptions, Target};
 
 use crate::connection::Access;
@@ -52,6 +52,11 @@ impl Options {
     }
 }
 
+/// Returns the description of all flags.
+pub fn program() -> clap::Command {
+    graticule_node_help::documented(Options::command(), EXAMPLES)
+}
+
 fn read(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
@@ -66,9 +71,16 @@ fn size(text: &str) -> Result<(u16, u16), String> {
         .ok_or_else(|| "expected a width from 20 and a height from 5, such as 80x24".to_owned())
 }
 
+const EXAMPLES: &str = include_str!("examples.txt");
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn help_has_valid_examples() {
+        assert_eq!(graticule_node_help::faults(&program(), EXAMPLES), [""; 0]);
+    }
 
     #[test]
     fn several_nodes_can_be_named() {

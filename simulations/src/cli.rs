@@ -60,9 +60,15 @@ enum Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
+    let Arguments { command } = graticule_node_help::parse(program());
     let mut status = ExitCode::SUCCESS;
-    let failure = output::result("graticule-sim", dispatch(Arguments::parse().command, &mut status));
+    let failure = output::result("graticule-sim", dispatch(command, &mut status));
     if failure == ExitCode::SUCCESS { status } else { failure }
+}
+
+/// Returns the description of all commands and flags.
+fn program() -> clap::Command {
+    graticule_node_help::documented(Arguments::command(), EXAMPLES)
 }
 
 /// Runs a command. One that has more exit statuses than [`Failure`] sets `status`.
@@ -86,9 +92,21 @@ fn dispatch(command: Command, status: &mut ExitCode) -> Result<(), Failure> {
             // Generates into memory first, because the generator panics if its reader has closed the
             // pipe.
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "graticule-sim", &mut script);
+            clap_complete::generate(shell, &mut program(), "graticule-sim", &mut script);
             output::print(String::from_utf8_lossy(&script).trim_end());
             Ok(())
         }
+    }
+}
+
+const EXAMPLES: &str = include_str!("cli/examples.txt");
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_valid_examples() {
+        assert_eq!(graticule_node_help::faults(&program(), EXAMPLES), [""; 0]);
     }
 }

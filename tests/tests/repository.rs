@@ -22,7 +22,7 @@ fn crates_that_must_stay_apart_do_not_depend_on_each_other() {
     let mut of_api = crates_below("node/api");
     assert!(of_api.iter().all(|directory| !directory.starts_with("node")), "{of_api:?}");
     assert!(crates_below("node/access").is_empty());
-    of_api.extend(["node/access", "node/api"].map(str::to_owned));
+    of_api.extend(["node/access", "node/api", "node/help"].map(str::to_owned));
     assert_eq!(crates_below("admin-tui"), of_api);
 }
 

@@ -24,7 +24,7 @@ pub(super) fn grouped(program: Command) -> Command {
     };
     let groups = GROUPS.iter().map(group).collect::<Vec<_>>().join(" \n");
     program.help_template(format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{bold}Commands:{bold:#}\n{groups}\n{bold}Options:{bold:#}\n{{options}}"
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{bold}Commands:{bold:#}\n{groups}\n{bold}Options:{bold:#}\n{{options}}{{after-help}}"
     ))
 }
 

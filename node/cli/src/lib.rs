@@ -230,7 +230,7 @@ fn parse(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Com
 
 /// Returns the description of all commands and flags.
 fn program() -> clap::Command {
-    help::grouped(tenant_flag::added(Arguments::command()))
+    help::grouped(graticule_node_help::documented(tenant_flag::added(Arguments::command()), EXAMPLES))
 }
 
 fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
@@ -335,6 +335,8 @@ fn node_config(source: &Source, directory: &Path) -> Result<NodeConfig, Failure>
 fn display_path(path: &Path) -> String {
     path.display().to_string()
 }
+
+const EXAMPLES: &str = include_str!("examples.txt");
 
 /// Variables that configure commands, and are not settings of a node.
 const FOR_COMMANDS: [&str; 5] =

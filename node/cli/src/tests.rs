@@ -43,6 +43,11 @@ fn help_has_every_command_once_below_a_heading() {
 }
 
 #[test]
+fn every_command_has_valid_examples() {
+    assert_eq!(graticule_node_help::faults(&program(), EXAMPLES), [""; 0]);
+}
+
+#[test]
 fn tenant_is_the_first_argument_or_a_flag() {
     let parsed =
         |line: &str| parse(format!("graticule {line}").split(' ')).map(|command| format!("{command:?}"));

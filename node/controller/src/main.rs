@@ -15,7 +15,7 @@ mod writes;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
 /// Serves the Ingresses and Gateway API routes of a Kubernetes cluster with a Graticule fleet.
@@ -38,7 +38,7 @@ enum Command {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments: Arguments = graticule_node_help::parse(program());
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     // It fails only if there is one already.
@@ -54,5 +54,22 @@ async fn main() -> ExitCode {
     })
 }
 
+/// Returns the description of all commands and flags.
+fn program() -> clap::Command {
+    graticule_node_help::documented(Arguments::command(), EXAMPLES)
+}
+
+const EXAMPLES: &str = include_str!("examples.txt");
+
 /// The libraries repeat failures that the controller reports itself.
 const LOG_FILTER: &str = "warn,graticule_controller=info,kube_client=off,kube_runtime=off";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_valid_examples() {
+        assert_eq!(graticule_node_help::faults(&program(), EXAMPLES), [""; 0]);
+    }
+}
