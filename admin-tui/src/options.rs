@@ -18,7 +18,7 @@ pub struct Options {
     #[arg(long)]
     pub read_only: bool,
     /// The first screen with its arguments, such as `why TENANT ADDRESS`
-    #[arg(long, value_name = "NAME", default_value = "problems")]
+    #[arg(long, value_name = "SCREEN", default_value = "problems")]
     pub screen: String,
     /// Print one screen and exit
     #[arg(long, value_name = "SCREEN", conflicts_with = "screen")]

@@ -217,7 +217,7 @@ fn weakness_of_a_part_of_a_tenant_is_found_with_its_cause() {
     run_test(LIMIT, async {
         let directory = documents(WEAK);
         let report = directory.path().join("report");
-        let output = rehearse(&directory, &["--voters", "de,de,ie", "--report", report.to_str().unwrap()])
+        let output = rehearse(&directory, &["--voters", "de,de,ie", "--html", report.to_str().unwrap()])
             .await
             .ended_with(1);
         for (tenant, detail) in [

@@ -11,10 +11,10 @@ use crate::theme::Level;
 pub(super) const SCREEN: Screen = Screen {
     name: "budgets",
     summary: "demand and use of each budget; a row shows the nodes that use it",
-    columns: |_| titles(&["BUDGET", "DEMAND/S", "USED/S", "ENFORCEMENT", "LIMIT", "LEASES FROM"]),
+    columns: |_| titles(&["BUDGET", "DEMAND/S", "USED/S", "ENFORCEMENT", "LIMIT", "LEADER"]),
     aliases: &["limits"],
     prose: &["LIMIT"],
-    optional: &["LEASES FROM"],
+    optional: &["LEADER"],
     scope_keys: &["tenant"],
     lists: &[List::Budgets],
     rows,
@@ -30,7 +30,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Tenant", &total.tenant)
             .field("Limit", total.limit_shown())
             .field("Exceeded", format!("{} times since the nodes started", total.exceeded))
-            .optional("Leases from", total.steward)
+            .optional("Leader", total.steward)
             .section("Nodes", states().map(|state| (&state.reporter, summary(&state.item)))),
     )
 }

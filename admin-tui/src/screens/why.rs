@@ -11,7 +11,7 @@ use crate::theme::Level;
 pub(super) const SCREEN: Screen = Screen {
     name: "why",
     summary: "where a request would go: why TENANT [ADDRESS] [PATH] [NODE]",
-    columns: |_| titles(&["REGION", "CHOICE", "COST MS", "VERDICT"]),
+    columns: |_| titles(&["REGION", "TIER", "COST MS", "VERDICT"]),
 
     note: Some(decision),
     rows,
@@ -24,7 +24,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
     Some(
         Description::default()
             .field("Verdict", candidate.verdict_shown())
-            .optional("Choice", candidate.tier.map(|tier| f64::from(tier) + 1.0))
+            .optional("Tier", candidate.tier.map(f64::from))
             .field("Cost", format!("{:.1} ms", candidate.cost_ms))
             .field("Decision", decision(fleet))
             .section(
@@ -55,7 +55,7 @@ fn row(candidate: &Candidate) -> Row {
     };
     let cells = vec![
         Cell::text(candidate.region.as_str()),
-        Cell::optional(candidate.tier, |tier| Cell::number(f64::from(tier) + 1.0, 0)),
+        Cell::optional(candidate.tier, |tier| Cell::number(f64::from(tier), 0)),
         Cell::number(candidate.cost_ms, 1),
         Cell::text(candidate.verdict_shown()).at(level),
     ];

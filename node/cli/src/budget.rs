@@ -91,7 +91,7 @@ pub(super) fn totals(budgets: &[Budget]) -> String {
         ]
     };
     let rows: Vec<_> = budgets.iter().map(row).collect();
-    table(&["BUDGET", "LIMIT", "DEMAND/S", "USED/S", "EXCEEDED", "ENFORCEMENT", "STEWARD"], &rows)
+    table(&["BUDGET", "LIMIT", "DEMAND/S", "USED/S", "EXCEEDED", "ENFORCEMENT", "LEADER"], &rows)
 }
 
 fn by_node(states: &[Reported<Budget>]) -> String {
@@ -132,7 +132,7 @@ fn quotas(usage: &[QuotaUsage]) -> String {
         ]
     };
     let rows: Vec<_> = usage.iter().map(row).collect();
-    table(&["QUOTA", "CONSUMER", "LIMIT", "USED", "REMAINING", "RESETS (UTC)"], &rows)
+    table(&["QUOTA", "CONSUMER", "LIMIT", "USED", "REMAINING", "RESETS UTC"], &rows)
 }
 
 fn resets(usage: &QuotaUsage) -> String {
@@ -187,7 +187,7 @@ acme/exports  eu-1  -       0.0       0.0     0          local";
             ..QuotaUsage::default()
         };
         let expected = "\
-QUOTA         CONSUMER  LIMIT     USED        REMAINING  RESETS (UTC)
+QUOTA         CONSUMER  LIMIT     USED        REMAINING  RESETS UTC
 acme/monthly  -         10/month  at least 4  6          2027-01-01 00:00";
         assert_eq!(quotas(&[usage]), expected);
     }

@@ -43,7 +43,7 @@ pub(super) struct DemoOptions {
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=8))]
     pub(super) nodes_per_region: u16,
     /// Stop after this time, such as 30s, instead of at Ctrl-C
-    #[arg(long = "for", value_name = "TIME", value_parser = seconds)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
     pub(super) for_time: Option<Duration>,
     /// Do not simulate the network delay between regions
     #[arg(long)]

@@ -34,8 +34,8 @@ pub(super) struct HistoryOptions {
 #[derive(Debug, Subcommand)]
 enum HistoryCommand {
     /// Begin the history of a fleet with the documents of a directory, once per fleet
-    #[command(visible_alias = "init")]
-    Found {
+    #[command(alias = "found")]
+    Init {
         /// The directory with fleet.toml and tenants/
         #[arg(value_name = "DIR")]
         directory: PathBuf,
@@ -115,7 +115,7 @@ enum HistoryCommand {
 
 pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
     match &options.command {
-        HistoryCommand::Found { directory, rebuild, ignore_snapshots, publish, admin } => {
+        HistoryCommand::Init { directory, rebuild, ignore_snapshots, publish, admin } => {
             let local = LocalDocuments::read(directory)?;
             let key = publish.key()?;
             if !ignore_snapshots {
@@ -280,7 +280,7 @@ fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> 
 
 fn changes(changes: Vec<HistoryChange>) -> String {
     let rows: Vec<_> = changes.into_iter().map(row).collect();
-    table(&["CHANGE", "TIME (UTC)", "SIGNER", "STATE", "DOCUMENTS", "NOTE", "WHAT"], &rows)
+    table(&["CHANGE", "TIME UTC", "SIGNER", "STATE", "DOCUMENTS", "NOTE", "WHAT"], &rows)
 }
 
 fn row(change: HistoryChange) -> Vec<String> {

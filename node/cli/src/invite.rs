@@ -34,7 +34,7 @@ pub(super) struct InviteOptions {
     /// Configuration of a node of the fleet; by default the one that `init --ca` created with the authority
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A running node to join through, instead of that node and its seeds; may be repeated
+    /// A running node to join through, instead of that node and its seeds; can be repeated
     #[arg(long, value_name = "HOST:PORT")]
     seed: Vec<HostAndPort>,
 }

@@ -33,10 +33,10 @@ pub(super) struct JoinOptions {
     /// Address at which other nodes reach this one; by default that of the route to a seed
     #[arg(long, value_name = "ADDRESS[:PORT]", value_parser = mesh_address::parse)]
     advertise: Option<SocketAddr>,
-    /// A running node to join through, instead of the invitation's seeds; may be repeated
+    /// A running node to join through, instead of the invitation's seeds; can be repeated
     #[arg(long, value_name = "HOST:PORT")]
     seed: Vec<HostAndPort>,
-    /// Write one setting to node.toml, such as data=/var/lib/graticule, with lists as in TOML; may be repeated
+    /// Write one setting to node.toml, such as data=/var/lib/graticule, with lists as in TOML; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Write the files without contacting the seeds

@@ -35,8 +35,8 @@ pub(super) struct ImportOptions {
     #[arg(long, value_parser = name)]
     name: Option<String>,
     /// Directory of the documents, in which apis/ is created if it is missing
-    #[arg(long, value_name = "DIR", default_value = ".")]
-    dir: PathBuf,
+    #[arg(long, alias = "dir", value_name = "DIR", default_value = ".")]
+    documents: PathBuf,
     /// Folder that references must not leave; by default that of the file
     #[arg(long, value_name = "DIR")]
     root: Option<PathBuf>,
@@ -68,10 +68,10 @@ pub(super) fn run(OpenApiCommand::Import(options): &OpenApiCommand) -> Result<()
             "descriptions are never fetched; save it with `curl -O URL`, and import the file".to_owned(),
         ));
     }
-    if !options.dir.is_dir() {
-        let directory = display_path(&options.dir);
+    if !options.documents.is_dir() {
+        let directory = display_path(&options.documents);
         return Err(Failure::Failed(format!(
-            "{directory} is no directory; name that of the documents with --dir"
+            "{directory} is no directory; name that of the documents with --documents"
         )));
     }
     let (mut folder, main) = Folder::around(&options.file, options.root.as_deref())?;
@@ -92,12 +92,12 @@ pub(super) fn run(OpenApiCommand::Import(options): &OpenApiCommand) -> Result<()
 
     let name = options.name.clone().unwrap_or_else(|| default_name(&options.file));
     let file = format!("{DIRECTORY}/{name}.json");
-    let path = options.dir.join(&file);
+    let path = options.documents.join(&file);
     let path = path.strip_prefix(".").unwrap_or(&path);
     let replaced = replaced(path, &description, &folder, options)?;
     let changes = replaced.iter().flat_map(|replaced| breaking_changes(replaced, &description, &prefix));
     let breaking: Vec<_> = changes.map(|change| change.to_string()).collect();
-    let directory = options.dir.join(DIRECTORY);
+    let directory = options.documents.join(DIRECTORY);
     replace_file(&directory, &format!("{name}.json"), description.text().as_bytes())
         .and_then(|()| File::open(&directory)?.sync_all())
         .map_err(|error| Failure::with_cause(format!("cannot write {}", display_path(path)), error))?;

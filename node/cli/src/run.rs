@@ -11,7 +11,7 @@ pub struct NodeOptions {
     /// The node's configuration
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
-    /// Override one setting, such as ingress.http=0.0.0.0:80; may be repeated
+    /// Override one setting, such as ingress.http=0.0.0.0:80; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
     /// Stop when standard input is closed

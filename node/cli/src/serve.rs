@@ -23,10 +23,10 @@ use super::{Failure, Wiring, display_path, mesh_address};
 /// Serve an app with HTTPS from this machine.
 #[derive(Debug, clap::Args)]
 pub(super) struct ServeOptions {
-    /// A domain that leads to this machine; may be repeated
+    /// A domain that leads to this machine; can be repeated
     #[arg(long, required = true, value_name = "DOMAIN", value_parser = domain)]
     host: Vec<String>,
-    /// The app, as HOST:PORT or URL; may be repeated
+    /// The app, as HOST:PORT or URL; can be repeated
     #[arg(long, required = true, value_name = "ADDRESS")]
     backend: Vec<String>,
     /// Your address for the certificate authority, whose terms you accept with it
@@ -35,7 +35,7 @@ pub(super) struct ServeOptions {
     /// The directory for all files
     #[arg(long, value_name = "DIR", default_value = "graticule")]
     dir: PathBuf,
-    /// Override one setting of the node for this run, such as ingress.https=0.0.0.0:8443; may be repeated
+    /// Override one setting of the node for this run, such as ingress.https=0.0.0.0:8443; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
 }

@@ -117,7 +117,7 @@ fn list(admin: &AdminOptions) -> Result<(), Failure> {
             .iter()
             .flat_map(|archive| archive.snapshots.iter().map(|state| row(&archive.region, state)));
         print(table(
-            &["REGION", "HISTORY", "INDEX", "SAVED (UTC)", "KIND", "BYTES"],
+            &["REGION", "HISTORY", "INDEX", "SAVED UTC", "KIND", "BYTES"],
             &rows.collect::<Vec<_>>(),
         ));
     }

@@ -48,6 +48,13 @@ fn every_command_has_valid_examples() {
 }
 
 #[test]
+fn earlier_names_mean_the_same() {
+    let parsed = |line: &str| format!("{:?}", parse(format!("graticule {line}").split(' ')).unwrap());
+    assert_eq!(parsed("history found a --key k"), parsed("history init a --key k"));
+    assert_eq!(parsed("openapi import a --dir b"), parsed("openapi import a --documents b"));
+}
+
+#[test]
 fn tenant_is_the_first_argument_or_a_flag() {
     let parsed =
         |line: &str| parse(format!("graticule {line}").split(' ')).map(|command| format!("{command:?}"));
@@ -208,7 +215,7 @@ fn relay_decision_is_explained_with_every_candidate() {
     let expected = "acme /x at edge-1 (us): relayed to eu\n\
                     the client is in DE; edge-1 may not record the request\n\n\
                     REGION  TIER  COST MS  VERDICT\n\
-                    eu      1     91.2     chosen\n\
+                    eu      0     91.2     chosen\n\
                     us      -     0.0      not-permitted";
     assert_eq!(super::why::explain(&why()), expected);
 }

@@ -148,12 +148,12 @@ fn country(why: &Why) -> String {
     }
 }
 
-/// Returns the table of regions, with tiers counted from 1.
+/// Returns the table of regions. Tier 1 is the first fallback, as in `graticule plan` and in JSON.
 fn candidates(why: &Why) -> String {
     let row = |candidate: &graticule_node_api::Candidate| {
         vec![
             candidate.region.to_string(),
-            candidate.tier.map_or_else(|| "-".to_owned(), |tier| (tier + 1).to_string()),
+            candidate.tier.map_or_else(|| "-".to_owned(), |tier| tier.to_string()),
             format!("{:.1}", candidate.cost_ms),
             candidate.verdict_shown(),
         ]

@@ -50,8 +50,8 @@ impl LeaseControl {
         }
         match &status.steward {
             same if *same == before.steward || !status.needs_steward => {}
-            Some(steward) => tracing::info!(%steward, "leasing budgets from the steward"),
-            None => tracing::warn!("cannot reach a steward; strict budgets reject all requests"),
+            Some(steward) => tracing::info!(%steward, "leasing budgets from the leader"),
+            None => tracing::warn!("cannot reach the leader; strict budgets reject all requests"),
         }
         self.status.send_replace(status);
     }

@@ -81,7 +81,7 @@ fn limited<'g>(label: &str, groups: impl Iterator<Item = (&'g [String], String)>
     let mut rows: Vec<_> =
         groups.into_iter().map(|(detail, tenants)| [label.to_owned(), names(&tenants), detail]).collect();
     if !others.is_empty() {
-        rows.push([label.to_owned(), names(&others), "in other ways; see --report or --json".to_owned()]);
+        rows.push([label.to_owned(), names(&others), "in other ways; see --html or --json".to_owned()]);
     }
     rows
 }

@@ -31,7 +31,7 @@ pub(super) fn run(directory: &Path, json: bool) -> Result<(), Failure> {
         return print_json(&tenants.collect::<Vec<_>>());
     }
     print(table(
-        &["TENANT", "PERMITTED", "TLS KEYS"],
+        &["TENANT", "PERMITTED", "KEY IN"],
         &tenants.map(TenantRegions::into_row).collect::<Vec<_>>(),
     ));
     Ok(())

@@ -109,7 +109,7 @@ fn show(domains: &[Domain]) {
         let [status, proof] = [&domain.status, &domain.proof].map(|text| text.as_deref().unwrap_or("-"));
         [&domain.host, status, proof, &domain.state].map(str::to_owned).to_vec()
     };
-    print(table(&["HOST", "STATUS", "PROOF", "CERTIFICATE"], &domains.iter().map(row).collect::<Vec<_>>()));
+    print(table(&["HOST", "STATE", "PROOF", "CERTIFICATE"], &domains.iter().map(row).collect::<Vec<_>>()));
     let records: Vec<_> =
         domains.iter().flat_map(|domain| domain.records.iter().flatten()).map(record_row).collect();
     if !records.is_empty() {

@@ -32,7 +32,7 @@ pub(super) struct ExportOptions {
     #[arg(long)]
     by_plan: bool,
     /// The data directory of a stopped node, whose records are exported including the current period
-    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     #[command(flatten)]
     nodes: NodesOptions,

@@ -87,7 +87,7 @@ fn write_leases(leases: &LeaseControl, page: &mut Exposition) {
     if !status.needs_steward {
         return;
     }
-    let help = "1 with the name of the steward, or 0 if none answers.";
+    let help = "1 with the name of the leader, or 0 if none answers.";
     page.family("graticule_lease_steward", Kind::Gauge, help);
     let steward = status.steward.as_ref().map_or("", |steward| steward.as_str());
     page.sample(&[("steward", steward)], status.steward.is_some().into());

@@ -55,7 +55,7 @@ enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     /// One of two clocks runs too fast or too slow, or has stopped for a while.
-    #[error("the clocks of this node and the steward drift apart by more than 0.2 %")]
+    #[error("the clocks of this node and the leader drift apart by more than 0.2 %")]
     ClockDrift,
     /// Two processes have the same name.
     #[error("another process, which has started later, uses the name of this node")]

@@ -238,7 +238,7 @@ impl TenantDocument {
         diagnostics.warn(
             *self.budget_locations.get(at)?,
             "without a history, budgets are approximate, even strict ones: each live node enforces an equal share",
-            "in a fleet of several nodes, configure `[history]` and run `graticule history found`, so that shares follow demand",
+            "in a fleet of several nodes, configure `[history]` and run `graticule history init`, so that shares follow demand",
         );
         diagnostics.into_diagnostics().pop()
     }
