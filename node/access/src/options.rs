@@ -69,7 +69,9 @@ impl AccessOptions {
     /// Returns the selected fleet, or a message for the operator. Flags take precedence over variables, and those over
     /// the current context.
     pub fn target(&self) -> Result<Target, String> {
-        self.target_in(Contexts::path().as_deref(), |name| std::env::var(name).ok())
+        self.target_in(Contexts::path().as_deref(), |name| {
+            Some(std::env::var_os(name)?.to_string_lossy().into_owned())
+        })
     }
 
     fn target_in(
@@ -90,6 +92,14 @@ impl AccessOptions {
             && let Some(context) = Contexts::read(path)?.find(None)?
         {
             (Origin::CurrentContext, context.clone())
+        } else if let Some(path) = contexts
+            && !path.exists()
+            && variable("GRATICULE_CONTEXTS").is_some()
+        {
+            return Err(format!(
+                "cannot find {}, which GRATICULE_CONTEXTS names; correct or unset the variable, or use --admin",
+                path.display()
+            ));
         } else {
             (Origin::Default, listed(vec![ADMIN_DEFAULT.to_owned()]))
         };
@@ -194,6 +204,17 @@ mod tests {
         assert!(selected(&["--context", "x"], "c:1").unwrap_err().contains("no context `x`"));
         let named = AccessOptions { context: Some("x".to_owned()), ..AccessOptions::default() };
         assert!(named.target_in(None, |_| None).is_err());
+    }
+
+    #[test]
+    fn only_the_default_file_of_contexts_may_be_missing() {
+        let path = Some(Path::new("/nowhere/a.toml"));
+        let variable = |name: &str| (name == "GRATICULE_CONTEXTS").then(|| "/nowhere/a.toml".to_owned());
+        let options = AccessOptions::default();
+        assert!(options.target_in(path, variable).unwrap_err().contains("cannot find /nowhere/a.toml"));
+        assert_eq!(options.target_in(path, |_| None).unwrap().origin, Origin::Default);
+        let options = AccessOptions { admin: vec!["a:1".to_owned()], ..options };
+        assert_eq!(options.target_in(path, variable).unwrap().origin, Origin::Flag);
     }
 
     #[test]
