@@ -395,6 +395,7 @@ fn status_and_why_show_the_view_of_a_node() {
 
         let ran =
             run(["why", "--admin", &admin, "--tenant", "eu-only", "--ip", "18.9.22.69"]).await.succeeded();
+        assert!(ran.stdout.contains("\nno route, no rule, pool default\n"), "{}", ran.stdout);
         assert!(
             ran.stdout.contains("relayed to eu-central") && ran.stdout.contains("forbidden"),
             "{}",

@@ -27,6 +27,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .optional("Tier", candidate.tier.map(f64::from))
             .field("Cost", format!("{:.1} ms", candidate.cost_ms))
             .field("Decision", decision(fleet))
+            .optional("Matches", why(fleet)?.matched.as_ref())
             .section(
                 "Sources of backends",
                 why(fleet)

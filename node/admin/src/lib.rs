@@ -76,6 +76,7 @@ mod waf_blocks;
 mod webhooks;
 mod why;
 mod why_gate;
+mod why_match;
 mod why_model;
 mod why_pool;
 mod why_portal;

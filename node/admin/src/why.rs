@@ -16,7 +16,7 @@ use super::problems::decode_query;
 use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{
-    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_pool, why_portal,
+    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_match, why_pool, why_portal,
     why_primary, why_url,
 };
 
@@ -180,10 +180,10 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         }
         _ => unconfirmed_rules::stage(state, document).into_iter().chain(gate.stages).collect(),
     };
-    let plan = document.plan.as_ref();
     Ok(Why {
         dns: graticule_node_dns::explain(&state.domains.name_server, &query.tenant, query.ip).map(Box::new),
-        plan: plan.map(ToString::to_string),
+        plan: document.plan.as_ref().map(ToString::to_string),
+        matched: Some(Box::new(why_match::find(document, &request.content(), &split, routed))),
         budgets,
         stages,
         refused_backends,
@@ -323,6 +323,7 @@ fn describe(
         plan: None,
         shared_pool: None,
         shared_pool_region: None,
+        matched: None,
     }
 }
 

@@ -81,4 +81,4 @@ pub use waf::{WafBlock, WafBlockQuery, WafBlocks, WafMatch};
 pub use webhooks::{
     ChangeEvent, DomainEvent, KeyEvent, QuotaEvent, TestEvent, WebhookStatus, WebhookTest, WebhookTestQuery,
 };
-pub use why::{Candidate, MovedTraffic, Why, WhyQuery, WhyStage};
+pub use why::{Candidate, MovedTraffic, Why, WhyMatch, WhyQuery, WhyStage};

@@ -1,5 +1,6 @@
 //! The JSON types that explain a routing decision.
 
+use std::fmt;
 use std::net::IpAddr;
 
 use graticule_gossip_core::{NodeName, RegionName};
@@ -100,6 +101,23 @@ pub struct Why {
     #[serde(default)]
     #[schemars(with = "Option<String>")]
     pub shared_pool_region: Option<RegionName>,
+    /// The route, rule and pools of the request. Absent for a portal, and from nodes before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub matched: Option<Box<WhyMatch>>,
+}
+
+/// The parts of a tenant's document that a request matches, in the response to `GET /v1/why`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WhyMatch {
+    /// The prefix of the longest route that matches.
+    pub route: Option<String>,
+    /// The number of the first routing rule in `content` that matches, counted from 1.
+    pub rule: Option<u32>,
+    /// The name of that rule, if it has one.
+    pub rule_name: Option<String>,
+    /// The pools that they select: several for a split, and none for models or if the edge responds. The unnamed
+    /// pool is `default`.
+    pub pools: Vec<String>,
 }
 
 /// A request policy in the response to `GET /v1/why`.
@@ -149,6 +167,26 @@ impl Why {
     /// Returns the node in between, if the request would be relayed over a detour.
     pub fn via(&self) -> Option<&NodeName> {
         self.candidates.iter().find(|candidate| Some(&candidate.region) == self.region.as_ref())?.via.as_ref()
+    }
+}
+
+impl fmt::Display for WhyMatch {
+    /// Writes one line, such as `route /api, rule 2 (beta), pool default or canary`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.route {
+            Some(route) => write!(f, "route {route}")?,
+            None => f.write_str("no route")?,
+        }
+        match (self.rule, &self.rule_name) {
+            (Some(rule), Some(name)) => write!(f, ", rule {rule} ({name})")?,
+            (Some(rule), None) => write!(f, ", rule {rule}")?,
+            (None, _) => f.write_str(", no rule")?,
+        }
+        if self.pools.is_empty() {
+            f.write_str(", no pool")
+        } else {
+            write!(f, ", pool {}", self.pools.join(" or "))
+        }
     }
 }
 

@@ -190,6 +190,7 @@ fn why() -> Why {
         plan: None,
         shared_pool: None,
         shared_pool_region: None,
+        matched: None,
         cordoned: false,
         edge: "edge-1".parse().unwrap(),
         edge_region: "us".parse().unwrap(),

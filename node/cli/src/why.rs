@@ -110,8 +110,9 @@ pub(crate) fn explain(why: &Why) -> String {
     let Why { tenant, path, edge, edge_region, .. } = why;
     let record = if why.record_here { "may" } else { "may not" };
     let plan = why.plan.as_ref().map_or_else(String::new, |plan| format!("\n{tenant} has the plan {plan}"));
+    let matched = why.matched.as_ref().map_or_else(String::new, |matched| format!("\n{matched}"));
     format!(
-        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request{plan}\n\n{}{}{}{}{}{}",
+        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request{plan}{matched}\n\n{}{}{}{}{}{}",
         outcome(why),
         country(why),
         stages(why),
@@ -217,7 +218,7 @@ fn stages(why: &Why) -> String {
     if rows.is_empty() {
         String::new()
     } else {
-        format!("{}\n\n", table(&["STAGE", "ROUTE", "RESULT", "RULE"], &rows))
+        format!("{}\n\n", table(&["STAGE", "ROUTE", "RESULT", "DETAIL"], &rows))
     }
 }
 
@@ -252,7 +253,7 @@ mod tests {
 acme / at eu-1 (eu): answered by the edge
 the client is in DE; eu-1 may record the request
 
-STAGE   ROUTE     RESULT  RULE
+STAGE   ROUTE     RESULT  DETAIL
 access  (tenant)  passes  public
 access  /docs     passes  public
 

@@ -54,6 +54,33 @@ fn why_with(policy: Policy, query: &str) -> Result<Why, Problem> {
 }
 
 #[test]
+fn route_rule_and_pools_are_named() {
+    let document = "version = 1
+        id = 'shop'
+        match = [{ host = 'shop.example' }]
+        residency.allow = ['any']
+        pools.us.backends = ['127.0.0.1:1']
+        named_pools.canary.us.backends = ['127.0.0.1:2']
+        route = [
+            { path_prefix = '/api', residency.allow = ['country:US'] },
+            { path_prefix = '/api/old', respond.status = 410 },
+        ]
+        content = [
+            { path_prefix = '/beta', pool = 'canary' },
+            { name = 'trial', path_prefix = '/api/new', split = { canary = 1, default = 9 } },
+        ]";
+    for (path, expected) in [
+        ("/apis", "no route, no rule, pool default"),
+        ("/beta", "no route, rule 1, pool canary"),
+        ("/api/new/1", "route /api, rule 2 (trial), pool canary or default"),
+        ("/api/old", "route /api/old, no rule, no pool"),
+    ] {
+        let why = why_with(policy(&[document.to_owned()]), &format!("path={path}")).unwrap();
+        assert_eq!(why.matched.unwrap().to_string(), expected);
+    }
+}
+
+#[test]
 fn url_or_host_selects_the_tenant_and_the_path() {
     let other = |id: &str, claim: &str| {
         format!(
