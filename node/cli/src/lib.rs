@@ -244,7 +244,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Invite(options) => invite::run(&options),
         Command::Join(options) => join::run(&options, wiring),
         Command::Ca(options) => ca::run(options),
-        Command::Status(options) => status::run(&options.admin),
+        Command::Status(options) => status::run(&options),
         Command::Why(options) => why::run(options),
         Command::Domains(options) => domains::run(options),
         Command::Purge(options) => purge::run(options),

@@ -22,7 +22,10 @@ pub(super) use placements::{advice_on_primaries, described_placement};
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusOptions {
     #[command(flatten)]
-    pub(super) admin: AdminOptions,
+    admin: AdminOptions,
+    /// Exit 1 if a problem has at least this severity, by default `warning`, and 2 if the problems are unknown
+    #[arg(long, value_name = "SEVERITY", value_enum, num_args = 0..=1, default_missing_value = "warning")]
+    fail_on_problems: Option<problems::Severity>,
 }
 
 #[derive(Debug, Serialize)]
@@ -41,10 +44,17 @@ struct Status {
     placements: Option<PlacementSummary>,
 }
 
-pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
-    let status = block_on(ask(options.at()))??;
+pub(super) fn run(options: &StatusOptions) -> Result<(), Failure> {
+    let status = block_on(ask(options.admin.at()))??;
+    show(&status, &options.admin)?;
+    options
+        .fail_on_problems
+        .map_or(Ok(()), |severity| problems::fail_from(severity, status.problems.as_deref()))
+}
+
+fn show(status: &Status, options: &AdminOptions) -> Result<(), Failure> {
     if options.json {
-        return print_json(&status);
+        return print_json(status);
     }
     match &status.problems {
         Some(found) => print(format_args!("{}\n", problems::list(found))),
@@ -52,7 +62,9 @@ pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
     }
     print(regions(&status.regions));
     print("");
-    print(nodes(&status));
+    print(nodes(status));
+    print("");
+    print(listeners(&status.nodes));
     if let Some(pools) = pools::summary(&status.pools) {
         print(format_args!("\nin the region of this node:\n{pools}"));
     }
@@ -119,7 +131,6 @@ fn nodes(status: &Status) -> String {
             state.to_owned(),
             tunnel.map_or_else(|| "-".to_owned(), |tunnel| tunnel.condition.clone()),
             tunnel.and_then(|tunnel| tunnel.rtt_ms).map_or_else(|| "-".to_owned(), |rtt| format!("{rtt:.1}")),
-            clients(node),
             node.fleet_version.to_string(),
             node.policy_digest.chars().take(DIGEST_CHARS).collect(),
             tunnel
@@ -128,7 +139,7 @@ fn nodes(status: &Status) -> String {
         ]
     };
     let rows: Vec<_> = status.nodes.iter().map(row).collect();
-    table(&["NODE", "REGION", "STATE", "TUNNEL", "RTT MS", "CLIENTS", "FLEET", "DOCUMENTS", "REASON"], &rows)
+    table(&["NODE", "REGION", "STATE", "TUNNEL", "ROUND TRIP MS", "FLEET VERSION", "DIGEST", "REASON"], &rows)
 }
 
 /// Names the ports at which a peer does not answer this node, although it is alive.
@@ -170,17 +181,18 @@ fn refused(reload: &Reload) -> Option<String> {
     ))
 }
 
-/// Returns the addresses of the node's listeners for clients, as far as the responding node knows them.
-fn clients(node: &Node) -> String {
-    let http = node.http.map(|address| format!("http {address}"));
-    let https = node.https.map(|address| format!("https {address}"));
-    let quic = node.http3.map(|address| format!("http3 {address}"));
-    let shown: Vec<_> = http.into_iter().chain(https).chain(quic).collect();
-    if shown.is_empty() { "-".to_owned() } else { shown.join(", ") }
+/// Returns the table of the addresses for clients, as far as the responding node knows them.
+fn listeners(nodes: &[Node]) -> String {
+    let row = |node: &Node| {
+        let [http, https, quic] = [node.http, node.https, node.http3]
+            .map(|address| address.map_or_else(|| "-".to_owned(), |address| address.to_string()));
+        vec![node.name.to_string(), http, https, quic]
+    };
+    table(&["NODE", "HTTP", "HTTPS", "HTTP/3"], &nodes.iter().map(row).collect::<Vec<_>>())
 }
 
-/// Enough to tell two digests apart.
-const DIGEST_CHARS: usize = 12;
+/// Enough to tell two digests apart, and as many as the console shows.
+const DIGEST_CHARS: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -221,8 +233,7 @@ mod tests {
             "node": "eu-2", "region": "eu", "address": "192.0.2.1:7400", "condition": "suspect",
             "reason": "no answer", "rtt_ms": 1.26, "load": 0.0,
         });
-        let expected =
-            ["eu-1|eu|alive|-|-|-|3|0123456789ab", "eu-2|eu|alive|suspect|1.3|-|3|0123456789ab|no answer"];
+        let expected = ["eu-1|eu|alive|-|-|3|01234567", "eu-2|eu|alive|suspect|1.3|3|01234567|no answer"];
         assert_eq!(
             rows(vec![node("eu-1"), node("eu-2")], vec![serde_json::from_value(tunnel).unwrap()]),
             expected
@@ -241,27 +252,22 @@ mod tests {
 
     #[test]
     fn responding_node_is_marked_unless_it_is_draining() {
-        let this = Node {
-            this: true,
-            http: "127.0.0.1:80".parse().ok(),
-            https: "127.0.0.1:443".parse().ok(),
-            ..node("eu-1")
-        };
+        let this = Node { this: true, ..node("eu-1") };
         let draining = Node { draining: true, state: "draining".to_owned(), ..this.clone() };
         let rows = rows(vec![this, draining], Vec::new());
-        assert!(
-            rows[0].starts_with("eu-1|eu|this node|-|-|http 127.0.0.1:80, https 127.0.0.1:443|"),
-            "{rows:?}"
-        );
+        assert!(rows[0].starts_with("eu-1|eu|this node|-|-|"), "{rows:?}");
         assert!(rows[1].starts_with("eu-1|eu|draining|"), "{rows:?}");
     }
 
     #[test]
-    fn listener_for_http3_is_shown() {
+    fn listeners_are_shown_by_protocol() {
         let address = "127.0.0.1:443".parse().ok();
-        let this = Node { this: true, https: address, http3: address, ..node("eu-1") };
-        let rows = rows(vec![this], Vec::new());
-        assert!(rows[0].contains("https 127.0.0.1:443, http3 127.0.0.1:443|"), "{rows:?}");
+        let this = Node { http: "127.0.0.1:80".parse().ok(), https: address, http3: address, ..node("eu-1") };
+        let expected = "\
+NODE  HTTP          HTTPS          HTTP/3
+eu-1  127.0.0.1:80  127.0.0.1:443  127.0.0.1:443
+eu-2  -             -              -";
+        assert_eq!(listeners(&[this, node("eu-2")]), expected);
     }
 
     #[test]
