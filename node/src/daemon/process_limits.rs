@@ -27,7 +27,14 @@ pub(super) fn fit(config: &mut NodeConfig) {
         Ok(open_files_max) => {
             let needed = config.open_files_needed(workers);
             config.fit_open_files(open_files_max, workers);
-            if open_files_max < needed {
+            if (OPEN_FILES_AMPLE_MIN..needed).contains(&open_files_max) && !config.sets_traffic_limits() {
+                tracing::info!(
+                    open_files_max,
+                    connections_max = config.ingress.limits.connections_max,
+                    requests_in_flight_max = config.requests_in_flight_max,
+                    "fitted the default limits to the limit of open files"
+                );
+            } else if open_files_max < needed {
                 tracing::warn!(
                     open_files_max,
                     needed,
@@ -41,3 +48,6 @@ pub(super) fn fit(config: &mut NodeConfig) {
         Err(error) => tracing::warn!(%error, "cannot raise the limit of open files"),
     }
 }
+
+/// Enough for about a thousand clients at once.
+const OPEN_FILES_AMPLE_MIN: u64 = 4_096;

@@ -161,6 +161,10 @@ fn reaches_every_peer(snapshot: &Snapshot) -> bool {
 /// Returns whether no other node of this node's region is usable.
 fn is_last(snapshot: &Snapshot) -> bool {
     let own = snapshot.mesh.region(snapshot.here.region);
+    // A fleet of one node has no other way to stop.
+    if snapshot.policy.fleet.regions.len() == 1 && own.is_some_and(|own| own.peers.is_empty()) {
+        return false;
+    }
     own.is_some_and(|own| own.peers.iter().all(|peer| peer.condition != Condition::Usable))
 }
 

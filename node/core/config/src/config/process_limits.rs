@@ -51,6 +51,17 @@ impl NodeConfig {
         u64::from(traffic) + self.fixed_descriptors(workers) + RESERVE_MAX
     }
 
+    /// Returns whether the operator has set one of the limits that need open files.
+    pub fn sets_traffic_limits(&self) -> bool {
+        [
+            "ingress.limits.connections_max",
+            "ingress.limits.dns_connections_max",
+            "limits.requests_in_flight_max",
+        ]
+        .into_iter()
+        .any(|key| self.places.has(key))
+    }
+
     /// Limits the connections of clients and to backends, so that they leave the descriptors that the node itself needs.
     pub fn fit_open_files(&mut self, open_files_max: u64, workers: u64) {
         let reserve = (open_files_max / 2).clamp(RESERVE_MIN, RESERVE_MAX) + self.fixed_descriptors(workers);

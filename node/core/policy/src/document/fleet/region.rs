@@ -35,13 +35,19 @@ pub(super) fn read(table: &Table<'_>) -> Vec<PartialRegion> {
         );
     }
     let written = at_most(diagnostics, written, RegionSet::REGIONS_MAX, "regions");
-    written.iter().filter_map(|entry| region(diagnostics, entry)).collect()
+    written.iter().filter_map(|entry| region(diagnostics, entry, written.len() == 1)).collect()
 }
 
-fn region(diagnostics: &Diagnostics, entry: &Entry) -> Option<PartialRegion> {
+fn region(diagnostics: &Diagnostics, entry: &Entry, is_only_region: bool) -> Option<PartialRegion> {
     let name = name(diagnostics, entry);
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let country = table.required("country", country).map(|at| at.value);
+    // `ZZ` stands for an unknown country, which matters once there are regions to choose from.
+    let is_unknown = table.entry("country").is_some_and(|entry| entry.node.as_text() == Some("ZZ"));
+    let country = if is_only_region && is_unknown {
+        table.required("country", parsed::<Country>)
+    } else {
+        table.required("country", country)
+    };
     let latitude = table.required("latitude", number(-90.0..=90.0));
     let longitude = table.required("longitude", number(-180.0..=180.0));
     let coordinates = latitude
@@ -49,7 +55,7 @@ fn region(diagnostics: &Diagnostics, entry: &Entry) -> Option<PartialRegion> {
         .and_then(|(latitude, longitude)| Coordinates::new(latitude.value, longitude.value).ok());
     let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
     let labels = distinct(diagnostics, labels, Label::as_str);
-    Some(PartialRegion { name: name?, country, coordinates, labels })
+    Some(PartialRegion { name: name?, country: country.map(|at| at.value), coordinates, labels })
 }
 
 impl PartialRegion {

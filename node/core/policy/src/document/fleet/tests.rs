@@ -125,6 +125,14 @@ fn number_of_items_is_limited() {
 }
 
 #[test]
+fn unknown_country_is_a_warning_only_beside_other_regions() {
+    let text = "version = 1\nmesh = 'm'\n[regions]\na = { country = 'ZZ', latitude = 0, longitude = 0 }\n";
+    assert_eq!(warnings(text), "");
+    let found = warnings(&format!("{text}b = {{ country = 'DE', latitude = 1, longitude = 1 }}"));
+    assert!(found.contains("no country has the code `ZZ`"), "{found}");
+}
+
+#[test]
 fn probable_mistakes_are_warnings() {
     let text = "version = 1\nmesh = \"m\"\n[regions]\na = { country = \"QQ\", latitude = 0, longitude = 0 }\n[sets]\nX = []\n";
     assert_snapshot!(warnings(text), @r"
