@@ -1,4 +1,4 @@
-"""`graticule serve` as the tutorial prints it, a second run, and growth into a fleet."""
+"""`graticule serve` as the tutorial prints it, a second run, growth into a fleet, and localhost."""
 
 import contextlib
 from pathlib import Path
@@ -46,6 +46,17 @@ class Serve(Case):
         self.type('kill "$first"; wait "$first"')
         self.assertEqual(serial(SECOND, HOST, pebble.roots, port=8443), first)
         self.assertEqual(pebble.orders(), 1)
+
+    def test_localhost_is_served_without_an_authority_or_a_warning(self):
+        self.shell = self.enterContext(contextlib.closing(tutorial.Shell(self.directory, ["bash"])))
+        self.type("echo Hello > index.html\npython3 -m http.server --bind 127.0.0.1 3001 &> app.log &")
+        self.type("curl -sS http://127.0.0.1:3001/", "Hello")
+        self.type("graticule serve --host localhost --backend 127.0.0.1:3001 2> serve.log &")
+        self.type("curl -sS http://localhost:8080/", "Hello")
+        self.type("curl -sS --cacert graticule/self-signed/localhost.pem https://localhost:8443/", "Hello")
+        self.type("graticule status --admin 127.0.0.1:9901 --fail-on-problems")
+        self.type("kill $!; wait $!")
+        self.assertNotRegex((self.directory / "work/serve.log").read_text(), "ZZ|last usable|WARN.*(documents|certificate)")
 
     def type(self, commands, expected="..."):
         if error := tutorial.run(self.shell, tutorial.Step(0, commands.rstrip() + "\n", expected)):

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use graticule_node_config::config::NodeConfig;
@@ -23,15 +23,15 @@ use super::{Failure, Wiring, display_path, mesh_address};
 /// Serve an app with HTTPS from this machine.
 #[derive(Debug, clap::Args)]
 pub(super) struct ServeOptions {
-    /// A domain that leads to this machine; can be repeated
-    #[arg(long, required = true, value_name = "DOMAIN", value_parser = domain)]
+    /// A domain that leads to this machine, or localhost; can be repeated
+    #[arg(long, required = true, value_name = "HOST", value_parser = domain)]
     host: Vec<String>,
     /// The app, as HOST:PORT or URL; can be repeated
     #[arg(long, required = true, value_name = "ADDRESS")]
     backend: Vec<String>,
-    /// Your address for the certificate authority, whose terms you accept with it
+    /// Your address for the certificate authority, whose terms you accept with it; not needed for localhost
     #[arg(long, value_name = "ADDRESS")]
-    email: String,
+    email: Option<String>,
     /// The directory for all files
     #[arg(long, value_name = "DIR", default_value = "graticule")]
     dir: PathBuf,
@@ -41,6 +41,13 @@ pub(super) struct ServeOptions {
 }
 
 pub(super) fn run(options: ServeOptions, wiring: Wiring) -> Result<(), Failure> {
+    if options.acme_email().is_none()
+        && let Some(host) = options.host.iter().find(|host| !is_local(host))
+    {
+        return Err(Failure::Failed(format!(
+            "{host} needs a certificate from an authority; serve it with --email ADDRESS, and without --host localhost"
+        )));
+    }
     let config = options.dir.join("node.toml");
     let settings = options.settings();
     let tenant = Source::new("", options.tenant(1));
@@ -50,19 +57,62 @@ pub(super) fn run(options: ServeOptions, wiring: Wiring) -> Result<(), Failure> 
     parsed.ok_or_else(|| invalid("--email, --set or variable", &found))?;
     let _lock = lock(&options.dir)?;
     if config.exists() {
+        options.check_settings(&config)?;
         options.update_tenant()?;
     } else {
         options.create(&config, settings)?;
     }
-    print_error(format_args!(
-        "the files are in {}; `graticule domains` shows the state of the certificates",
-        display_path(&options.dir)
-    ));
-    let set = [format!("acme.email={}", options.email)].into_iter().chain(options.set).collect();
+    let directory = display_path(&options.dir);
+    let email = options.acme_email().map(|email| format!("acme.email={email}"));
+    if email.is_some() {
+        print_error(format_args!(
+            "the files are in {directory}; `graticule domains` shows the state of the certificates"
+        ));
+    } else {
+        options.create_local_certificates()?;
+        print_error(format_args!(
+            "the files are in {directory}; for HTTPS, trust the certificates in {directory}/{SELF_SIGNED}"
+        ));
+    }
+    let set = email.into_iter().chain(options.set).collect();
     (wiring.run_node)(NodeOptions { config, set, until_input_closes: false })
 }
 
 impl ServeOptions {
+    /// Returns the address for a certificate authority; `None` if only this machine is served, without one.
+    fn acme_email(&self) -> Option<&str> {
+        if self.host.iter().any(|host| host == "localhost") { None } else { self.email.as_deref() }
+    }
+
+    /// Refuses the settings of an earlier run for the other kind of host, because they are never rewritten.
+    fn check_settings(&self, config: &Path) -> Result<(), Failure> {
+        let shown = display_path(config);
+        let text = fs::read_to_string(config)
+            .map_err(|error| Failure::with_cause(format!("cannot read {shown}"), error))?;
+        let was_local = text.contains(&format!("certificates = \"{SELF_SIGNED}\""));
+        if was_local == self.acme_email().is_none() {
+            return Ok(());
+        }
+        let kind = if was_local { "localhost" } else { "public domains" };
+        Err(Failure::Failed(format!("{shown} was written for {kind}; name another directory with --dir")))
+    }
+
+    /// Creates the certificates that are missing. The others stay, because clients may trust them.
+    fn create_local_certificates(&self) -> Result<(), Failure> {
+        let mut created = CreatedFiles::default();
+        for host in &self.host {
+            let path = |extension: &str| self.dir.join(SELF_SIGNED).join(format!("{host}.{extension}"));
+            if !path("pem").exists() {
+                let (certificate, key) = ca::self_signed(host).map_err(|error| {
+                    Failure::with_cause(format!("cannot create a certificate for {host}"), error)
+                })?;
+                created
+                    .write(&[NewFile::secret(path("key"), key), NewFile::public(path("pem"), certificate)])?;
+            }
+        }
+        created.keep()
+    }
+
     fn create(&self, config: &Path, settings: String) -> Result<(), Failure> {
         let now = World::system().clock.wall();
         let issue = || -> Result<_, Box<dyn std::error::Error>> {
@@ -124,31 +174,39 @@ impl ServeOptions {
 
     fn rules(&self) -> String {
         let [hosts, backends] = [&self.host, &self.backend].map(|texts| Value::from(texts.clone()));
+        let redirects = self.acme_email().is_some();
         format!(
-            "id = \"app\"\nmatch = [{{ hosts = {hosts} }}]\nredirect_http = true\nresidency = {{ allow = [\"any\"] }}\n\n\
+            "id = \"app\"\nmatch = [{{ hosts = {hosts} }}]\nredirect_http = {redirects}\nresidency = {{ allow = [\"any\"] }}\n\n\
              [pools.home]\nbackends = {backends}\n"
         )
     }
 
     fn settings(&self) -> String {
-        let any = if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok() { "[::]" } else { "0.0.0.0" };
         let placeholder = mesh_address::PLACEHOLDER;
-        let advertise =
-            mesh_address::towards(placeholder).unwrap_or((Ipv4Addr::LOCALHOST, placeholder.port()).into());
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, placeholder.port()));
+        let (ingress, advertise) = if let Some(email) = self.acme_email() {
+            let any = if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok() { "[::]" } else { "0.0.0.0" };
+            let email = Value::from(email);
+            let ingress = format!(
+                "http = \"{any}:80\"\nhttps = \"{any}:443\"\nhttp3 = true\n\n[acme]\nemail = {email}"
+            );
+            (ingress, mesh_address::towards(placeholder).unwrap_or(loopback))
+        } else {
+            // These ports need no privileges, so the app may have one of them.
+            let [plain, tls] = [8080_u16, 8443].map(|port| {
+                let is_taken = self.backend.iter().any(|backend| backend.contains(&format!(":{port}")));
+                SocketAddr::new(loopback.ip(), port + u16::from(is_taken))
+            });
+            (format!("http = \"{plain}\"\nhttps = \"{tls}\"\ncertificates = \"{SELF_SIGNED}\""), loopback)
+        };
         let listen = mesh_address::listen(advertise);
-        let email = Value::from(self.email.as_str());
         format!(
             r#"name = "home-1"
 data = "data"
 documents = "."
 
 [ingress]
-http = "{any}:80"
-https = "{any}:443"
-http3 = true
-
-[acme]
-email = {email}
+{ingress}
 
 # Behind a load balancer, give it time to notice that the node stops.
 [drain]
@@ -195,9 +253,16 @@ fn version_if_unedited(text: &str) -> Option<u64> {
 
 fn domain(text: &str) -> Result<String, &'static str> {
     let name = text.trim_start_matches("https://").trim_end_matches('/');
-    let host = name.parse().ok().filter(HostPattern::is_domain_name);
+    let host = name.parse().ok().filter(|host: &HostPattern| {
+        host.is_domain_name() || matches!(host, HostPattern::Exact(name) if is_local(name))
+    });
     host.map(|host| host.to_string())
-        .ok_or("expected a domain such as app.example.com, without a wildcard, port or path")
+        .ok_or("expected localhost or a domain such as app.example.com, without a wildcard, port or path")
+}
+
+/// Returns whether a name always means this machine (RFC 6761).
+fn is_local(host: &str) -> bool {
+    host.rsplit('.').next() == Some("localhost")
 }
 
 fn invalid(what: &str, found: &[Diagnostic]) -> Failure {
@@ -209,6 +274,8 @@ fn invalid(what: &str, found: &[Diagnostic]) -> Failure {
     Failure::Failed(format!("invalid {what}: {}", errors.join("; ")))
 }
 
+/// The directory of the certificates for localhost.
+const SELF_SIGNED: &str = "self-signed";
 const TENANT: &str = "tenants/app.toml";
 const FLEET: &str = r#"version = 1
 mesh = "graticule"
@@ -234,12 +301,38 @@ mod tests {
     }
 
     #[test]
+    fn localhost_has_no_authority_and_is_not_mixed_with_domains() {
+        let directory = tempfile::tempdir().unwrap();
+        let serve = |hosts: &[&str], email: Option<&str>| {
+            let options = ServeOptions {
+                host: hosts.iter().map(|host| domain(host).unwrap()).collect(),
+                backend: vec!["localhost:8080".to_owned()],
+                email: email.map(str::to_owned),
+                dir: directory.path().to_owned(),
+                set: Vec::new(),
+            };
+            format!("{:?}", run(options, Wiring { run_node: |_| Ok(()), ..Wiring::UNUSED }))
+        };
+        let read = |name: &str| fs::read_to_string(directory.path().join(name)).unwrap();
+        let email = Some("ops@example.com");
+        assert!(serve(&["a.example"], None).contains("with --email"));
+        assert!(serve(&["a.example", "localhost"], email).contains("without --host localhost"));
+        assert_eq!(serve(&["localhost"], email), "Ok(())");
+        assert!(read("node.toml").contains("127.0.0.1:8081") && !read("node.toml").contains("acme"));
+        let certificate = read("self-signed/localhost.pem");
+        assert_eq!(serve(&["localhost", "app.localhost"], None), "Ok(())");
+        assert_eq!(read("self-signed/localhost.pem"), certificate);
+        assert_ne!(read("self-signed/app.localhost.pem"), certificate);
+        assert!(serve(&["a.example"], email).contains("was written for localhost"));
+    }
+
+    #[test]
     fn changed_flags_apply_until_the_document_is_edited() {
         let directory = tempfile::tempdir().unwrap();
         let options = |backend: &str| ServeOptions {
             host: vec![domain("https://App.example/").unwrap()],
             backend: vec![backend.to_owned()],
-            email: "a@b.example".to_owned(),
+            email: Some("a@b.example".to_owned()),
             dir: directory.path().to_owned(),
             set: Vec::new(),
         };

@@ -24,7 +24,7 @@ mod hosts;
 mod period;
 
 pub use files::{Issue, IssuedFiles, init, issue, load};
-pub use hosts::HostAuthority;
+pub use hosts::{HostAuthority, self_signed};
 
 use period::Period;
 

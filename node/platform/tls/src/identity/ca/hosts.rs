@@ -6,6 +6,14 @@ use std::{fs, io};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
+/// Returns a certificate for `host` that signs itself and does not expire, and its key, both in PEM.
+pub fn self_signed(host: &str) -> io::Result<(String, String)> {
+    let key = KeyPair::generate().map_err(io::Error::other)?;
+    let mut params = CertificateParams::new([host.to_owned()]).map_err(io::Error::other)?;
+    params.distinguished_name.push(DnType::CommonName, host);
+    Ok((params.self_signed(&key).map_err(io::Error::other)?.pem(), key.serialize_pem()))
+}
+
 /// A temporary authority. Its key is never saved.
 #[derive(Debug)]
 pub struct HostAuthority {
