@@ -167,8 +167,11 @@ impl<'a> Editor<'a> {
         let mut is_similar = false;
         for (position, rule) in self.each(rules) {
             let name = fate.new_name.unwrap_or(name);
-            let is_last = rule.at.segments.len() == object.depth + 1;
-            match (rule.at.segments.get(object.depth), &rule.action) {
+            let (segment, is_last) = rule.at.segment(object.depth);
+            if is_last && rule.at.is_deep {
+                fate.treatment.inner_rules |= 1 << position;
+            }
+            match (segment, &rule.action) {
                 (None, Action::Keep(names)) if !names.contains(name) => return Ok(None),
                 (None, _) => continue,
                 (Some(Segment::Named { name: expected, .. }), action) if **expected != *name => {
@@ -284,8 +287,9 @@ impl<'a> Editor<'a> {
         for (position, rule) in self.each(rules) {
             let count = counts[position];
             counts[position] += 1;
-            let is_last = rule.at.segments.len() == depth + 1;
-            match (rule.at.segments.get(depth), &rule.action) {
+            let (segment, is_last) = rule.at.segment(depth);
+            match (segment, &rule.action) {
+                _ if is_last && rule.at.is_deep => treatment.inner_rules |= 1 << position,
                 (Some(Segment::Named { index, .. }), _) if *index != Some(count) => {}
                 (_, Action::Remove) if is_last => return None,
                 (_, Action::Rename(_)) if is_last => {}

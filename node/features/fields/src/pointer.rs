@@ -1,4 +1,4 @@
-//! JSON pointers (RFC 6901) in which `*` stands for every member or item.
+//! JSON pointers (RFC 6901) in which `*` stands for every member or item, and `**` for any number of levels.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,10 @@ use jsonptr::Token;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pointer {
     text: Box<str>,
+    /// Without `**`.
     pub(crate) segments: Box<[Segment]>,
+    /// Whether `**` precedes the last segment, which then selects members at its depth and at all greater ones.
+    pub(crate) is_deep: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,10 +34,39 @@ pub enum PointerError {
     EmptySegment,
     #[error("`*` stands for one whole name or index, as in `/items/*/email`")]
     PartialWildcard,
+    #[error("expected exactly one name after `**`, as in `/**/email` or `/items/**/email`")]
+    DeepWildcard,
     #[error("expected `~0` for `~`, or `~1` for `/`")]
     Escape,
     #[error("a pointer has at most {SEGMENTS_MAX} segments and {BYTES_MAX} bytes")]
     TooLong,
+}
+
+impl Pointer {
+    /// Returns the name that it ends with, unless that is `*`.
+    pub fn name(&self) -> Option<&str> {
+        match self.segments.last()? {
+            Segment::Named { name, .. } => Some(name),
+            Segment::Any => None,
+        }
+    }
+
+    /// Returns the segment for the members or items of a value at `depth`, and whether it is the last.
+    #[inline]
+    pub(crate) fn segment(&self, depth: usize) -> (Option<&Segment>, bool) {
+        let position = if self.is_deep { depth.min(self.segments.len() - 1) } else { depth };
+        (self.segments.get(position), position + 1 == self.segments.len())
+    }
+
+    /// Returns whether it certainly selects all that `other` does.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        match (self.segments.split_last(), other.segments.split_last()) {
+            (Some((name, parents)), Some((other_name, other_parents))) if self.is_deep => {
+                name == other_name && other_parents.starts_with(parents)
+            }
+            _ => self == other,
+        }
+    }
 }
 
 impl FromStr for Pointer {
@@ -47,8 +79,16 @@ impl FromStr for Pointer {
         if text.len() > BYTES_MAX || text.matches('/').count() > SEGMENTS_MAX {
             return Err(PointerError::TooLong);
         }
-        let segments = text.split('/').skip(1).map(Segment::read).collect::<Result<_, _>>()?;
-        Ok(Self { text: text.into(), segments })
+        let mut parts: Vec<&str> = text.split('/').skip(1).collect();
+        let is_deep = matches!(parts[..], [.., "**", name] if name != "*");
+        if is_deep {
+            parts.remove(parts.len() - 2);
+        }
+        let mut segments = parts.into_iter().map(Segment::read).collect::<Result<Box<[_]>, _>>()?;
+        if is_deep && let Some(Segment::Named { index, .. }) = segments.last_mut() {
+            *index = None;
+        }
+        Ok(Self { text: text.into(), segments, is_deep })
     }
 }
 
@@ -64,6 +104,7 @@ impl Segment {
         match text {
             "" => Err(PointerError::EmptySegment),
             "*" => Ok(Self::Any),
+            "**" => Err(PointerError::DeepWildcard),
             _ if text.contains('*') => Err(PointerError::PartialWildcard),
             // The library would accept `~~0`.
             _ if text.contains("~~") => Err(PointerError::Escape),
@@ -105,7 +146,10 @@ mod tests {
             ("$.email", PointerError::Start),
             ("/", PointerError::EmptySegment),
             ("/a/", PointerError::EmptySegment),
-            ("/**/email", PointerError::PartialWildcard),
+            ("/**", PointerError::DeepWildcard),
+            ("/**/*", PointerError::DeepWildcard),
+            ("/**/**/email", PointerError::DeepWildcard),
+            ("/**/buyer/email", PointerError::DeepWildcard),
             ("/items[*]/email", PointerError::PartialWildcard),
             ("/a~", PointerError::Escape),
             (&"/a".repeat(33), PointerError::TooLong),

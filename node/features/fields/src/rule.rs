@@ -11,7 +11,7 @@ use crate::scanner::Scanner;
 pub struct Rule {
     pub(crate) at: Pointer,
     pub(crate) action: Action,
-    /// For each segment, the set of lengths that a name without escapes can have if it matters to the rule.
+    /// For each segment before any `**`, the set of lengths that a name without escapes can have if it matters to the rule.
     pub(crate) name_lengths: Box<[u64]>,
 }
 
@@ -37,6 +37,8 @@ pub enum RuleError {
     WholeBody,
     #[error("`rename` needs a pointer that ends with a name, not with `*`")]
     RenamesAll,
+    #[error("only `remove` and `mask` can have `**`; write each level, as in `/items/*/email`")]
+    Deep,
     #[error("the value of `set` is not JSON, or is nested too deeply")]
     Value,
 }
@@ -52,6 +54,7 @@ impl Rule {
                 Err(RuleError::WholeBody)
             }
             (Action::Rename(_), Some(Segment::Any)) => Err(RuleError::RenamesAll),
+            (Action::Rename(_) | Action::Set(_) | Action::Keep(_), _) if at.is_deep => Err(RuleError::Deep),
             (Action::Set(text), _) if !is_json(text) => Err(RuleError::Value),
             _ => {
                 let new_name = if let Action::Rename(name) = &action { length_bit(name) } else { 0 };
@@ -59,7 +62,9 @@ impl Rule {
                     Segment::Named { name, .. } if is_plain(name) => length_bit(name) | new_name,
                     Segment::Named { .. } | Segment::Any => u64::MAX,
                 };
-                Ok(Self { name_lengths: at.segments.iter().map(lengths).collect(), at, action })
+                // Below `**`, every member may contain a selected one.
+                let fixed = &at.segments[..at.segments.len() - usize::from(at.is_deep)];
+                Ok(Self { name_lengths: fixed.iter().map(lengths).collect(), at, action })
             }
         }
     }
@@ -75,7 +80,7 @@ impl Rule {
 
     /// Returns whether it hides at least what `other` does, at the same place.
     pub fn covers(&self, other: &Self) -> bool {
-        self.at == other.at
+        self.at.covers(&other.at)
             && match (&self.action, &other.action) {
                 // A longer end would have hidden short values whole.
                 (Action::Mask { keep_last: 0 }, Action::Mask { .. }) => true,

@@ -26,7 +26,22 @@ pub fn rule(text: &str) -> Option<Rule> {
 
 /// Applies one rule. Numbers are masked as `serde_json` writes them.
 pub fn apply(rule: &Rule, value: &mut Value) {
-    apply_at(&rule.at.segments, &rule.action, value);
+    let mut segments = rule.at.segments.to_vec();
+    apply_at(&segments, &rule.action, value);
+    if rule.at.is_deep {
+        for _ in 0..levels(value) {
+            segments.insert(segments.len() - 1, Segment::Any);
+            apply_at(&segments, &rule.action, value);
+        }
+    }
+}
+
+fn levels(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => 1 + items.iter().map(levels).max().unwrap_or(0),
+        Value::Object(members) => 1 + members.values().map(levels).max().unwrap_or(0),
+        _ => 0,
+    }
 }
 
 fn apply_at(segments: &[Segment], action: &Action, value: &mut Value) {

@@ -122,6 +122,14 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 7 has added members at any depth.
+            Value::Table(_)
+                if self.0 < 7
+                    && table == "field_rule"
+                    && node.get("at").and_then(Node::as_text).is_some_and(|at| at.contains("**")) =>
+            {
+                Some("at".to_owned())
+            }
             // Format 6 has permitted this key for TLS services.
             Value::Table(_) if self.0 < 6 && table == "tenant" && is_redirecting_service(node) => {
                 Some("redirect_http".to_owned())
@@ -430,6 +438,7 @@ mod tests {
             (5, "mesh = 'atlas'\nsigners.a.files = []", "signers.a.files"),
             (5, "models.a.targets = [{ target = 'p/m' }]", "models.a.targets.target"),
             (5, "models.a.context_failover = true", "models.a.context_failover"),
+            (6, "fields.response = [{ at = '/**/a', remove = true }]", "fields.response.at"),
             (6, "primary.region = 'eu'", "primary"),
             (6, "content = [{ primary = true }]", "content.primary"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),

@@ -62,6 +62,14 @@ fn duplicate_and_escaped_names_are_selected() {
 }
 
 #[test]
+fn double_wildcard_selects_a_member_at_any_depth() {
+    let text = r#"{"a":1,"list":[[{"a":22}],{"more":{"a":{"a":3}}}]}"#;
+    assert_eq!(edited(text, &["remove /**/a"]), r#"{"list":[[{}],{"more":{}}]}"#);
+    assert_eq!(edited(text, &["mask /list/**/a"]), r#"{"a":1,"list":[[{"a":"**"}],{"more":{"a":"****"}}]}"#);
+    assert_eq!(edited(text, &["remove /**/0"]), text);
+}
+
+#[test]
 fn renamed_member_replaces_its_namesakes() {
     assert_eq!(edited(r#"{"new":1 , "x":2,"old":3,"new":4}"#, &["rename /old new"]), r#"{ "x":2,"new":3}"#);
     assert_eq!(edited(r#"{"new":1}"#, &["rename /old new"]), r#"{"new":1}"#);
@@ -113,7 +121,7 @@ fn anything_but_one_json_text_is_refused_wherever_the_rules_look() {
 #[test]
 fn nesting_has_the_same_limit_with_and_without_rules() {
     let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
-    for rules in [&[][..], &["keep  a"], &["remove /*/*"]] {
+    for rules in [&[][..], &["keep  a"], &["remove /*/*"], &["remove /**/a"]] {
         assert!(edit_with(&nested(DEPTH_MAX), rules, OPTIONS).is_ok());
         assert_eq!(edit_with(&nested(DEPTH_MAX + 1), rules, OPTIONS), Err(EditError::TooDeep));
         assert_eq!(edit_with(&nested(500_000), rules, OPTIONS), Err(EditError::TooDeep));
@@ -169,6 +177,8 @@ fn rule_text() -> impl Strategy<Value = String> {
     let at = "(/[abc01*]){1,3}";
     prop_oneof![
         at.prop_map(|at| format!("remove {at}")),
+        ("remove|mask", "(/[abc0*]){0,2}", "[abc0]", 0..4)
+            .prop_map(|(verb, at, name, keep_last)| format!("{verb} {at}/**/{name} {keep_last}")),
         (at, 0..4).prop_map(|(at, keep_last)| format!("mask {at} {keep_last}")),
         ("(/[abc0*]){0,2}/[abc0]", "[abc]").prop_map(|(at, name)| format!("rename {at} {name}")),
         (at, json()).prop_map(|(at, value)| format!("set {at} {value}")),

@@ -86,6 +86,7 @@ fn whatever_may_show_more_widens() {
     let unless = |keys: &str| rules(&format!("{{ at = '/a', remove = true, unless = {{ {keys} }} }}"));
     for (strict, loose) in [
         (rules(REMOVE_A), "false".to_owned()),
+        (rules("{ at = '/**/a', remove = true }"), rules("{ at = '/b/*/a', remove = true }")),
         (rules(&format!("{{ at = '/c', mask = true }}, {REMOVE_A}")), rules(REMOVE_A)),
         (rules(REMOVE_A), unless("from = ['set:EU']")),
         (unless("from = ['set:EU']"), unless("from = ['set:EU', 'country:US']")),
@@ -146,6 +147,7 @@ fn invalid_rules_are_errors() {
         ("at = '', remove = true", "only `keep`"),
         ("at = '/a', remove = false", "expected true"),
         ("at = '/*', rename = 'a'", "ends with a name"),
+        ("at = '/**/a', set = 1", "only `remove` and `mask`"),
         ("at = '/a', set = nan", "finite number"),
         ("at = '/a', remove = true, unless = {}", "`unless` needs"),
         ("at = '/a', remove = true, unless.scopes = []", "at least one"),
