@@ -174,14 +174,16 @@ class Rules(FieldsCase):
 
     def test_backend_is_asked_for_the_whole_and_digests_are_removed(self) -> None:
         order = Order()
-        digests = dict.fromkeys(["etag", "content-md5", "digest", "content-digest", "repr-digest", "accept-ranges"], '"1"')
+        digests = dict.fromkeys(["content-md5", "digest", "content-digest", "repr-digest", "accept-ranges"], '"1"')
         digests |= dict.fromkeys(["signature", "signature-input", "x-jws-signature"], "a")
-        resource = self.backend.fixed(order.original, digests)
+        resource = self.backend.fixed(order.original, digests | {"etag": '"1"'})
         asked = [("range", "bytes=0-9"), ("if-range", '"1"'), ("if-none-match", '"1"'), ("accept-encoding", "gzip")]
         for node in self.ends:
             for method in "GET", "HEAD":
                 response = self.send("shop", Request(resource.path, asked, method=method), node, protocol=http2)
                 self.assertEqual(set(digests) & set(response.headers), set())
+                tag = f'"fields-{hashlib.sha256(order.outside).hexdigest()[:32]}"'
+                self.assertEqual(response.headers.get("etag"), tag if method == "GET" else None)
                 self.assertEqual(response.headers.get("content-length"), str(len(order.outside)) if method == "GET" else None)
                 received = {name: value for name, value in resource.requests[-1].headers if name in dict(asked)}
                 self.assertEqual(received, {"accept-encoding": "identity"})
@@ -222,7 +224,7 @@ class Rules(FieldsCase):
         order = Order()
         text = order.original
         for body, headers, status in [
-            (b"<p>%s</p>" % text, {"content-type": "text/html"}, 500),
+            (b"<p>%s</p>" % text, {"content-type": "text/html"}, 200),
             (order.card.encode(), {"content-type": "text/csv"}, 200),
             (text[:-1], {}, 200),
             (b"{}\n" + text, {}, 200),
@@ -238,6 +240,17 @@ class Rules(FieldsCase):
             resource = self.backend.fixed(body, headers, status)
             for node in self.ends:
                 self.assert_refused(self.send("shop", post({}, target=resource.path), node), 502, "response-unreadable")
+            self.assertEqual(len(resource.requests), 2)
+
+    def test_status_and_headers_outlast_an_unreadable_body(self) -> None:
+        kept = {"location": "/orders/7", "www-authenticate": "Bearer", "retry-after": "30"}
+        dropped = {"content-type": "text/plain", "content-language": "en", "content-encoding": "gzip", "etag": '"1"'}
+        for status in 201, 302, 401, 429, 500:
+            resource = self.backend.fixed(gzip.compress(b"ann@example.com"), kept | dropped, status)
+            for node in self.ends:
+                response = self.send("shop", post({}, target=resource.path), node)
+                self.assertEqual((response.status, response.body), (status, b""))
+                self.assertEqual({name: value for name, value in response.headers.items() if name in kept | dropped}, kept)
             self.assertEqual(len(resource.requests), 2)
 
     def test_streams_and_upgrades_are_refused_without_waiting_for_their_end(self) -> None:

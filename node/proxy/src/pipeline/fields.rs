@@ -1,7 +1,7 @@
 //! The order of the phases for a request with rules for fields, on the node that contacts the backend.
 //!
 //! ```text
-//! guards -> edit the request -> cache, pool or models -> edit the response
+//! guards -> edit the request -> translate its conditions -> cache, pool or models -> edit the response
 //! ```
 //!
 //! The guards see what the client has sent, and the cache stores what the backend has sent. The client's body stays as it
@@ -16,10 +16,12 @@ use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::gate::{AttestedModels, AttestedProviders, make_private};
 use graticule_node_policy::policy::{
-    Ask, Direction, FieldClient, MatchedRoutes, Pool, PoolIndex, Protocol, TenantIndex,
+    Ask, Direction, FieldClient, FieldEdits, MatchedRoutes, Pool, PoolIndex, Protocol, TenantIndex,
 };
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::retry::Failure;
+use http::StatusCode;
+use tokio::time::timeout;
 
 use super::cache::region::CachedInRegion;
 use super::edge_request::{Caching, EdgeRequest};
@@ -29,14 +31,18 @@ use super::{AttemptResult, cache, guards, in_region, pool, responses};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, RequestRecord};
 use crate::informational::InformationalSender;
+use crate::message::UpstreamRequest;
 
+mod conditions;
 mod editor;
 mod media_type;
 mod request;
 mod response;
 
+use conditions::{Current, ReadConditions, empty_response};
 use editor::Editor;
 use media_type::MediaType;
+use request::EditedRequest;
 
 /// An authenticated and admitted request, of a client or of another node, without its head and body.
 pub(super) struct FieldStage<'a> {
@@ -68,6 +74,15 @@ pub(super) enum Next<'a> {
         providers: Option<&'a AttestedProviders>,
         models: Option<&'a AttestedModels>,
     },
+}
+
+/// Gets the edited response to a request that has passed its guards.
+struct Exchange<'a> {
+    stage: &'a FieldStage<'a>,
+    editor: &'a Editor<'a>,
+    edits: &'a FieldEdits,
+    stages: RegionalStages<'a>,
+    approver: Option<&'a Ask>,
 }
 
 /// Makes an attempt in the region of the edge. It is boxed, because it would enlarge the future of every request.
@@ -131,7 +146,6 @@ impl FieldStage<'_> {
         let pool = tenant.pool_at(snapshot.here.region, self.pool);
         let editor =
             Editor::new(gateway, &tenant.id, pool.map_or(MODEL_BODY_TIMEOUT, Pool::response_timeout));
-        let method = head.method.clone();
 
         let is_http2_pool = pool.is_some_and(|pool| pool.protocol == Protocol::Http2);
         let guarded = GuardedRequest {
@@ -149,28 +163,24 @@ impl FieldStage<'_> {
             }
             None => None,
         };
-        let response = if let Some(rejection) = rejection {
+        let mut response = if let Some(rejection) = rejection {
             // An authorizer may respond with a page to sign in, but its JSON can tell about the user.
             if !stages.outcome.is_rejected.get() || !MediaType::of(rejection.headers()).is_json() {
                 return Ok(rejection);
             }
-            rejection
+            response::edit(&editor, response_edits, &head.method, rejection).await?.0
         } else {
             let edited =
                 request::edit(&editor, request_edits, head, body).await.map_err(Failure::not_sent)?;
-            if !response_edits.is_empty() {
-                response::ask_for_whole(head);
-            }
-            let head = RegionalHead::Gated(head, RegionalStages { guarded: None, ..stages });
-            self.send(head, edited.as_ref().map_or(body, |edited| &edited.body), gate.ask(routes), record)
-                .await?
-        };
-        // The gateway's own refusals on routes to models have nothing to hide.
-        let is_own = self.pool == PoolIndex::MODELS && responses::refusal_in(response.headers()).is_some();
-        let mut response = if is_own {
-            response
-        } else {
-            response::edit(&editor, response_edits, &method, response).await?
+            let stages = RegionalStages { guarded: None, ..stages };
+            let exchange = Exchange {
+                stage: &self,
+                editor: &editor,
+                edits: &response_edits,
+                stages,
+                approver: gate.ask(routes),
+            };
+            Box::pin(exchange.run(head, body, edited, record)).await?
         };
         if gate.has_field_exceptions(routes) {
             make_private(response.headers_mut());
@@ -220,6 +230,99 @@ impl FieldStage<'_> {
     }
 }
 
+impl Exchange<'_> {
+    async fn run(
+        &self,
+        head: &mut UpstreamRequest,
+        body: &RequestBody,
+        edited: Option<EditedRequest>,
+        record: &mut RequestRecord,
+    ) -> AttemptResult {
+        if self.edits.is_empty() {
+            return self.send(head, body, edited, record).await;
+        }
+        response::ask_for_whole(head);
+        let method = head.method.clone();
+        let is_model = self.stage.pool == PoolIndex::MODELS;
+        let read_conditions = if method.is_safe() { ReadConditions::take(head) } else { None };
+        let read = if is_model { None } else { conditions::read_for(head) };
+        if let Some(read) = &read {
+            let current = Box::pin(self.current(read.clone(), record)).await;
+            match current.map_err(|failure| Failure::not_sent(failure.reason))? {
+                Current::Tagged(tags) if !tags.translate(&mut head.headers) => {
+                    return Ok(empty_response(StatusCode::PRECONDITION_FAILED));
+                }
+                Current::Unknown(response) => return Ok(*response),
+                Current::Tagged(_) | Current::Untagged => {}
+            }
+        }
+
+        let response = self.send(head, body, edited, record).await?;
+        // The gateway's own refusals on routes to models have nothing to hide.
+        if is_model && responses::refusal_in(response.headers()).is_some() {
+            return Ok(response);
+        }
+        let written_tag = read.as_ref().and(response.headers().get("etag")).map(<[u8]>::to_vec);
+        let (mut response, _) = response::edit(self.editor, self.edits.clone(), &method, response).await?;
+
+        // The response to a write need not contain the resource, but its tag must serve for the next write.
+        if let Some((read, written_tag)) = read.zip(written_tag)
+            && response.status().is_success()
+            && response.headers().get("etag") != Some(&written_tag[..])
+            && let Ok(Ok(Current::Tagged(tags))) =
+                timeout(READ_BACK_TIMEOUT, Box::pin(self.current(read, record))).await
+            && tags.backend == written_tag
+        {
+            response.headers_mut().insert("etag", tags.client);
+        }
+        Ok(match read_conditions {
+            Some(read_conditions) => read_conditions.apply(response),
+            None => response,
+        })
+    }
+
+    /// Sends the `edited` body in place of the client's, and frees its memory for the response.
+    async fn send(
+        &self,
+        head: &mut UpstreamRequest,
+        body: &RequestBody,
+        edited: Option<EditedRequest>,
+        record: &mut RequestRecord,
+    ) -> AttemptResult {
+        let body = edited.as_ref().map_or(body, |edited| &edited.body);
+        self.stage.send(RegionalHead::Gated(head, self.stages), body, self.approver, record).await
+    }
+
+    /// Reads the resource of a write from the pool of that write, and never from the cache.
+    async fn current(&self, mut read: UpstreamRequest, record: &RequestRecord) -> Result<Current, Failure> {
+        let FieldStage { gateway, snapshot, tenant, pool, content_rule, .. } = *self.stage;
+        let target = pool::target(gateway, snapshot, tenant, pool, &read.headers)
+            .ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+        let body = RequestBody::default();
+        let find_rule = || content_rule;
+        let mut regional = RegionalRequest::new(gateway, snapshot, target, record, &body, None);
+        regional.content_rule = Some(&find_rule);
+        // The log names the backend of the write.
+        regional.target.last_attempt = None;
+        // In a full pool, the read and the write would otherwise wait for the slot that the other has left behind.
+        record.slot().leave_pool();
+        let response =
+            in_region::serve(&regional, RegionalHead::Gated(&mut read, self.stages), || true).await?;
+        let current = if response.status() != StatusCode::OK {
+            Current::of_failed(&response)
+        } else if response.headers().contains("etag") {
+            let (_, tags) = response::edit(self.editor, self.edits.clone(), &read.method, response).await?;
+            tags.map_or(Current::Untagged, Current::Tagged)
+        } else {
+            Current::Untagged
+        };
+        record.slot().leave_pool();
+        Ok(current)
+    }
+}
+
+/// How long the response to a successful write may wait for its entity tag.
+const READ_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 const SKEW: Failure = Failure::not_sent(Reason::PolicySkew);
 /// The stage for models has read such a body before, unless it is a stream.
 const MODEL_BODY_TIMEOUT: Duration = Duration::from_mins(1);

@@ -56,6 +56,10 @@ impl<'a> Editor<'a> {
         self.gateway.buffers.share(self.tenant)
     }
 
+    pub(super) fn work(&self) -> JsonWork {
+        JsonWork { shared: Arc::clone(&self.gateway.shared), tenant: self.tenant.clone() }
+    }
+
     pub(super) async fn run(&self, job: Job) -> Result<Bytes, Unreadable> {
         if job.codings.is_none() && is_short(job.body.len()) {
             poll_fn(|cx| poll_turn(cx, job.body.len())).await;
@@ -67,8 +71,8 @@ impl<'a> Editor<'a> {
         }
         let output_bytes_max = 2 * job.edits.body_bytes_max() + SHORT_OUTPUT_BYTES_MAX;
         let tenant = self.tenant.clone();
-        let work = JsonWork { shared: Arc::clone(&self.gateway.shared), tenant: tenant.clone() };
-        work.run_elsewhere(move || job.run(&tenant, output_bytes_max))
+        self.work()
+            .run_elsewhere(move || job.run(&tenant, output_bytes_max))
             .await
             .map_err(|_| Unreadable::Overloaded)?
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_fields::begins_container;
+use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::FieldEdits;
 use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
@@ -13,16 +14,17 @@ use http_body::Body;
 use http_body_util::BodyExt;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::conditions::EntityTags;
 use super::editor::{Editor, Job, Unreadable, describe, remove_digests};
 use super::media_type::MediaType;
 use crate::body::{Codings, Share};
 use crate::message::{Response, UpstreamRequest};
-use crate::pipeline::AttemptResult;
 use crate::pipeline::json_work::poll_turn;
 use crate::pipeline::models::whole::WholeAnswer;
 use crate::response_body::ResponseBody;
 
 /// Why a response is not sent.
+#[derive(Clone, Copy)]
 enum Stop {
     Unreadable(Unreadable),
     /// Its body has broken off, or has not ended in time.
@@ -43,50 +45,27 @@ pub(super) fn ask_for_whole(head: &mut UpstreamRequest) {
         head.headers.remove(name);
     }
     head.headers.insert("accept-encoding", "identity");
-    if head.method.is_safe() {
-        // The status would confirm a guess of the original's digest, or a copy from before the rules.
-        for name in ["if-none-match", "if-match", "if-modified-since"] {
-            head.headers.remove(name);
-        }
-    }
 }
 
+/// Returns the response for the client, with its entity tags if it has an `ETag`.
 pub(super) async fn edit(
-    editor: &Editor<'_>,
-    edits: FieldEdits,
-    method: &Method,
-    response: Response<ResponseBody>,
-) -> AttemptResult {
-    if edits.is_empty() {
-        return Ok(response);
-    }
-    try_edit(editor, edits, method, response).await.map_err(|stop| {
-        Failure::sent(match stop {
-            Stop::Backend(reason) => reason,
-            // An edge takes this reason for a proof that no backend has the request, and sends it again.
-            Stop::Unreadable(Unreadable::Overloaded) if method.is_safe() => Reason::Overloaded,
-            Stop::Unreadable(cause) => {
-                tracing::debug!(tenant = editor.tenant.as_str(), %cause, "cannot apply the rules for fields to a response");
-                Reason::ResponseUnreadable
-            }
-        })
-    })
-}
-
-async fn try_edit(
     editor: &Editor<'_>,
     mut edits: FieldEdits,
     method: &Method,
     response: Response<ResponseBody>,
-) -> Result<Response<ResponseBody>, Stop> {
-    let (status, mut headers, mut body) = response.into_parts();
+) -> Result<(Response<ResponseBody>, Option<EntityTags>), Failure> {
+    if edits.is_empty() {
+        return Ok((response, None));
+    }
+    let (status, mut headers, body) = response.into_parts();
     if status == StatusCode::SWITCHING_PROTOCOLS {
-        return Err(Unreadable::NotWhole.into());
+        return Err(failure(editor, method, Unreadable::NotWhole.into()));
     }
     headers.remove("accept-ranges");
+    let backend_tag = headers.get("etag").map(<[u8]>::to_vec);
     edits.exempt(MediaType::of(&headers).essence);
     if edits.is_empty() {
-        return Ok(Response::from_parts(status, headers, body));
+        return Ok((Response::from_parts(status, headers, body), backend_tag.map(EntityTags::of_unedited)));
     }
     remove_digests(&mut headers);
     // A signature of the original confirms guesses as a digest does (RFC 9421, and RFC 7515, appendix F).
@@ -97,22 +76,59 @@ async fn try_edit(
         // They describe the original.
         headers.remove("content-length");
         headers.remove("content-encoding");
-        return Ok(Response::from_parts(status, headers, ResponseBody::own(Bytes::new())));
+        return Ok((Response::from_parts(status, headers, ResponseBody::own(Bytes::new())), None));
     }
     if body.is_end_stream() {
-        return Ok(Response::from_parts(status, headers, body));
+        return Ok((Response::from_parts(status, headers, body), None));
     }
+    let edited = edit_body(editor, edits, status, &mut headers, body, backend_tag).await;
+    let (body, tags) = match edited.map_err(|stop| failure(editor, method, stop)) {
+        Ok(edited) => edited,
+        // These statuses mean the same without a body. An empty 200 would pass for the content.
+        Err(_) if matches!(status.as_u16(), 201 | 202 | 205 | 300..) => {
+            for name in BODY_HEADERS {
+                headers.remove(name);
+            }
+            describe(&mut headers, &Bytes::new());
+            (ResponseBody::own(Bytes::new()), None)
+        }
+        Err(failure) => return Err(failure),
+    };
+    Ok((Response::from_parts(status, headers, body), tags))
+}
 
+/// Logs why a body is not sent, and returns that as the failure of its attempt.
+fn failure(editor: &Editor<'_>, method: &Method, stop: Stop) -> Failure {
+    Failure::sent(match stop {
+        Stop::Backend(reason) => reason,
+        // An edge takes this reason for a proof that no backend has the request, and sends it again.
+        Stop::Unreadable(Unreadable::Overloaded) if method.is_safe() => Reason::Overloaded,
+        Stop::Unreadable(cause) => {
+            tracing::debug!(tenant = editor.tenant.as_str(), %cause, "cannot apply the rules for fields to a response");
+            Reason::ResponseUnreadable
+        }
+    })
+}
+
+/// Changes `headers` only if it succeeds.
+async fn edit_body(
+    editor: &Editor<'_>,
+    edits: FieldEdits,
+    status: StatusCode,
+    headers: &mut Headers,
+    mut body: ResponseBody,
+    backend_tag: Option<Vec<u8>>,
+) -> Result<(ResponseBody, Option<EntityTags>), Stop> {
     // A range of bytes can be JSON in which values have other pointers. Some APIs count items instead.
     let is_in_bytes = |range: &[u8]| range.get(..5).is_some_and(|unit| unit.eq_ignore_ascii_case(b"bytes"));
     let is_range =
         status == StatusCode::PARTIAL_CONTENT && headers.get_only("content-range").is_none_or(is_in_bytes);
-    let media_type = MediaType::of(&headers);
+    let media_type = MediaType::of(headers);
     if is_range || media_type.is_stream() {
         return Err(Unreadable::NotWhole.into());
     }
     let is_declared_json = media_type.is_json();
-    let codings = Codings::of(&headers).map_err(Unreadable::from)?;
+    let codings = Codings::of(headers).map_err(Unreadable::from)?;
     let bytes_max = edits.body_bytes_max();
     let guess_bytes = bytes_max.min(GUESS_BYTES_MAX).min(editor.gateway.settings.buffered_bytes_max / 4);
     let mut memory = Memory { share: editor.share(), reserved_bytes: 0, guess_bytes };
@@ -129,15 +145,27 @@ async fn try_edit(
         }
         editor.run(Job { body: original, codings, edits, is_declared_json }).await?
     };
-    describe(&mut headers, &output);
-    let body = if output.len() <= UNCOUNTED_BYTES_MAX {
-        ResponseBody::own(output)
-    } else if memory.share.resize(output.len()) {
+    let is_counted = output.len() > UNCOUNTED_BYTES_MAX;
+    if is_counted && !memory.share.resize(output.len()) {
+        return Err(Unreadable::Overloaded.into());
+    }
+    let tags = match backend_tag {
+        Some(backend_tag) if status.is_success() && !output.is_empty() => {
+            let content = output.clone();
+            let job = move || EntityTags::of_edited(backend_tag, &content);
+            let tags = editor.work().run(output.len(), job).await.map_err(|_| Unreadable::Overloaded)?;
+            headers.insert("etag", &tags.client);
+            Some(tags)
+        }
+        _ => None,
+    };
+    describe(headers, &output);
+    let body = if is_counted {
         ResponseBody::boxed(WholeAnswer::of(output, memory.share))
     } else {
-        return Err(Unreadable::Overloaded.into());
+        ResponseBody::own(output)
     };
-    Ok(Response::from_parts(status, headers, body))
+    Ok((body, tags))
 }
 
 /// Reads a body without its trailers. Unless it `may_begin_freely`, it must begin like an object or array.
@@ -199,6 +227,8 @@ impl From<Unreadable> for Stop {
     }
 }
 
+const BODY_HEADERS: [&str; 5] =
+    ["content-type", "content-language", "content-location", "content-range", "content-disposition"];
 /// Any request in flight may hold this much, as it does in the buffers of its connections.
 const UNCOUNTED_BYTES_MAX: usize = 16 << 10;
 const GUESS_BYTES_MAX: usize = 1 << 20;
