@@ -92,6 +92,21 @@ class Publication(Case):
         self.assertEqual((statuses("/v2/cats"), call(self.leader, "GET", "shop/apis")[1]), ([200] * 4, {"items": []}))
         eventually("the file is removed", lambda: self.published(api["file"]) == (None, None))
 
+    def test_masks_are_compared_with_the_description_when_either_changes(self) -> None:
+        def hiding(at: str) -> dict[str, Any]:
+            return {"plan": "pro", "fields": {"response": [{"at": at, "remove": True}]}}
+
+        def warnings(path: str, body: object) -> str:
+            return str(call(self.leader, "PUT", f"{path}?dry_run", body)[1]["rollout"].get("warnings"))
+
+        schema = b"{properties: {email: {type: string}, vet: {properties: {email: {type: string}}}}}"
+        text = YAML + b"  /owner: {get: {responses: {'200': {content: {application/json: {schema: %s}}}}}}\n" % schema
+        self.change("PUT", "masked", hiding("/email"))
+        self.assertIn("`GET /v2/owner` sends it at `/vet/email`", warnings("masked/apis/pets", text))
+        self.change("PUT", "masked/apis/pets", text)
+        self.assertIn("`/mail` matches nothing", warnings("masked", hiding("/mail")))
+        self.assertNotIn("email", warnings("masked", hiding("/**/email")))
+
     def test_description_belongs_to_one_life_of_one_tenant(self) -> None:
         marker = secrets.token_hex(8)
         for tenant in "first", "second":

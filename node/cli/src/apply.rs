@@ -240,8 +240,8 @@ impl Comparison {
         })
     }
 
-    /// Warns about tenants that weaken their plans. Single files were read without these.
-    fn warn_about_residency(&self, after: &LoadedDocuments) {
+    /// Warns about tenants that weaken their plans, and masks that miss their descriptions. Single files were read without these.
+    fn warn_about_single_files(&self, after: &LoadedDocuments) {
         if self.draft.is_whole {
             return;
         }
@@ -250,10 +250,12 @@ impl Comparison {
                 after.documents.weakening_warning(&id).iter().for_each(print_error);
             }
         }
+        let paths: Vec<_> = self.draft.texts.keys().map(DocumentPath::as_str).collect();
+        after.documents.field_warnings(|path| paths.contains(&path)).iter().for_each(print_error);
     }
 
     fn plan(&self, before: &LoadedDocuments, after: &LoadedDocuments) -> Plan {
-        self.warn_about_residency(after);
+        self.warn_about_single_files(after);
         side_effects::warn(&before.policy, &after.policy);
         let joined: usize = self.selection.joined.values().map(Vec::len).sum();
         Plan {

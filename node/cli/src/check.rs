@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::documents::Documents;
-use graticule_node_policy::document::{FleetDocument, check_fleet, check_plan};
+use graticule_node_policy::document::{FieldCheck, FleetDocument, check_fleet, check_plan};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
@@ -107,7 +107,9 @@ fn fleet(path: &Path, source: &Source) -> Checked {
 fn tenant(path: &Path, source: &Source) -> Checked {
     let (documents, fleet) = surroundings(path);
     let files = Some(documents.file_reader());
-    let (document, found) = documents.valid_plans().check_tenant_with_files(source, fleet.as_deref(), files);
+    let (document, mut found) =
+        documents.valid_plans().check_tenant_with_files(source, fleet.as_deref(), files);
+    found.extend(document.iter().flat_map(|document| FieldCheck::default().tenant(document)));
     checked(
         path,
         document.map(|document| format!("tenant `{}`{}", document.id(), caveat(fleet.as_deref()))),
@@ -117,7 +119,8 @@ fn tenant(path: &Path, source: &Source) -> Checked {
 
 fn plan(path: &Path, source: &Source) -> Checked {
     let (documents, fleet) = surroundings(path);
-    let (plan, found) = check_plan(source, fleet.as_deref(), Some(documents.file_reader()));
+    let (plan, mut found) = check_plan(source, fleet.as_deref(), Some(documents.file_reader()));
+    found.extend(plan.iter().flat_map(|plan| FieldCheck::default().plan(plan)));
     checked(path, plan.map(|plan| format!("plan `{}`{}", plan.name(), caveat(fleet.as_deref()))), found)
 }
 

@@ -55,7 +55,10 @@ impl Documents {
 
     /// Reads and validates all documents. Returns the policy with warnings, or all errors.
     pub fn load(&self) -> Result<LoadedDocuments, Vec<Diagnostic>> {
-        self.load_with(&self.plan_files().map_err(|error| vec![error])?, &mut DocumentCache::default())
+        let plans = self.plan_files().map_err(|error| vec![error])?;
+        let mut loaded = self.load_with(&plans, &mut DocumentCache::default())?;
+        loaded.warnings.extend(loaded.documents.field_warnings(|_| true));
+        Ok(loaded)
     }
 
     /// Like [`load`](Self::load), and records in `cache` what was read, for [`Documents::reload`]. While no tenant has a

@@ -7,7 +7,7 @@ use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
     CallRecord, Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, KeptText, Revision,
-    RootSigners, SignedDocument, check_change_with, check_tenant_document_with,
+    RootSigners, SignedDocument, check_change_with, check_tenant_document_with, check_tenant_fields,
 };
 use graticule_node_control::history::HistoryState;
 use graticule_node_control::history::signing_key::SigningKey;
@@ -227,8 +227,9 @@ impl Proposal<'_> {
         let next = NextVersion { tenant, document: new.as_ref(), life: draft.life.as_ref(), nonce };
         let revision = self.signer.revise(catalogue, self.mesh(), &next)?;
         let file = uploaded.as_ref().map(|uploaded| &uploaded.document);
-        let validated =
-            new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, file, new));
+        let validated = new
+            .as_ref()
+            .map_or(Ok(Vec::new()), |new| self.validate(&revision.document, file, old.as_ref(), new));
         draft.warnings.extend(validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?);
         draft.warnings.extend(self.check_upload(old.as_ref(), draft.result.as_ref())?);
         self.check_signer(&revision)?;
@@ -392,17 +393,25 @@ impl Proposal<'_> {
     }
 
     /// Checks `signed`, the text of `document`, as `graticule check` does and against the limits of the signer.
-    /// `file` is published with it. Returns its warnings.
+    /// `file` is published with it, and it replaces `old`. Returns its warnings.
     fn validate(
         &self,
         signed: &SignedDocument,
         file: Option<&SignedDocument>,
+        old: Option<&Object>,
         document: &Object,
     ) -> Result<Vec<FieldError>, Refusal> {
         let Some(rights) = &self.history.rights else { return Ok(Vec::new()) };
         let path = &signed.path;
         let text = signed.contents.as_deref().unwrap_or_default();
-        let found = check_tenant_document_with(&self.history.catalogue, rights, signed, file);
+        let mut found = check_tenant_document_with(&self.history.catalogue, rights, signed, file);
+        // Sign-ups and new keys do not wait for descriptions to be parsed. A plan is checked when it is published.
+        let is_changed = |key: &str| old.and_then(|old| old.get(key)) != document.get(key);
+        let concerns_fields = (document.contains_key("route") || document.contains_key("fields"))
+            && (file.is_some() || ["route", "fields", "plan"].into_iter().any(is_changed));
+        if concerns_fields && !found.iter().any(Diagnostic::is_error) {
+            found.extend(check_tenant_fields(&self.history.catalogue, signed, file));
+        }
         if found.is_empty() {
             return Ok(Vec::new());
         }

@@ -63,5 +63,5 @@ pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, Trial, exam
 pub use signature::{Signature, SignedDocument};
 pub use signer_rights::{RecordProblem, RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 pub use summary::summary;
-pub use tenant_check::{check_tenant_document, check_tenant_document_with};
+pub use tenant_check::{check_tenant_document, check_tenant_document_with, check_tenant_fields};
 pub use unchecked::UncheckedDocuments;

@@ -17,6 +17,7 @@ mod admission;
 mod certificates;
 pub mod changes;
 mod conflicts;
+mod field_check;
 mod file_names;
 mod fleet;
 mod formats;
@@ -37,6 +38,7 @@ mod weakening;
 mod written_residency;
 
 pub use admission::Admission;
+pub use field_check::FieldCheck;
 pub use file_names::misnamed;
 pub use fleet::FleetDocument;
 pub use formats::DocumentFormat;
@@ -240,6 +242,18 @@ impl Documents {
         let tenant = &self.tenants[self.tenants.binary_search_by(|tenant| tenant.id().cmp(id)).ok()?];
         let plan = self.plans.iter().find(|plan| Some(plan.name()) == tenant.plan())?;
         weakening::Weakening::warning(tenant, plan, &self.fleet)
+    }
+
+    /// Returns the warnings of a [`FieldCheck`] for the plans and tenants whose document, plan or files are selected.
+    pub fn field_warnings(&self, is_selected: impl Fn(&str) -> bool) -> Vec<Diagnostic> {
+        let mut check = FieldCheck::default();
+        let specimens = self.plans.iter().map(|plan| &plan.specimen);
+        let selected = specimens.chain(&self.tenants).filter(|tenant| {
+            is_selected(&tenant.file)
+                || tenant.body.plan.as_ref().is_some_and(|plan| is_selected(&plan.file))
+                || tenant.gate_files().iter().any(|path| is_selected(path))
+        });
+        selected.flat_map(|tenant| check.tenant(tenant)).collect()
     }
 
     /// Returns the files of certificate authorities that pools name. Those of a plan occur once.

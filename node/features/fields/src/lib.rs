@@ -10,8 +10,10 @@ mod rule;
 mod scanner;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod trace;
 
 pub use editor::{EditError, Options, RULES_MAX, begins_container, edit};
 pub use pointer::{Pointer, PointerError};
 pub use rule::{Action, Rule, RuleError};
 pub use scanner::DEPTH_MAX;
+pub use trace::{Child, Outcome, Trace};

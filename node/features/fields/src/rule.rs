@@ -90,6 +90,14 @@ impl Rule {
             }
     }
 
+    pub fn at(&self) -> &Pointer {
+        &self.at
+    }
+
+    pub fn action(&self) -> &Action {
+        &self.action
+    }
+
     /// Returns the name of the member that it adds to an object at `depth` which lacks it. It creates no arrays.
     pub(crate) fn added_name(&self, depth: usize) -> Option<&str> {
         let is_member = |segment: &Segment| matches!(segment, Segment::Named { index: None, .. });

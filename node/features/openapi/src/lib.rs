@@ -13,6 +13,7 @@ mod operation;
 mod operations;
 pub mod pointer;
 mod references;
+mod responses;
 mod router;
 mod servers;
 mod template;
@@ -24,6 +25,7 @@ pub use document::Document;
 pub use invalid::{BYTES_MAX, DEPTH_MAX, Fault, Invalid, Place, VALUES_MAX};
 pub use kind::Kind;
 pub use operation::{Body, Content, Location, Methods, Operation, Parameter, Style};
+pub use responses::Subject;
 pub use router::Mismatch;
 pub use tree::{Json, Members};
 

@@ -1,9 +1,14 @@
 //! Finds all errors in the document of one tenant, so that the tenant API can point at them.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use graticule_node_policy::document::FieldCheck;
 use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
 
 use super::admission::Admissions;
 use super::catalogue::Catalogue;
+use super::document_path::DocumentPath;
 use super::outcome::Outcome;
 use super::signature::SignedDocument;
 use super::signer_rights::SignerRights;
@@ -45,6 +50,23 @@ pub fn check_tenant_document_with(
         found.extend(diagnostics.into_diagnostics());
     }
     found
+}
+
+/// Returns the warnings of a [`FieldCheck`] for a tenant's document that is published together with a `file`. With large
+/// descriptions, this takes long.
+pub fn check_tenant_fields(
+    catalogue: &Catalogue,
+    document: &SignedDocument,
+    file: Option<&SignedDocument>,
+) -> Vec<Diagnostic> {
+    let active = Outcome::active(catalogue).with(file);
+    let Some(tenant) = document.source().and_then(|source| active.plans().check_tenant(&source, None).0)
+    else {
+        return Vec::new();
+    };
+    let paths = tenant.gate_files().iter().filter_map(|path| path.parse::<DocumentPath>().ok());
+    let files: BTreeMap<_, _> = paths.filter_map(|path| active.get(&path)?.file()).collect();
+    FieldCheck::with_files(Arc::new(files)).tenant(&tenant)
 }
 
 /// Combines the limits that a signer has `exceeded` with the `other` diagnostics of a document, without those that

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use graticule_geo::CountrySets;
 use graticule_node_base::Reason;
 use graticule_node_fields::{EditError, Options, Rule, edit};
+use graticule_node_reader::diagnostics::Location;
 use graticule_node_reader::toml_tree::Node;
 use smallvec::SmallVec;
 
@@ -14,10 +15,12 @@ use super::{Gate, GateRoute, Inherited, MatchedRoutes, MediaTypePattern};
 use crate::digest::{Canonical, Digest};
 use crate::effect::Effect;
 
+mod coverage;
 mod exception;
 mod privacy;
 mod reading;
 
+pub(crate) use coverage::FieldCoverage;
 pub(crate) use exception::Exception;
 pub use exception::FieldClient;
 pub use privacy::make_private;
@@ -41,6 +44,8 @@ struct FieldRules {
     rules: Vec<Rule>,
     /// The `unless` of each rule.
     exceptions: Vec<Option<Exception>>,
+    /// Where each rule is written.
+    locations: Vec<Location>,
     digest: Digest,
 }
 

@@ -47,9 +47,16 @@ pub(super) fn read(section: Section<'_>, node: &Node, above: Option<&Fields>) ->
 }
 
 fn rules(section: Section<'_>, node: &Node) -> Option<FieldRules> {
-    let read = values(RULES_MAX, |diagnostics, node| rule(diagnostics, node, section.consumers));
-    let (rules, exceptions): (Vec<_>, Vec<_>) = read(section.diagnostics(), node)?.into_iter().unzip();
-    (!rules.is_empty()).then(|| FieldRules { rules, exceptions, digest: canonical_text(node).digest() })
+    let read = list(RULES_MAX, |diagnostics, node| rule(diagnostics, node, section.consumers));
+    let written = read(section.diagnostics(), node)?;
+    let locations = written.iter().map(|rule| rule.location).collect();
+    let (rules, exceptions): (Vec<_>, Vec<_>) = written.into_iter().map(|rule| rule.value).unzip();
+    (!rules.is_empty()).then(|| FieldRules {
+        rules,
+        exceptions,
+        locations,
+        digest: canonical_text(node).digest(),
+    })
 }
 
 fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<(Rule, Option<Exception>)> {
