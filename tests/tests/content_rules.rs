@@ -176,6 +176,35 @@ fn serving_node_with_older_rules_keeps_their_restrictions() {
 }
 
 #[test]
+fn regular_expressions_select_rules_and_budgets() {
+    run_test(LIMIT, async {
+        let fleet = start(
+            "budgets.bots = { rate = '1/h', burst = 1, per = 'address', header = { name = 'user-agent', regex = '(?i)bot' } }
+            content = [
+              { header = { name = 'user-agent', regex = 'Scraper/[0-9]' }, respond.status = 403 },
+              { path_regex = '^/repos/[^/]+/keys$', networks.allow = ['10.0.0.0/8'], pool = 'web' },
+              { path_regex = '^/(repos|users)/', pool = 'web' },
+            ]",
+        )
+        .await;
+        for region in REGIONS {
+            for (path, agent, expected) in [
+                ("/users/a", "A-Bot/1", "200"),
+                ("/users/a", "A-Bot/1", "budget-exceeded"),
+                ("/users/a", "A Scraper/2", "403"),
+                ("/repos/a%2Fb", "browser", "200"),
+                ("/repos/a/Keys/", "browser", "network-not-permitted"),
+                ("/repos/a%2Fb/keys", "browser", "bad-request"),
+                ("/teams/a", "browser", "unknown-tenant"),
+            ] {
+                let request = get(path).header("user-agent", agent);
+                assert_eq!(outcome(fleet.edge(region), &request).await, expected, "{region} {path}");
+            }
+        }
+    });
+}
+
+#[test]
 fn wildcard_can_be_limited_to_one_label() {
     run_test(LIMIT, async {
         let fleet = start("content = [{ host_labels = 3, pool = 'web' }]").await;

@@ -171,7 +171,9 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
         .chain(gate_routes().map(|route| &route.path_prefix))
         .chain(conditions.iter().filter_map(|condition| condition.path_prefix.as_ref()));
     let exact = conditions.iter().filter_map(|condition| condition.path.as_deref());
-    let paths: BTreeSet<_> = prefixes.map(PathPrefix::as_path).chain(exact).collect();
+    let examples: Vec<_> = conditions.iter().copied().filter_map(ContentCondition::regex_example).collect();
+    let paths: BTreeSet<_> =
+        prefixes.map(PathPrefix::as_path).chain(exact).chain(examples.iter().map(String::as_str)).collect();
 
     let by_access =
         gate_routes().filter_map(|route| route.access.as_ref()).flat_map(|access| &access.table.by_method);
@@ -190,8 +192,9 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
             [first.path.as_str()].into_iter().chain(paths.iter().copied().filter(|path| *path != first.path))
         {
             for condition in fields.iter().filter(|condition| condition.covers_path(path)) {
+                let with_fields = first.clone().with_fields(condition);
                 for method in &methods {
-                    let mut request = first.clone().with_fields(condition);
+                    let mut request = with_fields.clone();
                     path.clone_into(&mut request.path);
                     request.method = method.clone();
                     aim_at_model(directory, &mut request);

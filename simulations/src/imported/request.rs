@@ -81,7 +81,7 @@ impl TenantRequest {
                 prompt: None,
             };
             request.with_fields(&ContentCondition {
-                headers: claim.header.as_deref().into_iter().cloned().collect(),
+                headers: claim.header.as_deref().into_iter().cloned().map(Into::into).collect(),
                 ..ContentCondition::default()
             })
         })
@@ -90,8 +90,7 @@ impl TenantRequest {
     /// Adds the headers, query and cookie of a condition.
     pub(super) fn with_fields(mut self, condition: &ContentCondition) -> Self {
         for header in &condition.headers {
-            let line =
-                (header.name.to_string(), String::from_utf8_lossy(header.value.as_bytes()).into_owned());
+            let line = (header.name.to_string(), header.example().unwrap_or_default());
             if !self.headers.contains(&line) {
                 self.headers.push(line);
             }

@@ -1,14 +1,17 @@
 //! The conditions by which content rules and budgets match the method, path, query and headers of a request.
 
 use graticule_node_http::headers::{Headers, forwarded_proto_is_tls};
+use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
 use http::{HeaderName, HeaderValue, Method};
+
+use crate::regex::Regex;
 
 /// The properties of a request that content rules match.
 #[derive(Debug, Clone, Copy)]
 pub struct Content<'a> {
     pub method: &'a Method,
-    /// The path, normalized as in [`path`](graticule_node_http::path).
+    /// The path, normalized as in [`path`](mod@path).
     pub path: &'a str,
     /// The part of the target after `?`, unchanged; empty if there is none.
     pub query: &'a str,
@@ -22,6 +25,8 @@ pub struct ContentCondition {
     pub path_prefix: Option<PathPrefix>,
     /// The only path, normalized.
     pub path: Option<Box<str>>,
+    /// What the normalized path must contain.
+    pub path_regex: Option<Regex>,
     /// The scheme that the client has used.
     pub scheme: Option<Scheme>,
     /// The number of labels in the requested host, for wildcards that cover only one.
@@ -29,7 +34,7 @@ pub struct ContentCondition {
     /// The methods; empty for all.
     pub methods: Vec<Method>,
     /// The required headers, with their values.
-    pub headers: Vec<HeaderMatch>,
+    pub headers: Vec<HeaderCondition>,
     /// The required query parameters, with their values.
     pub queries: Vec<QueryMatch>,
     /// The required cookie, with a value.
@@ -76,6 +81,21 @@ pub struct HeaderMatch {
     pub value: HeaderValue,
 }
 
+/// A header of which one line must match.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeaderCondition {
+    pub name: HeaderName,
+    pub value: ValueMatch,
+}
+
+/// What the value of a header must be, apart from surrounding whitespace, which HTTP/1.1 removes but HTTP/2 transmits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ValueMatch {
+    Exact(HeaderValue),
+    /// A missing header counts as an empty one.
+    Regex(Regex),
+}
+
 impl ContentCondition {
     /// Returns whether a request matches.
     pub fn matches(&self, content: &Content<'_>) -> bool {
@@ -96,6 +116,17 @@ impl ContentCondition {
     pub fn covers_path(&self, path: &str) -> bool {
         self.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path))
             && self.path.as_deref().is_none_or(|only| only == path)
+            && self.path_regex.as_ref().is_none_or(|regex| regex.is_match(path.as_bytes()))
+    }
+
+    /// Returns a short normalized path that it covers, if it has `path_regex`.
+    pub fn regex_example(&self) -> Option<String> {
+        let regex = self.path_regex.as_ref()?;
+        let prefix = self.prefix();
+        let below = regex.example(&format!("{}/", prefix.as_str()), b"-_~@:=+,!$&'()*./");
+        below.into_iter().chain([prefix.as_path().to_owned()]).find(|example| {
+            self.covers_path(example) && path::read(example).is_ok_and(|read| read.path == example.as_str())
+        })
     }
 
     /// Returns the prefix that all its paths have.
@@ -105,7 +136,7 @@ impl ContentCondition {
 
     /// Returns whether the headers, query and cookie of a request match.
     pub(crate) fn matches_fields(&self, content: &Content<'_>) -> bool {
-        self.headers.iter().all(|header| has(content.headers, header))
+        self.headers.iter().all(|header| header.matches(content.headers))
             && self.queries.iter().all(|query| query.matches(content.query))
             && self.cookie.as_ref().is_none_or(|cookie| cookie.matches(content.headers))
     }
@@ -119,15 +150,29 @@ fn has_host_labels(headers: &Headers, labels: u8) -> bool {
     name.split(|byte| *byte == b'.').filter(|label| !label.is_empty()).count() == usize::from(labels)
 }
 
-fn has(headers: &Headers, header: &HeaderMatch) -> bool {
-    headers.get_all(header.name.as_str()).any(|value| header.matches_value(value))
+impl HeaderCondition {
+    fn matches(&self, headers: &Headers) -> bool {
+        let mut lines = headers.get_all(self.name.as_str()).map(<[u8]>::trim_ascii);
+        match &self.value {
+            ValueMatch::Exact(value) => lines.any(|line| line == value.as_bytes()),
+            ValueMatch::Regex(regex) => {
+                regex.is_match(lines.next().unwrap_or_default()) || lines.any(|line| regex.is_match(line))
+            }
+        }
+    }
+
+    /// Returns a short value that matches.
+    pub fn example(&self) -> Option<String> {
+        match &self.value {
+            ValueMatch::Exact(value) => Some(String::from_utf8_lossy(value.as_bytes()).into_owned()),
+            ValueMatch::Regex(regex) => regex.example("", &(b' '..=b'~').rev().collect::<Vec<_>>()),
+        }
+    }
 }
 
-impl HeaderMatch {
-    /// Returns whether `sent` matches the claimed value. Surrounding whitespace is ignored, because
-    /// HTTP/1.1 removes it but HTTP/2 transmits it.
-    pub(crate) fn matches_value(&self, sent: &[u8]) -> bool {
-        sent.trim_ascii() == self.value.as_bytes()
+impl From<HeaderMatch> for HeaderCondition {
+    fn from(header: HeaderMatch) -> Self {
+        Self { name: header.name, value: ValueMatch::Exact(header.value) }
     }
 }
 
@@ -175,9 +220,9 @@ mod tests {
         ContentCondition {
             path_prefix: PathPrefix::new("/api"),
             methods: vec![Method::GET, Method::POST],
-            headers: vec![HeaderMatch {
+            headers: vec![HeaderCondition {
                 name: HeaderName::from_static("x-canary"),
-                value: HeaderValue::from_static("1"),
+                value: ValueMatch::Exact(HeaderValue::from_static("1")),
             }],
             queries: vec![QueryMatch { name: "v".into(), value: "2".into() }],
             ..ContentCondition::default()

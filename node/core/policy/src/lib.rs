@@ -10,4 +10,5 @@ pub mod gate;
 mod names;
 pub mod policy;
 mod prefix_match;
+mod regex;
 mod rules;

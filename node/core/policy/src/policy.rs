@@ -69,12 +69,15 @@ pub(crate) use written_residency::WrittenTables;
 pub use written_residency::{WrittenPermission, WrittenResidency, WrittenTable};
 
 pub use crate::condition::decoded as decoded_query;
-pub use crate::condition::{Content, ContentCondition, CookieMatch, HeaderMatch, QueryMatch, Scheme};
+pub use crate::condition::{
+    Content, ContentCondition, CookieMatch, HeaderCondition, HeaderMatch, QueryMatch, Scheme, ValueMatch,
+};
 pub use crate::digest::Digest;
 pub use crate::names::{
     ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, OwnerName,
     OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
 };
+pub use crate::regex::Regex;
 pub use crate::rules::{
     Access, AccessRule, ApiKeyDigest, Ask, Cache, CertificateAuthorities, ClaimCondition, ClaimName,
     Compression, Consumer, Consumers, Cors, Credential, CredentialPlace, Deprecation, Depths, Encoding,

@@ -1,6 +1,8 @@
-//! Compares a path with the prefix of a route or budget in the ways in which backends do.
+//! Compares a path with the prefix of a route or budget, or with the expression of a rule, in the ways in which backends do.
 
 use graticule_node_http::path_prefix::PathPrefix;
+
+use crate::regex::Regex;
 
 /// How a path matches a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +43,26 @@ fn is_similar(prefix: &str, path: &str) -> bool {
         }
     }
     true
+}
+
+/// Returns whether `regex` matches a normalized path as it is, or without padding, a trailing `/` or a format.
+pub(crate) fn matches_loosely(regex: &Regex, path: &str) -> bool {
+    let unpadded = path.split('/').map(without_padding).collect::<Vec<_>>().join("/");
+    let trimmed = unpadded.trim_end_matches('/');
+    let (directory, name) = trimmed.split_at(trimmed.rfind('/').map_or(0, |at| at + 1));
+    let formats = [name.find(['.', '%']), name.rfind('.')].into_iter().flatten().filter(|at| *at > 0);
+    let mut forms = formats.map(|at| &trimmed[..directory.len() + at]).chain([trimmed, unpadded.as_str()]);
+    regex.is_match(path.as_bytes()) || forms.any(|form| form != path && regex.is_match(form.as_bytes()))
+}
+
+fn without_padding(mut segment: &str) -> &str {
+    loop {
+        segment = segment.trim_end_matches('.');
+        match segment.rfind('%') {
+            Some(at) if is_padding(&segment[at..]) => segment = &segment[..at],
+            _ => return segment,
+        }
+    }
 }
 
 /// Returns whether `suffix` consists of dots, and of encoded spaces and control characters.

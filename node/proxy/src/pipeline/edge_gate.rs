@@ -133,6 +133,11 @@ impl EdgeGate {
         let tenant =
             state.active.policy.tenant(state.tenant).ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
         let gate = tenant.gate.as_deref().ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
+        if !gate.rules.is_empty()
+            && gate.has_ambiguous_slash(facts.request.target.path(), &facts.content(), &state.routes)
+        {
+            return Err(GateStop::Refuse(Reason::BadRequest));
+        }
         if let Some(api) = gate.openapi(&state.routes) {
             record.api = Box::new(ApiRecord::new(api, &facts.request)).into();
         }

@@ -10,7 +10,8 @@ use super::url_rewrite::UrlRewrite;
 use super::{AccessRule, Ask, Consumers, Gate, GateRoute, MatchedRoutes, POLICIES, RequestLimits, Respond};
 use crate::condition::{Content, ContentCondition};
 use crate::digest::Digest;
-use crate::prefix_match::PrefixMatch;
+use crate::prefix_match::{PrefixMatch, matches_loosely};
+use crate::regex::Regex;
 
 /// A content rule with its policies. They apply in addition to those of the request's routes.
 #[derive(Debug, Clone)]
@@ -18,6 +19,8 @@ pub struct GateRule {
     pub condition: ContentCondition,
     /// Its own tables, under the prefix of its paths.
     pub tables: GateRoute,
+    /// Its `path_regex` in any letter case, if it may keep clients out.
+    pub(crate) caseless_regex: Option<Regex>,
     pub(crate) rewrite: Option<UrlRewrite>,
     /// The digest of each of its policies, including files, ordered by key.
     pub(crate) digests: Vec<(&'static str, Digest)>,
@@ -49,7 +52,9 @@ impl GateRule {
         let prefix = &self.tables.path_prefix;
         let has_depth =
             || path.trim_end_matches('/').matches('/').count() == prefix.as_str().matches('/').count();
-        PrefixMatch::of(prefix, path).is_some() && (self.condition.path.is_none() || has_depth())
+        PrefixMatch::of(prefix, path).is_some()
+            && (self.condition.path.is_none() || has_depth())
+            && self.caseless_regex.as_ref().is_none_or(|regex| matches_loosely(regex, path))
     }
 }
 
@@ -81,6 +86,32 @@ impl Gate {
         Some(matched)
     }
 
+    /// Returns whether a further rule would restrict a request if `%2F` were part of a segment, as it is for many backends.
+    /// It separates segments in a normalized path, so `/repos/a%2Fb/keys` would escape `^/repos/[^/]+/keys`.
+    #[inline(never)]
+    pub fn has_ambiguous_slash(
+        &self,
+        sent_path: &str,
+        content: &Content<'_>,
+        matched: &MatchedRoutes,
+    ) -> bool {
+        if !sent_path.contains('%') || self.rules.iter().all(|rule| rule.condition.path_regex.is_none()) {
+            return false;
+        }
+        let escaped = sent_path.replace("%2F", "%252F").replace("%2f", "%252F");
+        let is_further = |index: &RuleIndex| {
+            matched.rule != Some(*index)
+                && !matched.similar_rules.contains(index)
+                && self.rule_at(*index).is_some_and(GateRule::restricts)
+        };
+        let Ok(read) = path::read(&escaped) else { return true };
+        escaped != sent_path
+            && read.alternatives.iter().map(String::as_str).chain([&*read.path]).any(|path| {
+                let other = self.match_request(&Content { path, ..*content });
+                other.rule.iter().chain(&other.similar_rules).any(is_further)
+            })
+    }
+
     fn has_clear_rules(
         &self,
         content: &Content<'_>,
@@ -108,7 +139,7 @@ impl Gate {
         for (index, rule) in (0..).map(RuleIndex).zip(self.rules.iter().take(earlier)) {
             let bytes = rule.tables.path_prefix.as_str().len();
             if rule.restricts()
-                && bytes > own_bytes
+                && (bytes > own_bytes || rule.caseless_regex.is_some())
                 && rule.resembles(content.path)
                 && rule.condition.matches_any_path(content)
             {

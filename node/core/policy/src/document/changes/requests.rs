@@ -4,7 +4,7 @@ use graticule_node_http::path_prefix::PathPrefix;
 
 use super::part::{Part, value};
 use crate::document::tenant::{RawContentRule, UNNAMED};
-use crate::policy::{ContentCondition, HeaderMatch, PoolName, TenantMatch};
+use crate::policy::{ContentCondition, HeaderCondition, HeaderMatch, PoolName, TenantMatch, ValueMatch};
 
 /// Describes a claim: `host a.example/shop with x-tenant: acme`.
 pub(super) fn claim(claim: &TenantMatch) -> String {
@@ -25,24 +25,34 @@ pub(super) fn claim(claim: &TenantMatch) -> String {
 
 /// Describes the requests of a content rule: `rule for GET /api?version=2 with x-beta: 1`.
 pub(super) fn rule(rule: &RawContentRule) -> String {
-    let ContentCondition { path_prefix, path, scheme, host_labels, methods, headers, queries, cookie } =
-        &rule.condition;
+    let ContentCondition {
+        path_prefix,
+        path,
+        path_regex,
+        scheme,
+        host_labels,
+        methods,
+        headers,
+        queries,
+        cookie,
+    } = &rule.condition;
     let mut methods: Vec<&str> = methods.iter().map(http::Method::as_str).collect();
     methods.sort_unstable();
     let methods = if methods.is_empty() { String::new() } else { format!("{} ", methods.join(",")) };
     let prefix = path_prefix.as_ref().map_or("any path", |prefix| path_text(prefix.as_str()));
     let path = path.as_ref().map_or_else(|| prefix.to_owned(), |path| format!("exactly {path}"));
+    let regex = path_regex.as_ref().map_or_else(String::new, |regex| format!(" matching `{regex}`"));
     let mut queries: Vec<_> = queries.iter().map(|query| format!("{}={}", query.name, query.value)).collect();
     queries.sort_unstable();
     let query = if queries.is_empty() { String::new() } else { format!("?{}", queries.join("&")) };
-    let mut headers: Vec<_> = headers.iter().map(|header| with_header(Some(header))).collect();
+    let mut headers: Vec<_> = headers.iter().map(with_condition).collect();
     headers.sort_unstable();
     let scheme = scheme.map_or_else(String::new, |scheme| format!(" over {}", scheme.name()));
     let cookie = cookie
         .as_ref()
         .map_or_else(String::new, |cookie| format!(" with cookie {}={}", cookie.name, cookie.value));
     let hosts = host_labels.map_or_else(String::new, |labels| format!(" at hosts of {labels} labels"));
-    format!("rule for {methods}{path}{query}{}{cookie}{scheme}{hosts}", headers.concat())
+    format!("rule for {methods}{path}{regex}{query}{}{cookie}{scheme}{hosts}", headers.concat())
 }
 
 /// Describes the pools of a content rule.
@@ -64,6 +74,13 @@ pub(super) fn is_reordered(before: &[RawContentRule], after: &[RawContentRule]) 
     let [before, after] = [before, after].map(|rules| rules.iter().map(rule).collect::<Vec<String>>());
     let common_before = before.iter().filter(|rule| after.contains(rule));
     common_before.ne(after.iter().filter(|rule| before.contains(rule)))
+}
+
+fn with_condition(HeaderCondition { name, value }: &HeaderCondition) -> String {
+    match value {
+        ValueMatch::Exact(value) => format!(" with {name}: {}", value.to_str().unwrap_or_default()),
+        ValueMatch::Regex(regex) => format!(" with {name} matching `{regex}`"),
+    }
 }
 
 fn with_header(header: Option<&HeaderMatch>) -> String {

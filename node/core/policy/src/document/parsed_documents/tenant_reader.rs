@@ -127,7 +127,8 @@ impl TenantReader<'_> {
         diagnostics.inherit_from(&plan.text.file);
         let entries = own.as_table().unwrap_or_default();
         let plan_budgets = Arc::clone(&plan.specimen.budgets);
-        let origin = Origin { plan: Some(&plan.text), plan_budgets, ..*origin };
+        let origin =
+            Origin { plan: Some(&plan.text), plan_budgets, plan_regexes: &plan.specimen.regexes, ..*origin };
         // No two tenants have the same consumers or their own routes.
         let is_unique = own.get("consumers").is_some() || within_plan::is_set(own);
         let key = (!is_unique).then(|| self.template_key(entries, plan, &origin));

@@ -17,6 +17,7 @@ use crate::digest::Canonical;
 use crate::policy::{
     AddressMask, Budget, Digest, FixedResponse, GateRoute, Mode, Pool, PoolName, RequestLimits, SpillScope,
 };
+use crate::regex::Regex;
 use crate::rules::limits;
 
 /// All keys of a tenant and its plan apart from `id`, `version`, `match`, `domains`, `proofs`, `owner`, `metadata` and
@@ -37,6 +38,8 @@ pub struct TenantBody {
     pub(in crate::document) weight: u32,
     pub(in crate::document) named_pools: BTreeMap<PoolName, Located<ByRegion>>,
     pub(in crate::document) content: Vec<RawContentRule>,
+    /// Those of `content` and `budgets`.
+    pub(in crate::document) regexes: Box<[Regex]>,
     pub(in crate::document) expose_region: bool,
     pub(in crate::document) redirect_http: bool,
     /// The named pool that gets the cleartext requests of a TLS service.

@@ -15,12 +15,18 @@ use super::amount::IN_FLIGHT_MAX;
 use super::{RawContentRule, TenantDocument, content, values};
 use crate::digest::Canonical;
 use crate::policy::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate};
+use crate::regex::RegexReader;
 
 /// Reads all budgets of a tenant, ordered by name.
-pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Budget>>> {
+pub(super) fn read(
+    diagnostics: &Diagnostics,
+    node: &Node,
+    regexes: &RegexReader<'_>,
+) -> Option<Vec<Located<Budget>>> {
     let entries = at_most(diagnostics, entries(diagnostics, node)?, TenantDocument::BUDGETS_MAX, "budgets");
-    let located =
-        |entry: &Entry| Some(Located { value: budget(diagnostics, entry)?, location: entry.location });
+    let located = |entry: &Entry| {
+        Some(Located { value: budget(diagnostics, entry, regexes)?, location: entry.location })
+    };
     Some(entries.iter().filter_map(located).collect())
 }
 
@@ -64,7 +70,7 @@ pub(super) fn check_rules(diagnostics: &Diagnostics, budgets: &[Located<Budget>]
     }
 }
 
-fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
+fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -> Option<Budget> {
     if entry.node.as_table().is_none() {
         let message = format!("expected a table for each budget, found {}", entry.node.kind());
         diagnostics.error_with(entry.location, message, "give the budget a name: `[budgets.all]`");
@@ -72,7 +78,7 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
     }
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let name = name(diagnostics, entry);
-    let condition = content::condition(&table);
+    let condition = content::condition(&table, regexes);
     let unit = unit(&table)?;
     let limit = if table.entry("quota").is_some() {
         calendar_limit(&table, unit)

@@ -11,7 +11,10 @@ use super::claim::{exact_path, header_name};
 use super::pool::UNNAMED;
 use super::{TenantDocument, path_prefix};
 use crate::digest::Canonical;
-use crate::policy::{ContentCondition, CookieMatch, FailingShare, HeaderMatch, PoolName, QueryMatch, Scheme};
+use crate::policy::{
+    ContentCondition, CookieMatch, FailingShare, HeaderCondition, PoolName, QueryMatch, Scheme, ValueMatch,
+};
+use crate::regex::{Regex, RegexReader};
 
 /// A content rule as written in the document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +31,7 @@ pub(in crate::document) struct RawContentRule {
 /// The table of a content rule, from which the gate reads its policies.
 pub(super) struct RuleTable<'d> {
     pub(super) condition: ContentCondition,
+    pub(super) caseless_regex: Option<Regex>,
     pub(super) table: Table<'d>,
 }
 
@@ -40,6 +44,7 @@ pub(super) fn read<'d>(
     table: &Table<'d>,
     known: &[&PoolName],
     has_unnamed: bool,
+    regexes: &RegexReader<'_>,
 ) -> (Vec<RawContentRule>, Vec<RuleTable<'d>>) {
     let diagnostics = table.diagnostics();
     let nodes = table.or("content", Vec::new(), |diagnostics, node| {
@@ -54,9 +59,10 @@ pub(super) fn read<'d>(
             diagnostics.error_with(node.location, "no request gets as far as this rule", help);
         }
         let Some(table) = Table::open(diagnostics, node, KEYS) else { continue };
-        let rule = rule(&ShareReader { table, known, has_unnamed });
+        let rule = rule(&ShareReader { table, known, has_unnamed }, regexes);
         all.push(RuleTable {
             condition: rule.as_ref().map(|rule| rule.condition.clone()).unwrap_or_default(),
+            caseless_regex: rule.as_ref().and_then(|rule| caseless_regex(&table, &rule.condition, regexes)),
             table,
         });
         let Some(rule) = rule else { continue };
@@ -68,19 +74,17 @@ pub(super) fn read<'d>(
     (rules, all)
 }
 
-fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
+fn rule(reader: &ShareReader<'_>, regexes: &RegexReader<'_>) -> Option<RawContentRule> {
     let table = &reader.table;
     let name = table.optional("name", rule_name).map(|name| name.value);
-    let condition = condition(table);
+    let condition = condition(table, regexes);
     let path = table.optional("path", exact_path);
+    let path_regex = table.optional("path_regex", |diagnostics, node| regexes.read(diagnostics, node));
     let scheme = table.optional("scheme", one_of(Scheme::KEYWORDS)).map(|scheme| scheme.value);
     let host_labels = table.optional("host_labels", count(1..=127_u8)).map(|labels| labels.value);
-    if let (Some(path), Some(_)) = (&path, table.entry("path_prefix")) {
-        table.diagnostics().error_with(
-            path.location,
-            "`path` and `path_prefix` in one rule",
-            "remove one of them",
-        );
+    if let (Some(path), Some(other)) = (&path, table.entry("path_prefix").or(table.entry("path_regex"))) {
+        let message = format!("`path` and `{}` in one rule", other.key);
+        table.diagnostics().error_with(path.location, message, "remove one of them");
     }
     let shares = reader.read();
     let primary = table.optional("primary", boolean).map(|primary| primary.value);
@@ -90,12 +94,19 @@ fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
         table.diagnostics().error_with(failing.location, "`fail` is a share of a `split`", help);
     }
     if table.entry("path").is_some() != path.is_some()
+        || table.entry("path_regex").is_some() != path_regex.is_some()
         || table.entry("scheme").is_some() != scheme.is_some()
         || table.entry("host_labels").is_some() != host_labels.is_some()
     {
         return None;
     }
-    let condition = ContentCondition { path: path.map(|path| path.value), scheme, host_labels, ..condition? };
+    let condition = ContentCondition {
+        path: path.map(|path| path.value),
+        path_regex: path_regex.map(|regex| regex.value),
+        scheme,
+        host_labels,
+        ..condition?
+    };
     Some(RawContentRule {
         name,
         condition,
@@ -103,6 +114,20 @@ fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
         failing: failing.map(|failing| failing.value),
         primary,
     })
+}
+
+/// Compiles `path_regex` for any letter case if the rule may keep clients out, because that covers similar paths.
+fn caseless_regex(
+    table: &Table<'_>,
+    condition: &ContentCondition,
+    regexes: &RegexReader<'_>,
+) -> Option<Regex> {
+    let regex = condition.path_regex.as_ref()?;
+    if ["access", "ask", "networks", "respond"].into_iter().all(|key| table.entry(key).is_none()) {
+        return None;
+    }
+    let location = table.entry("path_regex")?.node.location;
+    regexes.compile(table.diagnostics(), location, &format!("(?i){}", regex.as_str()))
 }
 
 /// Reads the name of a rule.
@@ -136,11 +161,22 @@ fn one_or_more<T>(
 }
 
 /// Reads a header of a condition, whose value can be longer than that of a claim.
-fn header_match(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderMatch> {
+fn header_condition(
+    diagnostics: &Diagnostics,
+    node: &Node,
+    regexes: &RegexReader<'_>,
+) -> Option<HeaderCondition> {
     let table = Table::open(diagnostics, node, HEADER_KEYS)?;
     let name = table.required("name", header_name);
-    let value = table.required("value", header_value);
-    Some(HeaderMatch { name: name?.value, value: value?.value })
+    let value = match (table.entry("regex"), table.entry("value")) {
+        (None, _) => ValueMatch::Exact(table.required("value", header_value)?.value),
+        (Some(regex), None) => ValueMatch::Regex(regexes.read(diagnostics, &regex.node)?),
+        (Some(regex), Some(_)) => {
+            diagnostics.error(regex.location, "expected only one of `value` and `regex`");
+            return None;
+        }
+    };
+    Some(HeaderCondition { name: name?.value, value })
 }
 
 fn header_value(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderValue> {
@@ -154,10 +190,11 @@ fn header_value(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderValue> {
 }
 
 /// Reads `path_prefix`, `methods`, `header`, `query` and `cookie`.
-pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
+pub(super) fn condition(table: &Table<'_>, regexes: &RegexReader<'_>) -> Option<ContentCondition> {
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let methods = methods(table);
-    let headers = table.or("header", Vec::new(), one_or_more(header_match));
+    let header = |diagnostics: &Diagnostics, node: &Node| header_condition(diagnostics, node, regexes);
+    let headers = table.or("header", Vec::new(), one_or_more(header));
     let queries = table.or("query", Vec::new(), one_or_more(QueryMatch::read));
     let cookie = table.optional("cookie", CookieMatch::read).map(|at| at.value);
     // An invalid condition must not result in a rule for all requests.
@@ -173,6 +210,7 @@ pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     Some(ContentCondition {
         path_prefix,
         path: None,
+        path_regex: None,
         scheme: None,
         host_labels: None,
         methods,
@@ -342,10 +380,23 @@ impl RawContentRule {
 
 pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
     let text = |text: &str| Canonical::default().text(text);
-    let header = |header: &HeaderMatch| text(header.name.as_str()).bytes(header.value.as_bytes());
+    let header = |header: &HeaderCondition| match &header.value {
+        ValueMatch::Exact(value) => text(header.name.as_str()).bytes(value.as_bytes()),
+        // No header has this name.
+        ValueMatch::Regex(regex) => text(":regex").text(header.name.as_str()).text(regex.as_str()),
+    };
     let query = |query: &QueryMatch| text(&query.name).text(&query.value);
-    let ContentCondition { path_prefix, path, scheme, host_labels, methods, headers, queries, cookie } =
-        condition;
+    let ContentCondition {
+        path_prefix,
+        path,
+        path_regex,
+        scheme,
+        host_labels,
+        methods,
+        headers,
+        queries,
+        cookie,
+    } = condition;
     let mut canonical = Canonical::default()
         .maybe(path_prefix.as_ref().map(|prefix| text(prefix.as_str())))
         .set(methods.iter().map(|method| text(method.as_str())))
@@ -361,15 +412,19 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
             .set(headers.iter().map(header))
             .set(queries.iter().map(query));
     }
+    if let Some(regex) = path_regex {
+        canonical = canonical.text("path_regex").text(regex.as_str());
+    }
     cookie.iter().fold(canonical, |all, cookie| all.text("cookie").text(&cookie.name).text(&cookie.value))
 }
 
 const KEYS: &[Key] = &[
-    keys("name path_prefix path scheme host_labels methods header query cookie pool split fail primary"),
+    keys("name path_prefix path path_regex scheme host_labels methods header query cookie"),
+    keys("pool split fail primary"),
     keys("access ask cors headers limits networks respond rewrite"),
 ];
 const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];
-const HEADER_KEYS: &[Key] = &[key("name", "\"x-tenant\""), key("value", "\"acme\"")];
+const HEADER_KEYS: &[Key] = &[key("name", "\"x-tenant\""), key("value", "\"acme\""), keys("regex")];
 
 const METHODS_MAX: usize = 16;
 const METHOD_BYTES_MAX: usize = 32;

@@ -24,6 +24,7 @@ use crate::policy::{
     AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, OwnerName, PlanName, PoolName,
     RequestLimits, SpillScope, Tenant, TenantId, TenantMatch,
 };
+use crate::regex::{Regex, RegexReader};
 use crate::rules::shared::files::{Files, UsedFiles};
 use crate::rules::shared::{GateReader, TenantParts};
 
@@ -52,6 +53,8 @@ pub(in crate::document) struct Origin<'o> {
     pub(in crate::document) plan: Option<&'o Arc<PlanText>>,
     /// The budgets of that plan, which it shares if it has the same.
     pub(in crate::document) plan_budgets: Arc<[Budget]>,
+    /// The regular expressions of that plan, which it shares too.
+    pub(in crate::document) plan_regexes: &'o [Regex],
     /// The life that its comment names.
     pub(in crate::document) life: Option<&'o Life>,
     /// Whether its text has the mark of the tenant API.
@@ -86,7 +89,9 @@ pub(in crate::document) fn read(
     if !origin.is_part {
         models::check_routes(&table, &route_tables, models.as_ref());
     }
-    let (pools, rule_tables) = Pools::read(&table, !origin.is_part && models.is_none(), origin.is_part);
+    let regexes = RegexReader::new(origin.plan_regexes);
+    let (pools, rule_tables) =
+        Pools::read(&table, !origin.is_part && models.is_none(), origin.is_part, &regexes);
     let reader = GateReader::new(diagnostics, files, pools.parts(&identity.claims));
     let gate = gate::read(&reader, &table, &route_tables, &rule_tables, origin.plan_headers);
     let portal = portal::read(&reader, &table, origin.is_part).map(Box::new);
@@ -98,7 +103,7 @@ pub(in crate::document) fn read(
     if let Some((portal, policies)) = portal.as_ref().zip(policies) {
         portal.warn_about_scopes(policies, diagnostics);
     }
-    let mut settings = Settings::read(&table, policies);
+    let mut settings = Settings::read(&table, policies, &regexes);
     let values = values::read(&table, origin.plan.map(Arc::as_ref), origin.is_part, &mut settings.budgets);
     if table.or("within_plan", false, boolean) && table.entry("plan").is_none() {
         diagnostics.missing(table.location, "plan", "\"default\"");
@@ -123,6 +128,7 @@ pub(in crate::document) fn read(
             weight: pools.weight,
             named_pools: pools.named,
             content: pools.content,
+            regexes: regexes.into_compiled(),
             forward_http: pools.forward_http,
             primary: pools.primary,
             suspended: settings.suspended,
@@ -278,14 +284,19 @@ impl Identity {
 
 impl Pools {
     /// Also returns the tables of the content rules. A document that `needs_target` has `pools` or such rules.
-    fn read<'d>(table: &Table<'d>, needs_target: bool, is_part: bool) -> (Self, Vec<RuleTable<'d>>) {
+    fn read<'d>(
+        table: &Table<'d>,
+        needs_target: bool,
+        is_part: bool,
+        regexes: &RegexReader<'_>,
+    ) -> (Self, Vec<RuleTable<'d>>) {
         let has_unnamed = table.entry("pools").is_some();
         let rules = table.entry("content").and_then(|entry| entry.node.as_list());
         let reads_unnamed = has_unnamed || needs_target && rules.is_none_or(|rules| rules.is_empty());
         let unnamed = if reads_unnamed { pool::read(table) } else { ByRegion::new() };
         let named = pool::read_named(table);
         let known: Vec<_> = named.keys().collect();
-        let (content, tables) = content::read(table, &known, has_unnamed || !needs_target);
+        let (content, tables) = content::read(table, &known, has_unnamed || !needs_target, regexes);
         let forward_http = mode::forward_http(table, &known, is_part);
         let primary = primary::read(table, &known, &tables, is_part);
         let shared = pool::read_shared_name(table);
@@ -332,14 +343,15 @@ fn is_authorizer(gate: Option<&Gate>, pool: &PoolName) -> bool {
 }
 
 impl Settings {
-    fn read(table: &Table<'_>, gate: Option<&Gate>) -> Self {
+    fn read(table: &Table<'_>, gate: Option<&Gate>, regexes: &RegexReader<'_>) -> Self {
         let suspended = table.or("suspended", false, boolean);
         let expose_region = table.or("expose_region", true, boolean);
         let redirect_http = table.or("redirect_http", false, boolean);
         let informational = table.or("informational", false, boolean);
         let idempotency_keys = table.or("idempotency_keys", false, boolean);
         let limits = table.or("limits", RequestLimits::default(), RequestLimits::read);
-        let budgets = table.or("budgets", Vec::new(), budgets::read);
+        let budgets =
+            table.or("budgets", Vec::new(), |diagnostics, node| budgets::read(diagnostics, node, regexes));
         // A plan may refer to consumers that a tenant does not have yet.
         let own: Vec<_> = budgets.iter().filter(|budget| !budget.location.is_inherited()).cloned().collect();
         budgets::check_consumers(table.diagnostics(), &own, gate);

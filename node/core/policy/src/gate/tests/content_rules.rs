@@ -137,6 +137,74 @@ fn restrictions_of_rules_add_to_the_others() {
 }
 
 #[test]
+fn restriction_by_regex_covers_other_spellings() {
+    let gate = with_rules(
+        "",
+        &[
+            r"path_regex = '\.css$'",
+            r"path_regex = '^/repos/[^/]+/keys$|\.php$', respond.status = 403",
+            "path_prefix = '/repos'",
+        ],
+    );
+    for (paths, expected) in [
+        ("/repos/a/keys //repos/a/%6Beys /Repos/a/KEYS /repos/a/keys/ /repos/a/keys.tar.gz", "403"),
+        ("/repos./a/keys%20 /a.php /a.PHP. /a.php.txt", "403"),
+        ("/ /repos/a /repos/a/keys2 /repos/a/b/keys /a.phpx /a.css", "anonymous"),
+        ("/repos/a/keys;.css /repos/a/x/../keys", "bad-request"),
+    ] {
+        for path in paths.split(' ') {
+            assert_eq!(outcome(&gate, &format!("GET {path}"), &[]), expected, "{path}");
+        }
+    }
+}
+
+#[test]
+fn encoded_slash_neither_escapes_a_restriction_nor_enters_an_exception() {
+    let gate = with_rules(
+        "",
+        &[
+            "path_regex = '/health$'",
+            "path_regex = '^/repos/[^/]+/keys', respond.status = 403",
+            "path_prefix = '/staff', respond.status = 403",
+        ],
+    );
+    let is_ambiguous = |sent: &str| {
+        let (read, headers) = (path::read(sent).unwrap(), Headers::new());
+        let content = request(&read.path, &headers);
+        gate.has_ambiguous_slash(sent, &content, &gate.match_request(&content))
+    };
+    assert_eq!(["/repos/a%2fb/keys", "/staff/a%2Fhealth"].map(is_ambiguous), [true; 2]);
+    assert_eq!(["/repos/a%2Fb/tags", "/staff/a%2Fb", "/repos/a%20b/keys"].map(is_ambiguous), [false; 3]);
+}
+
+#[test]
+fn regex_matches_any_line_of_a_header_and_a_missing_one_as_empty() {
+    let gate = with_rules("", &["header = { name = 'a', regex = '(?i)bot$|^$' }, respond.status = 403"]);
+    let matches = |values: &[&str]| {
+        let headers: Headers = values.iter().map(|value| ("a", *value)).collect();
+        gate.match_request(&request("/", &headers)).rule.is_some()
+    };
+    assert!(matches(&["A-Bot "]) && matches(&["browser", "bot"]) && matches(&[]));
+    assert!(!matches(&["bottle"]));
+}
+
+#[test]
+fn mistakes_in_regular_expressions_are_reported() {
+    for (rule, expected) in [
+        ("path = '/a', path_regex = 'a'", "`path` and `path_regex`"),
+        ("path_regex = 'a(b'", "unclosed group, at character 2"),
+        ("path_regex = '^/(?!api)'", "look-around"),
+        ("path_regex = '\u{e4}'", "visible ASCII"),
+        ("path_regex = 'a.{40}$'", "too complex"),
+        ("path_regex = 'a{1000}{1000}{1000}'", "too complex"),
+        ("header = { name = 'a', value = 'b', regex = 'b' }", "only one of"),
+    ] {
+        assert_rejected(&document("", &[rule]), expected);
+    }
+    assert_limit("content = [..]", "{ path_regex = '^/#$', pool = 'default' }", 64);
+}
+
+#[test]
 fn lower_limit_counts() {
     let gate = with_rules("", &["limits = { body_bytes_max = 100, request_timeout = '1s' }"]);
     let routes = gate.match_request(&request("/", &Headers::new()));

@@ -345,6 +345,8 @@ const CASES: &[(&str, &[Case])] = &[
     ("Routing rules", &[
         Case("path_prefix", "\"/part\"", "\"/all\"", &["rule for /all added", "rule for /part removed"]),
         Case("path", "path_prefix = \"/part\"", "path = '/part'", &["rule for exactly /part added", "rule for /part removed"]),
+        Case("path_regex", "\"/part\"", "'/part'\npath_regex = 'a$'",
+            &["rule for /part matching `a$` added", "rule for /part removed"]),
         Case("scheme", "\"/part\"", "'/part'\nscheme = 'http'", &["rule for /part over http added", "rule for /part removed"]),
         Case("host_labels", "\"/part\"", "'/part'\nhost_labels = 3",
             &["rule for /part at hosts of 3 labels added", "rule for /part removed"]),

@@ -33,7 +33,7 @@ pub(super) fn policies(table: Table<'_>) -> impl Iterator<Item = (&'static str, 
 }
 
 fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_>) -> GateRule {
-    let RuleTable { condition, table } = rule;
+    let RuleTable { condition, caseless_regex, table } = rule;
     let prefix = &condition.prefix();
     let mut tables = GateRoute { path_prefix: prefix.clone(), ..GateRoute::default() };
     for (key, node) in policies(*table) {
@@ -53,6 +53,7 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
     GateRule {
         condition: condition.clone(),
         tables,
+        caseless_regex: caseless_regex.clone(),
         rewrite: rewrite.and_then(|entry| url_rewrite::read(reader.diagnostics, &entry.node)),
         digests: policies(*table).map(|(key, node)| (key, reader.canonical(node).digest())).collect(),
     }
