@@ -205,6 +205,40 @@ fn regular_expressions_select_rules_and_budgets() {
 }
 
 #[test]
+fn templates_describe_the_request_as_the_client_has_sent_it() {
+    run_test(LIMIT, async {
+        let fleet = start(
+            "headers.request.x-from.template = '{client_address} {scheme}://{host}{uri}'
+            content = [{ pool = 'web', rewrite = { path = '/b', host = 'inner.test' } }]",
+        )
+        .await;
+        for region in REGIONS {
+            let request =
+                get("/a?q").named(region).header("x-from", "forged").header("x-forwarded-for", "192.0.2.7");
+            assert_eq!(outcome(fleet.edge(region), &request).await, "200");
+            assert_eq!(fleet.seen(region)[0].1.headers["x-from"], "192.0.2.7 http://acme.test/a?q");
+        }
+    });
+}
+
+#[test]
+fn cached_response_gets_the_facts_of_each_request() {
+    run_test(LIMIT, async {
+        let origin = backend(|_| "200 OK\r\ncache-control: public, max-age=3600".to_owned()).await;
+        let fleet = start(&format!(
+            "cache.ignore_query = ['n']\nheaders.response.x-uri.template = '{{uri}}'
+            named_pools.origin.eu-central.backends = ['{origin}']\ncontent = [{{ pool = 'origin' }}]"
+        ))
+        .await;
+        for region in REGIONS {
+            for target in ["/a?n=1", "/a?n=2"] {
+                assert_eq!(ask(fleet.edge(region), &get(target)).await.header("x-uri"), Some(target));
+            }
+        }
+    });
+}
+
+#[test]
 fn wildcard_can_be_limited_to_one_label() {
     run_test(LIMIT, async {
         let fleet = start("content = [{ host_labels = 3, pool = 'web' }]").await;

@@ -54,6 +54,7 @@ pub use crate::rules::consumers::encode_subject;
 pub use crate::rules::error_pages::error_page;
 pub use crate::rules::explain_stages;
 pub use crate::rules::explanation::{Hypothesis, Stage};
+pub use crate::rules::header_template::{TemplateInput, TemplateValues, has_templates};
 pub use crate::rules::make_private;
 pub use crate::rules::rewrite::rewritten_target;
 pub use crate::rules::rewrite_responses::rewrite_response;

@@ -28,6 +28,7 @@ mod deprecated;
 pub(crate) mod error_pages;
 pub(crate) mod explanation;
 mod fields;
+pub(crate) mod header_template;
 pub(crate) mod headers;
 pub(crate) mod limits;
 mod model_route;
@@ -107,6 +108,8 @@ route_policies! {
         /// The request headers that a replaced table sets, and `request_headers` does not name. Backends trust them, so
         /// they are removed.
         withheld_headers: Vec<Box<str>>,
+        /// Whether either table has a template.
+        has_templates: bool,
     }
     Respond { respond: Option<Inherited<Respond>>, }
     Ask { ask: Option<Inherited<Ask>>, }

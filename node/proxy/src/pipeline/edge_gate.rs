@@ -272,14 +272,13 @@ impl EdgeGate {
         // Before the header rules, which can replace `cache-control`.
         let compression =
             applied.gate.compression(applied.routes).filter(|_| !forbids_transformation(response.headers()));
-        gate::finish_response(
-            applied.route(),
-            applied.rule(),
-            &request.headers,
-            url.is_secure,
-            response.headers_mut(),
-        );
-        if applied.route().openapi.is_some()
+        let (route, rule) = (applied.route(), applied.rule());
+        gate::finish_response(route, rule, &request.headers, url.is_secure, response.headers_mut());
+        if gate::has_templates(route, rule) {
+            let input = gate::TemplateInput { url, headers: &request.headers, client: facts.client };
+            input.fill_response(route, rule, response.headers_mut());
+        }
+        if route.openapi.is_some()
             && let Some(tenant) = self.0.as_ref().and_then(|state| state.active.policy.tenant(state.tenant))
             && tenant.portal_host.is_some()
         {

@@ -1,9 +1,10 @@
 //! The order of the phases on the node that sends a request to a backend, which is the edge or a serving node.
 
-use graticule_node_policy::gate;
+use graticule_node_http::headers::{forwarded_client_address, forwarded_proto_is_tls};
+use graticule_node_policy::gate::{self, RequestUrl, TemplateInput, TemplateValues};
 use graticule_node_routing::retry::Failure;
 
-use super::regional::{RegionalHead, RegionalRequest};
+use super::regional::{RegionalHead, RegionalRequest, RegionalStages};
 use super::{AttemptResult, affinity, guards, other_pools, pool, responses};
 use crate::message::UpstreamRequest;
 use crate::upstream::OutgoingRequest;
@@ -31,6 +32,8 @@ pub(super) async fn serve(
             }
 
             // Rewrite the request.
+            let values = gate::has_templates(stages.route, stages.rule)
+                .then(|| template_values(regional, stages, request));
             let UpstreamRequest { authority, target, headers, .. } = &mut *request;
             let has_route_paths = if let Some(rule) = stages.rule {
                 if regional.target.pool.headers.is_some() {
@@ -41,6 +44,9 @@ pub(super) async fn serve(
                 gate::prepare_for_backend(stages.route, target, headers);
                 true
             };
+            if let Some(values) = values {
+                values.fill(headers);
+            }
             (&*request, has_route_paths.then_some(stages.route))
         }
     };
@@ -76,4 +82,17 @@ pub(super) async fn serve(
         responses::mark_upgrade_timeout(response.headers_mut(), timeout);
     }
     Ok(response)
+}
+
+/// Reads the scheme and the client from the headers that the edge has set, so a relayed request has the same values.
+#[cold]
+fn template_values<'g>(
+    regional: &RegionalRequest<'_>,
+    stages: RegionalStages<'g>,
+    request: &UpstreamRequest,
+) -> TemplateValues<'g> {
+    let UpstreamRequest { authority, target, headers, .. } = request;
+    let url = RequestUrl { is_secure: forwarded_proto_is_tls(headers), authority, target };
+    let client = forwarded_client_address(headers, &regional.gateway.settings.client_address);
+    TemplateInput { url, headers, client }.request_values(stages.route, stages.rule)
 }

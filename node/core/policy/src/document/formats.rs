@@ -134,6 +134,13 @@ impl DocumentFormat {
             Value::Table(_) if self.0 < 6 && table == "tenant" && is_redirecting_service(node) => {
                 Some("redirect_http".to_owned())
             }
+            Value::Table(_)
+                if self.0 < 7
+                    && table == "headers"
+                    && let Some(key) = direction_with_template(node) =>
+            {
+                Some(key.to_owned())
+            }
             Value::Table(entries) => {
                 entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
@@ -171,6 +178,14 @@ pub(super) fn kind_of(tree: &Node) -> &'static str {
 fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
     url.as_text()?.starts_with("http://").then_some(key)
+}
+
+/// Returns the key of `headers` under which a value is a template. Format 7 has added those.
+fn direction_with_template(headers: &Node) -> Option<&'static str> {
+    ["request", "response"].into_iter().find(|key| {
+        let mut rules = headers.get(key).and_then(Node::as_table).into_iter().flatten();
+        rules.any(|rule| rule.node.get("template").is_some())
+    })
 }
 
 fn lists_certificates(tls: &Node) -> bool {
@@ -443,6 +458,7 @@ mod tests {
             (6, "fields.response = [{ at = '/**/a', remove = true }]", "fields.response.at"),
             (6, "content = [{ path_regex = 'a' }]", "content.path_regex"),
             (6, "budgets.a.header = [{ name = 'a', regex = 'b' }]", "budgets.a.header.regex"),
+            (6, "headers.response.a.template = 'b'", "headers.response"),
             (6, "primary.region = 'eu'", "primary"),
             (6, "content = [{ primary = true }]", "content.primary"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),

@@ -9,6 +9,7 @@ use http::HeaderName;
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
+use super::header_template::{HeaderTemplate, warn_about_variable};
 use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
 use super::shared::has_name;
 use crate::effect::Effect;
@@ -22,6 +23,8 @@ pub struct HeaderRules {
     pub appended: Vec<Box<str>>,
     /// The lines that are added.
     pub lines: Headers,
+    /// Those of the lines that are filled in for each request.
+    pub(super) templates: Vec<HeaderTemplate>,
     /// What these lines would tell caches about a response.
     privacy: Privacy,
 }
@@ -54,6 +57,11 @@ impl RoutePolicy for HeaderRules {
             directions.replace(&mut route.request_headers, "request", read);
             directions.replace(&mut route.response_headers, "response", read);
         }
+        route.has_templates = route
+            .request_headers
+            .iter()
+            .chain(&route.response_headers)
+            .any(|rules| !rules.table.templates.is_empty());
     }
 
     /// Backends may rely on a request header, so losing it permits more.
@@ -117,6 +125,14 @@ impl GateRoute {
         self.response_headers.as_ref().map_or(Privacy::Shared, |rules| rules.table.privacy)
     }
 
+    /// Returns whether a template tells backends the client's address.
+    pub(crate) fn sends_client_address(&self) -> bool {
+        self.request_headers
+            .iter()
+            .flat_map(|rules| &rules.table.templates)
+            .any(HeaderTemplate::has_client_address)
+    }
+
     /// Returns the names of the request headers that it sets.
     pub(crate) fn set_request_headers(&self) -> impl Iterator<Item = &str> {
         let rules = self.request_headers.iter().map(|rules| &rules.table);
@@ -163,18 +179,33 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
         }
         if entry.node.get("append").is_some() {
             let table = Table::open(diagnostics, &entry.node, APPEND_KEYS);
-            if let Some(value) = table.and_then(|table| table.required("append", value)) {
+            if let Some(value) = table.and_then(|table| table.required("append", literal)) {
                 rules.lines.append(&name, value.value);
             }
             rules.appended.push(name);
             continue;
         }
-        if entry.node.as_boolean() != Some(false)
-            && let Some(value) = value(diagnostics, &entry.node)
+        if entry.node.get("template").is_some() {
+            let table = Table::open(diagnostics, &entry.node, TEMPLATE_KEYS);
+            if let Some(written) = table.and_then(|table| table.required("template", value)) {
+                rules.templates.push(HeaderTemplate::parse(
+                    diagnostics,
+                    written.location,
+                    &name,
+                    &written.value,
+                ));
+                rules.lines.append(&name, written.value);
+            }
+        } else if entry.node.as_boolean() != Some(false)
+            && let Some(value) = literal(diagnostics, &entry.node)
         {
             rules.lines.append(&name, value);
         }
         rules.names.push(name);
+    }
+    if rules.templates.iter().map(HeaderTemplate::fact_count).sum::<usize>() > FACTS_MAX {
+        diagnostics
+            .error(node.location, format!("more than {FACTS_MAX} facts in the templates of this table"));
     }
     rules.privacy = Privacy::of(&rules.lines);
     Some(rules)
@@ -205,6 +236,10 @@ pub(crate) fn header_name(diagnostics: &Diagnostics, written: &str, location: Lo
     Some(name.as_str().into())
 }
 
+fn literal(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    value(diagnostics, node).inspect(|value| warn_about_variable(diagnostics, node.location, value))
+}
+
 fn value(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     if node.as_text().is_none() {
         let help = node.as_number().map(|number| format!("write \"{number}\""));
@@ -221,9 +256,12 @@ fn value(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
 
 const KEYS: &[Key] = &[keys("request response")];
 const APPEND_KEYS: &[Key] = &[key("append", "\"1\"")];
+const TEMPLATE_KEYS: &[Key] = &[key("template", "\"{uri}\"")];
 const MANAGED: [&str; 7] =
     ["content-length", "content-encoding", "content-range", "expect", "host", "trailer", "via"];
 const RULES_MAX: usize = 64;
+/// Each can be as long as a URL.
+const FACTS_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 128;
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use crate::rules::route_policy::PolicyKey;
 use crate::rules::shared::{GateReader, canonical_text};
 use crate::rules::{POLICIES, access, consumers, redirect_host, reserved_headers, tenant_policies};
 
+mod cached_addresses;
 mod content_rules;
 mod replaced_headers;
 mod route_checks;
@@ -94,6 +95,7 @@ pub(super) fn read(
     };
     route_checks::check(&gate, tenant, routes, &reader.tenant.hosts);
     let text_digest = written.digest(canonical_text);
+    cached_addresses::check(&gate, tenant, routes);
     let feeds = reader.take_feeds();
     Some(GateDocument { gate: Arc::new(gate), text_digest, feeds, tables: written.into_digests(reader) })
 }

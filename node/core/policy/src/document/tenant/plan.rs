@@ -61,7 +61,8 @@ impl PlanHeaders {
     }
 
     fn read(path: Option<&str>, headers: &Node) -> Option<Self> {
-        let set = headers.get("request")?.as_table()?.iter().filter(|entry| entry.node.as_text().is_some());
+        let is_set = |entry: &&Entry| entry.node.as_text().is_some() || entry.node.get("template").is_some();
+        let set = headers.get("request")?.as_table()?.iter().filter(is_set);
         let names = set.map(|entry| entry.key.to_ascii_lowercase()).collect();
         Some(Self { path: path.map(str::to_owned), names })
     }
