@@ -141,6 +141,10 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 7 has permitted this key in place of pools.
+            Value::Table(_) if self.0 < 7 && table == "tenant" && only_responds(node) => {
+                Some("respond".to_owned())
+            }
             Value::Table(entries) => {
                 entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
@@ -186,6 +190,11 @@ fn direction_with_template(headers: &Node) -> Option<&'static str> {
         let mut rules = headers.get(key).and_then(Node::as_table).into_iter().flatten();
         rules.any(|rule| rule.node.get("template").is_some())
     })
+}
+
+fn only_responds(tenant: &Node) -> bool {
+    let has = |key: &str| tenant.get(key).is_some();
+    has("id") && has("respond") && !["pools", "content", "models", "plan"].into_iter().any(has)
 }
 
 fn lists_certificates(tls: &Node) -> bool {
@@ -459,6 +468,7 @@ mod tests {
             (6, "content = [{ path_regex = 'a' }]", "content.path_regex"),
             (6, "budgets.a.header = [{ name = 'a', regex = 'b' }]", "budgets.a.header.regex"),
             (6, "headers.response.a.template = 'b'", "headers.response"),
+            (6, "id = 'a'\nrespond.status = 410", "respond"),
             (6, "primary.region = 'eu'", "primary"),
             (6, "content = [{ primary = true }]", "content.primary"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),

@@ -310,9 +310,10 @@ impl Tenant {
         pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
     }
 
-    /// Returns whether only its content rules serve requests, so that those without a rule get 404.
+    /// Returns whether only its content rules or its `respond` serve requests, so that all others get 404.
     pub fn has_only_rules(&self) -> bool {
-        self.pools.is_empty() && !self.content.is_empty()
+        let responds = || self.gate.as_ref().is_some_and(|gate| gate.general.respond.is_some());
+        self.pools.is_empty() && (!self.content.is_empty() || self.models.is_none() && responds())
     }
 
     /// Returns the regions of its unnamed pools, or of its named ones if it [has only rules](Self::has_only_rules).

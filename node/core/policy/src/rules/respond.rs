@@ -218,7 +218,18 @@ const KEYS: &[Key] = &[key("status", "503"), keys("redirect file body retry_afte
 
 #[cfg(test)]
 mod tests {
-    use crate::document::testing::{assert_accepted, assert_rejected};
+    use crate::document::testing::{assert_accepted, assert_rejected, load_models, shown};
+
+    #[test]
+    fn tenant_that_responds_to_all_clients_needs_no_pools() {
+        let load = |keys: &str| load_models("", &format!("residency.allow = ['any']\n{keys}"));
+        let loaded = load("respond.redirect = 'https://b.example'").unwrap();
+        assert_eq!(shown(&loaded.warnings), "");
+        assert_eq!(loaded.policy.tenants[0].served_in().iter().count(), 5);
+        for keys in ["respond = false", "respond = { status = 503, except = ['10.0.0.0/8'] }"] {
+            assert!(shown(&load(keys).unwrap_err()).contains("missing key `pools`"), "{keys}");
+        }
+    }
 
     #[test]
     fn redirect_has_one_of_five_statuses() {

@@ -283,7 +283,8 @@ impl Identity {
 }
 
 impl Pools {
-    /// Also returns the tables of the content rules. A document that `needs_target` has `pools` or such rules.
+    /// Also returns the tables of the content rules. A document that `needs_target` has `pools`, such rules, or a
+    /// `respond` for all clients.
     fn read<'d>(
         table: &Table<'d>,
         needs_target: bool,
@@ -292,7 +293,11 @@ impl Pools {
     ) -> (Self, Vec<RuleTable<'d>>) {
         let has_unnamed = table.entry("pools").is_some();
         let rules = table.entry("content").and_then(|entry| entry.node.as_list());
-        let reads_unnamed = has_unnamed || needs_target && rules.is_none_or(|rules| rules.is_empty());
+        let responds = table
+            .entry("respond")
+            .is_some_and(|entry| entry.node.as_table().is_some() && entry.node.get("except").is_none());
+        let reads_unnamed =
+            has_unnamed || needs_target && !responds && rules.is_none_or(|rules| rules.is_empty());
         let unnamed = if reads_unnamed { pool::read(table) } else { ByRegion::new() };
         let named = pool::read_named(table);
         let known: Vec<_> = named.keys().collect();
