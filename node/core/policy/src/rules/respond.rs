@@ -48,6 +48,7 @@ impl RoutePolicy for Respond {
     const INNER_KEYS: &'static [FormatRow] = &[
         (6, "respond", "redirect:relocation"),
         (6, "relocation", "scheme host port prefix path"),
+        (7, "relocation", "trailing_slash"),
         (2, "respond", "status redirect file body retry_after except"),
     ];
 

@@ -8,7 +8,7 @@ use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostics, shortened};
 use graticule_node_reader::table_reader::{Key, Table, keys};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, one_of, text};
+use graticule_node_reader::value_readers::{boolean, count, one_of, text};
 use http::uri::{Authority, PathAndQuery};
 
 use super::rewrite::{extend_forwarded_prefix, read_path};
@@ -30,6 +30,8 @@ pub struct Relocation {
     host: Option<Authority>,
     port: Option<u16>,
     path: Option<NewPath>,
+    /// Whether the path gets or loses a `/` at its end.
+    trailing_slash: Option<bool>,
 }
 
 #[derive(Debug, Clone)]
@@ -105,12 +107,24 @@ impl Relocation {
         let default_port = if scheme == Scheme::Https { HTTPS_PORT } else { HTTP_PORT };
         let port = self.port.or(kept_port).filter(|port| *port != default_port);
         let port = port.map_or_else(String::new, |port| format!(":{port}"));
-        let target = match &self.path {
+        let mut target = match &self.path {
             Some(new) => new.replace(prefix, url.target),
             None => replace_prefix(url.target, &PathPrefix::default(), ""),
         };
+        if let Some(has_slash) = self.trailing_slash {
+            target = with_trailing_slash(&target, has_slash);
+        }
         format!("{}://{host}{port}{target}", scheme.name())
     }
+}
+
+/// Rules read `%2F` as a slash, so one that stayed would be redirected again.
+fn with_trailing_slash(target: &str, has_slash: bool) -> String {
+    let (mut path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    while let Some(shorter) = ["/", "%2F", "%2f"].into_iter().find_map(|slash| path.strip_suffix(slash)) {
+        path = shorter;
+    }
+    format!("{path}{}{query}", if has_slash || path.is_empty() { "/" } else { "" })
 }
 
 impl fmt::Display for Relocation {
@@ -123,6 +137,8 @@ impl fmt::Display for Relocation {
                 NewPath::Prefix(prefix) => format!("prefix {prefix}/"),
                 NewPath::Whole(path) => format!("path {path}"),
             }),
+            self.trailing_slash
+                .map(|has_slash| format!("{} trailing slash", if has_slash { "a" } else { "no" })),
         ];
         write!(f, "the same URL with {}", parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
     }
@@ -149,6 +165,7 @@ pub(super) fn read_relocation(diagnostics: &Diagnostics, node: &Node) -> Option<
         host: host.map(|host| host.value),
         port: table.optional("port", count(1..=u16::MAX)).map(|port| port.value),
         path: new_path(&table),
+        trailing_slash: table.optional("trailing_slash", boolean).map(|has_slash| has_slash.value),
     })
 }
 
@@ -192,4 +209,4 @@ fn host(diagnostics: &Diagnostics, node: &Node) -> Option<Authority> {
 }
 
 const REWRITE_KEYS: &[Key] = &[keys("prefix path host")];
-const RELOCATION_KEYS: &[Key] = &[keys("scheme host port prefix path")];
+const RELOCATION_KEYS: &[Key] = &[keys("scheme host port prefix path trailing_slash")];

@@ -68,6 +68,9 @@ fn redirect_keeps_the_parts_that_it_does_not_name() {
         ("scheme = 'https', port = 8443", "http://[::1]/old", "https://[::1]:8443/old"),
         ("path = '/new/'", "http://a.example/old/x?q", "http://a.example/new/?q"),
         ("prefix = '/new/'", "http://a.example/old/x?q", "http://a.example/new/x?q"),
+        ("trailing_slash = true", "http://a.example/old/x?q", "http://a.example/old/x/?q"),
+        ("trailing_slash = false", "http://a.example/old/x%2f/?q/", "http://a.example/old/x?q/"),
+        ("prefix = '/', trailing_slash = false", "http://a.example/old/", "http://a.example/"),
         ("prefix = '/'", "http://a.example/old", "http://a.example/"),
     ] {
         assert_eq!(
