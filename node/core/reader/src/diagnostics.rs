@@ -128,6 +128,14 @@ impl Diagnostics {
         self.report(Severity::Warning, Cause::Other, location, &message.into(), Some(help.into()));
     }
 
+    /// Warns about something that earlier releases accept in silence. It is left out if there is much to read already,
+    /// because too many diagnostics make a document invalid.
+    pub fn advise(&self, location: Location, message: impl Into<String>, help: impl Into<String>) {
+        if self.found.borrow().diagnostics.len() < ADVICE_MAX {
+            self.warn(location, message, help);
+        }
+    }
+
     /// Reports a missing key, unless the text has syntax errors: then the key may be in a part that was
     /// not read.
     pub fn missing(&self, location: Location, key: &str, example: &str) {
@@ -288,6 +296,7 @@ fn visible(text: &str) -> String {
 
 /// Maximum number of diagnostics of one document.
 const DIAGNOSTICS_MAX: usize = 1_000;
+const ADVICE_MAX: usize = 32;
 
 const NAMES_SHOWN_MAX: usize = 12;
 const TEXT_SHOWN_CHARS_MAX: usize = 64;

@@ -75,6 +75,7 @@ impl RoutePolicy for Cache {
                 Self::read(diagnostics, &Node::empty_table(node.location))
             } else if node.as_table().is_some() {
                 Self::read(diagnostics, node)
+                    .inspect(|cache| cache.warn_about_default_limit(diagnostics, node))
             } else {
                 mismatch(diagnostics, node, "true, false or a table");
                 None
@@ -139,6 +140,29 @@ impl Cache {
             return if kept.is_empty() { path.into() } else { format!("{path}?{}", kept.join("&")).into() };
         }
         target.into()
+    }
+
+    /// Warns about a lifetime that is cut by a `ttl_max` which the table does not show.
+    fn warn_about_default_limit(&self, diagnostics: &Diagnostics, table: &Node) {
+        let lifetimes = [
+            (self.default_ttl.unwrap_or_default(), "default_ttl"),
+            (self.status_ttl.longest(), "status_ttl"),
+            (self.stale_while_revalidate, "stale_while_revalidate"),
+            (self.stale_if_error, "stale_if_error"),
+        ];
+        if table.get("ttl_max").is_none()
+            && let Some((longest, key)) = lifetimes.into_iter().max()
+            && longest > self.ttl_max
+            && let Some(node) = table.get(key)
+        {
+            let message =
+                format!("`{key}` is cut to {}, the default of `ttl_max`", shown_duration(self.ttl_max));
+            diagnostics.advise(
+                node.location,
+                message,
+                format!("add `ttl_max = \"{}\"`", shown_duration(longest)),
+            );
+        }
     }
 
     fn describe(&self, is_identified: bool) -> String {

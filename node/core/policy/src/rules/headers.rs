@@ -225,8 +225,7 @@ pub(crate) fn header_name(diagnostics: &Diagnostics, written: &str, location: Lo
         || dashed.starts_with("x-forwarded-")
         || dashed.starts_with("x-graticule-");
     if is_managed {
-        let help = "headers about the connection, the length, the host and proxies are set by nodes alone";
-        diagnostics.error_with(location, format!("`{name}` cannot be changed"), help);
+        diagnostics.error_with(location, format!("`{name}` cannot be changed"), managed_help(&dashed));
         return None;
     }
     if name.as_str().contains('*') {
@@ -234,6 +233,22 @@ pub(crate) fn header_name(diagnostics: &Diagnostics, written: &str, location: Lo
         diagnostics.warn(location, format!("`*` in `{name}` is a literal character"), help);
     }
     Some(name.as_str().into())
+}
+
+/// Returns what to write in place of a rule for a header that nodes manage.
+fn managed_help(name: &str) -> &'static str {
+    match name {
+        "x-real-ip" | "x-forwarded-host" | "x-forwarded-port" | "x-forwarded-scheme" => {
+            "leave it out; nodes set it for a pool with `forwarded_headers = true`"
+        }
+        "x-forwarded-for" | "x-forwarded-proto" => {
+            "leave it out; nodes set it, and believe the proxies in `ingress.trusted`"
+        }
+        "x-forwarded-prefix" => "leave it out; nodes set it where `rewrite` replaces a prefix",
+        "host" => "leave it out; backends get the client's host, unless their pool has `host`",
+        "connection" | "upgrade" => "leave it out; WebSockets and persistent connections need no settings",
+        _ => "headers about the connection, the length, the host and proxies are set by nodes alone",
+    }
 }
 
 fn literal(diagnostics: &Diagnostics, node: &Node) -> Option<String> {

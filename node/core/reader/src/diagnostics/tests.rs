@@ -56,6 +56,14 @@ fn missing_keys_are_not_reported_after_a_syntax_error() {
 }
 
 #[test]
+fn advice_never_makes_a_document_invalid() {
+    let diagnostics = Diagnostics::new("x.toml");
+    (1..=2_000).for_each(|line| diagnostics.advise(at(line, 1), "odd", "change it"));
+    assert!(!diagnostics.has_errors());
+    assert_eq!(shown(diagnostics).len(), ADVICE_MAX);
+}
+
+#[test]
 fn number_of_diagnostics_is_limited_and_the_limit_is_reported() {
     let diagnostics = Diagnostics::new("x.toml");
     (1..=2_000).for_each(|line| diagnostics.error(at(line, 1), "no"));

@@ -199,8 +199,7 @@ fn host(diagnostics: &Diagnostics, node: &Node) -> Option<HostPattern> {
 /// normalized form.
 pub(in crate::document) fn path_prefix(diagnostics: &Diagnostics, node: &Node) -> Option<PathPrefix> {
     let written = text(diagnostics, node)?;
-    let report =
-        |problem| diagnostics.error(node.location, format!("{problem}, found `{}`", shortened(&written)));
+    let report = |problem| report_path(diagnostics, node.location, &written, problem);
     let normalized = normalized_prefix(&written).map_err(report).ok()?;
     warn_about_star(diagnostics, node.location, &written);
     PathPrefix::new(&normalized)
@@ -209,9 +208,18 @@ pub(in crate::document) fn path_prefix(diagnostics: &Diagnostics, node: &Node) -
 /// Reads a whole path, in the form that rules match. A trailing `/` is part of it.
 pub(super) fn exact_path(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
-    let report =
-        |problem| diagnostics.error(node.location, format!("{problem}, found `{}`", shortened(&written)));
+    let report = |problem| report_path(diagnostics, node.location, &written, problem);
     normalized_prefix(&written).map_err(report).ok().map(Into::into)
+}
+
+fn report_path(diagnostics: &Diagnostics, location: Location, written: &str, problem: &str) {
+    let is_pattern = written.starts_with(['^', '~', '*']) || written.ends_with('$') || written.contains('|');
+    let help = is_pattern.then(|| "for a regular expression, write `path_regex` in `[[content]]`".to_owned());
+    diagnostics.error_with_optional_help(
+        location,
+        format!("{problem}, found `{}`", shortened(written)),
+        help,
+    );
 }
 
 /// Returns the normalized form of a path prefix, or what is wrong with it.

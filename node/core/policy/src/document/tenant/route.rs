@@ -40,9 +40,15 @@ pub(super) fn read<'d>(tenant: &Table<'d>) -> (Vec<RouteRules>, Vec<RouteTable<'
     (routes, all)
 }
 
-/// Reads `residency`, which is required unless the route has a request policy.
+/// Reads `residency`, which is required unless the route has a request policy, or was meant as a routing rule.
 fn residency(route: &Table<'_>) -> Option<Rules> {
-    let rules = if gate::is_in_route(route) {
+    let of_rule = route.entries().iter().find(|entry| RULE_KEYS.contains(&entry.key.as_str()));
+    if let Some(entry) = of_rule {
+        let message = format!("`{}` belongs in a routing rule", entry.key);
+        let help = "write `[[content]]` in place of `[[route]]`, which only holds the settings of a prefix";
+        route.diagnostics().error_with(entry.location, message, help);
+    }
+    let rules = if gate::is_in_route(route) || of_rule.is_some() {
         route.optional("residency", residency_rules::read)
     } else {
         route.required("residency", residency_rules::read)
@@ -57,6 +63,8 @@ impl RouteRules {
     }
 }
 
+const RULE_KEYS: [&str; 4] = ["pool", "split", "path_regex", "methods"];
+
 static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let own = [key("path_prefix", "\"/eu\""), key("residency", "{ allow = [\"set:EU\"] }")];
     own.into_iter().chain(POLICIES.iter().map(|policy| keys(policy.key.name))).collect()
@@ -65,6 +73,12 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
 #[cfg(test)]
 mod tests {
     use crate::document::testing::{Example, assert_rejected};
+
+    #[test]
+    fn route_with_a_pool_is_taken_for_a_routing_rule() {
+        let messages = Example::new("route = [{ path_prefix = '/a', pool = 'a' }]").messages();
+        assert_eq!(messages, "unknown key `pool`\n`pool` belongs in a routing rule");
+    }
 
     #[test]
     fn route_without_a_request_policy_needs_residency() {

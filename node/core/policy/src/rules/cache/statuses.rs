@@ -22,6 +22,10 @@ impl StatusLifetimes {
         find(status).or_else(|| find(status / 100))
     }
 
+    pub(super) fn longest(&self) -> Duration {
+        self.0.iter().map(|(_, lifetime)| *lifetime).max().unwrap_or_default()
+    }
+
     pub(super) fn read(diagnostics: &Diagnostics, node: &Node, lifetime_max: Duration) -> Option<Self> {
         let mut lifetimes = Vec::new();
         for entry in entries(diagnostics, node)? {

@@ -2,10 +2,18 @@
 
 use super::*;
 use crate::document::DocumentFormat;
-use crate::document::testing::{AUTHORIZER, assert_rejected, gate};
+use crate::document::testing::{AUTHORIZER, Example, assert_rejected, gate};
 
 fn settings(keys: &str) -> Cache {
     gate(keys).general.cache.as_ref().unwrap().table.clone()
+}
+
+#[test]
+fn lifetime_above_the_default_limit_is_a_warning() {
+    let messages = |keys: &str| Example::new(&format!("cache = {{ {keys} }}")).messages();
+    assert_eq!(messages("default_ttl = '7d'"), "`default_ttl` is cut to 24h, the default of `ttl_max`");
+    assert!(messages("status_ttl.200 = '25h'").starts_with("`status_ttl` is cut"));
+    assert_eq!(["default_ttl = '24h'", "default_ttl = '7d', ttl_max = '7d'"].map(messages), ["", ""]);
 }
 
 #[test]

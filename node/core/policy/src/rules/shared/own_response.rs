@@ -5,7 +5,7 @@ use graticule_node_http::headers::Headers;
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostics, listed};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{mismatch, text};
+use graticule_node_reader::value_readers::{mismatch, mismatch_with, text};
 use http::uri::{Authority, PathAndQuery};
 use http::{StatusCode, Uri};
 
@@ -65,14 +65,19 @@ pub(crate) fn read_redirect(reader: &GateReader<'_>, node: &Node) -> Option<Box<
     let is_plain =
         written.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') && !written.starts_with("//");
     let is_target = |uri: Uri| written.starts_with('/') || matches!(uri.scheme_str(), Some("http" | "https"));
+    let variable = VARIABLES.into_iter().find(|variable| written.contains(*variable));
     if is_plain && written.parse().is_ok_and(is_target) {
-        if VARIABLES.iter().any(|variable| written.contains(variable)) {
-            let help = "there are no variables; a `sign_in` that ends with `=` gets the requested address";
-            reader.diagnostics.warn(node.location, "`$` is sent as it is", help);
+        if let Some(variable) = variable {
+            reader.diagnostics.warn(
+                node.location,
+                format!("`{}` is sent as it is", &variable[..1]),
+                VARIABLE_HELP,
+            );
         }
         return Some(written.into());
     }
-    mismatch(reader.diagnostics, node, "a path such as \"/new\", or a URL such as \"https://new.example/\"");
+    let expected = "a path such as \"/new\", or a URL such as \"https://new.example/\"";
+    mismatch_with(reader.diagnostics, node, expected, variable.is_some().then(|| VARIABLE_HELP.to_owned()));
     None
 }
 
@@ -131,9 +136,22 @@ const TYPES: [(&str, &str); 5] = [
     ("xml", "application/xml"),
 ];
 
-/// What people copy from configurations of nginx.
-const VARIABLES: [&str; 8] =
-    ["$request_uri", "$escaped_request_uri", "$uri", "$scheme", "$host", "$http_host", "$1", "${"];
+/// What people copy from configurations of nginx and Caddy.
+const VARIABLES: [&str; 11] = [
+    "$request_uri",
+    "$escaped_request_uri",
+    "$uri",
+    "$scheme",
+    "$host",
+    "$http_host",
+    "$1",
+    "${",
+    "{uri}",
+    "{path}",
+    "{host}",
+];
+const VARIABLE_HELP: &str = "there are no variables; a `redirect` keeps the path and query by itself, \
+    and a `sign_in` that ends with `=` gets the requested address";
 
 /// The headers that describe a body.
 const BODY_HEADERS: [&str; 13] = [
