@@ -99,7 +99,10 @@ impl TenantRequest {
             self.headers.push(("cookie".to_owned(), format!("{}={}", cookie.name, cookie.value)));
         }
         if !condition.queries.is_empty() {
-            let pairs = condition.queries.iter().map(|query| format!("{}={}", query.name, query.value));
+            let pairs = condition
+                .queries
+                .iter()
+                .map(|query| format!("{}={}", query.name, query.example().unwrap_or_default()));
             self.query = pairs.collect::<Vec<_>>().join("&");
         }
         self

@@ -67,11 +67,11 @@ pub struct CookieMatch {
     pub value: Box<str>,
 }
 
-/// A query parameter `name=value`, both percent-encoded.
+/// A query parameter. Its name and an exact value are percent-encoded; an expression matches the decoded value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueryMatch {
     pub name: Box<str>,
-    pub value: Box<str>,
+    pub value: ValueMatch,
 }
 
 /// A header with its required value. It identifies a tenant only if it occurs once in a request.
@@ -81,18 +81,18 @@ pub struct HeaderMatch {
     pub value: HeaderValue,
 }
 
-/// A header of which one line must match.
+/// A header of which one line must match, without the surrounding whitespace that only HTTP/2 transmits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeaderCondition {
     pub name: HeaderName,
     pub value: ValueMatch,
 }
 
-/// What the value of a header must be, apart from surrounding whitespace, which HTTP/1.1 removes but HTTP/2 transmits.
+/// What the value of a header or query parameter must be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ValueMatch {
-    Exact(HeaderValue),
-    /// A missing header counts as an empty one.
+    Exact(Box<str>),
+    /// A missing value counts as an empty one.
     Regex(Regex),
 }
 
@@ -164,7 +164,7 @@ impl HeaderCondition {
     /// Returns a short value that matches.
     pub fn example(&self) -> Option<String> {
         match &self.value {
-            ValueMatch::Exact(value) => Some(String::from_utf8_lossy(value.as_bytes()).into_owned()),
+            ValueMatch::Exact(value) => Some(value.to_string()),
             ValueMatch::Regex(regex) => regex.example("", &(b' '..=b'~').rev().collect::<Vec<_>>()),
         }
     }
@@ -172,7 +172,10 @@ impl HeaderCondition {
 
 impl From<HeaderMatch> for HeaderCondition {
     fn from(header: HeaderMatch) -> Self {
-        Self { name: header.name, value: ValueMatch::Exact(header.value) }
+        Self {
+            name: header.name,
+            value: ValueMatch::Exact(String::from_utf8_lossy(header.value.as_bytes()).into()),
+        }
     }
 }
 
@@ -188,10 +191,24 @@ impl CookieMatch {
 
 impl QueryMatch {
     fn matches(&self, query: &str) -> bool {
-        let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        pairs.any(|(name, value)| {
-            decoded(name).eq(decoded(&self.name)) && decoded(value).eq(decoded(&self.value))
-        })
+        let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let mut values =
+            pairs.filter(|(name, _)| decoded(name).eq(decoded(&self.name))).map(|(_, value)| value);
+        match &self.value {
+            ValueMatch::Exact(expected) => values.any(|value| decoded(value).eq(decoded(expected))),
+            ValueMatch::Regex(regex) => {
+                let is_match = |value: &str| regex.is_match(&decoded(value).collect::<Vec<_>>());
+                is_match(values.next().unwrap_or_default()) || values.any(is_match)
+            }
+        }
+    }
+
+    /// Returns a short value that matches, as it is sent.
+    pub fn example(&self) -> Option<String> {
+        match &self.value {
+            ValueMatch::Exact(value) => Some(value.to_string()),
+            ValueMatch::Regex(regex) => regex.example("", b"-._~/:@,"),
+        }
     }
 }
 
@@ -222,9 +239,9 @@ mod tests {
             methods: vec![Method::GET, Method::POST],
             headers: vec![HeaderCondition {
                 name: HeaderName::from_static("x-canary"),
-                value: ValueMatch::Exact(HeaderValue::from_static("1")),
+                value: ValueMatch::Exact("1".into()),
             }],
-            queries: vec![QueryMatch { name: "v".into(), value: "2".into() }],
+            queries: vec![QueryMatch { name: "v".into(), value: ValueMatch::Exact("2".into()) }],
             ..ContentCondition::default()
         }
     }
@@ -251,7 +268,10 @@ mod tests {
 
     #[test]
     fn query_parameter_matches_in_any_encoding() {
-        let claim = |name: &str, value: &str| QueryMatch { name: name.into(), value: value.into() };
+        let claim = |name: &str, value: &str| QueryMatch {
+            name: name.into(),
+            value: ValueMatch::Exact(value.into()),
+        };
         for query in ["v=2", "%76=%32", "a=b&v=%32"] {
             assert!(claim("v", "2").matches(query), "{query}");
         }

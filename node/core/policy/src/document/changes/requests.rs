@@ -4,7 +4,9 @@ use graticule_node_http::path_prefix::PathPrefix;
 
 use super::part::{Part, value};
 use crate::document::tenant::{RawContentRule, UNNAMED};
-use crate::policy::{ContentCondition, HeaderCondition, HeaderMatch, PoolName, TenantMatch, ValueMatch};
+use crate::policy::{
+    ContentCondition, HeaderCondition, HeaderMatch, PoolName, QueryMatch, TenantMatch, ValueMatch,
+};
 
 /// Describes a claim: `host a.example/shop with x-tenant: acme`.
 pub(super) fn claim(claim: &TenantMatch) -> String {
@@ -42,7 +44,7 @@ pub(super) fn rule(rule: &RawContentRule) -> String {
     let prefix = path_prefix.as_ref().map_or("any path", |prefix| path_text(prefix.as_str()));
     let path = path.as_ref().map_or_else(|| prefix.to_owned(), |path| format!("exactly {path}"));
     let regex = path_regex.as_ref().map_or_else(String::new, |regex| format!(" matching `{regex}`"));
-    let mut queries: Vec<_> = queries.iter().map(|query| format!("{}={}", query.name, query.value)).collect();
+    let mut queries: Vec<_> = queries.iter().map(query_text).collect();
     queries.sort_unstable();
     let query = if queries.is_empty() { String::new() } else { format!("?{}", queries.join("&")) };
     let mut headers: Vec<_> = headers.iter().map(with_condition).collect();
@@ -76,9 +78,16 @@ pub(super) fn is_reordered(before: &[RawContentRule], after: &[RawContentRule]) 
     common_before.ne(after.iter().filter(|rule| before.contains(rule)))
 }
 
+fn query_text(QueryMatch { name, value }: &QueryMatch) -> String {
+    match value {
+        ValueMatch::Exact(value) => format!("{name}={value}"),
+        ValueMatch::Regex(regex) => format!("{name} matching `{regex}`"),
+    }
+}
+
 fn with_condition(HeaderCondition { name, value }: &HeaderCondition) -> String {
     match value {
-        ValueMatch::Exact(value) => format!(" with {name}: {}", value.to_str().unwrap_or_default()),
+        ValueMatch::Exact(value) => format!(" with {name}: {value}"),
         ValueMatch::Regex(regex) => format!(" with {name} matching `{regex}`"),
     }
 }

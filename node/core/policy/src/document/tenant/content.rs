@@ -5,7 +5,7 @@ use graticule_node_reader::settings::{required, settings};
 use graticule_node_reader::table_reader::{Key, Table, entries, key, keys, name, tables};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{boolean, count, non_empty, one_of, parsed, text, values};
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 
 use super::claim::{exact_path, header_name};
 use super::pool::UNNAMED;
@@ -168,22 +168,31 @@ fn header_condition(
 ) -> Option<HeaderCondition> {
     let table = Table::open(diagnostics, node, HEADER_KEYS)?;
     let name = table.required("name", header_name);
-    let value = match (table.entry("regex"), table.entry("value")) {
-        (None, _) => ValueMatch::Exact(table.required("value", header_value)?.value),
-        (Some(regex), None) => ValueMatch::Regex(regexes.read(diagnostics, &regex.node)?),
-        (Some(regex), Some(_)) => {
-            diagnostics.error(regex.location, "expected only one of `value` and `regex`");
-            return None;
-        }
-    };
-    Some(HeaderCondition { name: name?.value, value })
+    let value = value_match(&table, header_value, regexes);
+    Some(HeaderCondition { name: name?.value, value: value? })
 }
 
-fn header_value(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderValue> {
+/// Reads either `value`, with `exact`, or `regex`.
+fn value_match(
+    table: &Table<'_>,
+    exact: fn(&Diagnostics, &Node) -> Option<Box<str>>,
+    regexes: &RegexReader<'_>,
+) -> Option<ValueMatch> {
+    match (table.entry("regex"), table.entry("value")) {
+        (None, _) => Some(ValueMatch::Exact(table.required("value", exact)?.value)),
+        (Some(regex), None) => regexes.read(table.diagnostics(), &regex.node).map(ValueMatch::Regex),
+        (Some(regex), Some(_)) => {
+            table.diagnostics().error(regex.location, "expected only one of `value` and `regex`");
+            None
+        }
+    }
+}
+
+fn header_value(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
     let is_plain = written.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
     if is_plain && !written.is_empty() && written.trim() == written {
-        return HeaderValue::from_str(&written).ok();
+        return Some(written.into());
     }
     diagnostics.error(node.location, "expected visible ASCII characters, and spaces only between them");
     None
@@ -195,7 +204,8 @@ pub(super) fn condition(table: &Table<'_>, regexes: &RegexReader<'_>) -> Option<
     let methods = methods(table);
     let header = |diagnostics: &Diagnostics, node: &Node| header_condition(diagnostics, node, regexes);
     let headers = table.or("header", Vec::new(), one_or_more(header));
-    let queries = table.or("query", Vec::new(), one_or_more(QueryMatch::read));
+    let query = |diagnostics: &Diagnostics, node: &Node| query_match(diagnostics, node, regexes);
+    let queries = table.or("query", Vec::new(), one_or_more(query));
     let cookie = table.optional("cookie", CookieMatch::read).map(|at| at.value);
     // An invalid condition must not result in a rule for all requests.
     let wrong = |key, read: bool| table.entry(key).is_some() && !read;
@@ -313,11 +323,11 @@ fn method(diagnostics: &Diagnostics, node: &Node) -> Option<Method> {
     method
 }
 
-settings! {
-    QueryMatch {
-        name = required("\"version\"", query_part);
-        value = required("\"2\"", query_part);
-    }
+fn query_match(diagnostics: &Diagnostics, node: &Node, regexes: &RegexReader<'_>) -> Option<QueryMatch> {
+    let table = Table::open(diagnostics, node, QUERY_KEYS)?;
+    let name = table.required("name", query_part);
+    let value = value_match(&table, query_part, regexes);
+    Some(QueryMatch { name: name?.value, value: value? })
 }
 
 fn query_part(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
@@ -382,10 +392,13 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
     let text = |text: &str| Canonical::default().text(text);
     let header = |header: &HeaderCondition| match &header.value {
         ValueMatch::Exact(value) => text(header.name.as_str()).bytes(value.as_bytes()),
-        // No header has this name.
-        ValueMatch::Regex(regex) => text(":regex").text(header.name.as_str()).text(regex.as_str()),
+        // No header or parameter has this name.
+        ValueMatch::Regex(regex) => text("=regex").text(header.name.as_str()).text(regex.as_str()),
     };
-    let query = |query: &QueryMatch| text(&query.name).text(&query.value);
+    let query = |query: &QueryMatch| match &query.value {
+        ValueMatch::Exact(value) => text(&query.name).text(value),
+        ValueMatch::Regex(regex) => text("=regex").text(&query.name).text(regex.as_str()),
+    };
     let ContentCondition {
         path_prefix,
         path,
@@ -424,6 +437,7 @@ const KEYS: &[Key] = &[
     keys("access ask cors headers limits networks respond rewrite"),
 ];
 const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];
+const QUERY_KEYS: &[Key] = &[key("name", "\"version\""), key("value", "\"2\""), keys("regex")];
 const HEADER_KEYS: &[Key] = &[key("name", "\"x-tenant\""), key("value", "\"acme\""), keys("regex")];
 
 const METHODS_MAX: usize = 16;

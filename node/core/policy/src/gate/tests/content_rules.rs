@@ -192,6 +192,13 @@ fn regex_matches_any_line_of_a_header_and_a_missing_one_as_empty() {
 }
 
 #[test]
+fn regex_matches_the_decoded_value_of_a_parameter() {
+    let gate = with_rules("", &["query = { name = 'a', regex = '^(b c)?$' }, respond.status = 403"]);
+    let matches = |target: &str| gate.match_request(&request(target, &Headers::new())).rule.is_some();
+    assert_eq!(["/?a=1&%61=%62+c", "/?a", "/?b=1", "/?a=1"].map(matches), [true, true, true, false]);
+}
+
+#[test]
 fn mistakes_in_regular_expressions_are_reported() {
     for (rule, expected) in [
         ("path = '/a', path_regex = 'a'", "`path` and `path_regex`"),
