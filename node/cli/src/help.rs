@@ -32,7 +32,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Get started", &["demo", "serve", "init"]),
     ("Set up and run nodes", &["node", "invite", "join", "ca", "token", "signer"]),
     ("Inspect the fleet", &["status", "why", "budget", "usage", "evidence", "webhooks"]),
-    ("Change documents", &["check", "openapi", "plan", "apply", "verify", "history"]),
+    ("Change documents", &["check", "schema", "openapi", "plan", "apply", "verify", "history"]),
     ("Manage tenants", &["tenant", "consumer", "domains", "purge", "waf"]),
     ("Maintain nodes", &["cordon", "uncordon", "drain", "undrain", "forget", "voter", "snapshot"]),
     ("Get help", &["completions", "help"]),

@@ -55,6 +55,7 @@ mod revoked_keys;
 mod rollback;
 pub mod run;
 mod same_tenant;
+mod schema;
 mod serve;
 mod signer;
 mod signing;
@@ -93,6 +94,8 @@ enum Command {
     Serve(serve::ServeOptions),
     /// Check documents or a node's configuration; exit 1 with every error's line and column
     Check(check::CheckOptions),
+    /// Print the JSON Schema of a kind of file, for editors
+    Schema(schema::SchemaOptions),
     /// Import the OpenAPI description of an API
     #[command(subcommand)]
     Openapi(openapi::OpenApiCommand),
@@ -239,6 +242,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Node(options) => (wiring.run_node)(options),
         Command::Serve(options) => serve::run(options, wiring),
         Command::Check(options) => check::run(&options, wiring),
+        Command::Schema(options) => schema::run(&options),
         Command::Openapi(command) => openapi::run(&command),
         Command::Init(options) => init::run(&options),
         Command::Invite(options) => invite::run(&options),
