@@ -17,7 +17,7 @@ use graticule_node_tls::identity::ca::{self, Authority};
 use super::invitation::CONFIGURATION_LINK;
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::{print, print_error};
-use super::{Failure, display_path, mesh_address, node_config};
+use super::{Failure, display_path, mesh_address, node_config, schema};
 
 /// Write starter documents and a node's configuration.
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,7 @@ pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
             Some(ca) => init_with_certificate(directory, node, region, ca, options.advertise),
             None => init_node(directory, node, region),
         },
-        _ => write_new(directory, &starter::files()),
+        _ => write_new(directory, &with_schemas(directory, starter::files())?),
     }
 }
 
@@ -55,7 +55,7 @@ fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(
     fleet_with_region(&fleet, region)?;
     let name = configuration_name(node)?;
     files.push((&name, configuration(&starter_text(starter::NODE), node)));
-    write_new(directory, &files)?;
+    write_new(directory, &with_schemas(directory, files)?)?;
     let certificates = directory.join("certificates");
     print_error(format_args!(
         "next, issue its certificate: graticule ca issue --ca AUTHORITY --region {region} --node {node} --out {}",
@@ -93,6 +93,7 @@ fn init_with_certificate(
     check_admission(&source, document.fleet(), &authority, node)?;
     let issued = authority.issue(region, node, ca::UNTIL_AUTHORITY_EXPIRES_DAYS, now).map_err(failed)?;
 
+    let documents = with_schemas(directory, documents)?;
     let mut files: Vec<_> =
         documents.into_iter().map(|(name, text)| NewFile::public(directory.join(name), text)).collect();
     if is_new {
@@ -181,6 +182,12 @@ fn documents<'p>(directory: &Path) -> Result<(Files<'p>, Source), Failure> {
     Ok((documents, Source::new(display_path(&fleet), starter_text(starter::FLEET))))
 }
 
+/// Adds the schemas that `directory` lacks. The starter files refer to them.
+fn with_schemas(directory: &Path, files: Files<'_>) -> Result<Vec<(String, String)>, Failure> {
+    let schemas = schema::files()?.into_iter().filter(|(name, _)| !directory.join(name).exists());
+    Ok(files.into_iter().map(|(name, text)| (name.to_owned(), text)).chain(schemas).collect())
+}
+
 fn starter_text(file: &str) -> String {
     starter::files().into_iter().find(|(name, _)| *name == file).map(|(_, text)| text).unwrap_or_default()
 }
@@ -259,7 +266,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         init(home.path(), "eu-7", "eu-central").unwrap();
         init(home.path(), "us-7", "us-east").unwrap();
-        assert_eq!(names(home.path()), ["eu-7.toml", "fleet.toml", "tenants", "us-7.toml"]);
+        assert_eq!(names(home.path()), ["eu-7.toml", "fleet.toml", "schemas", "tenants", "us-7.toml"]);
         let config =
             NodeConfig::parse(&crate::source(&home.path().join("us-7.toml")).unwrap(), &[]).0.unwrap();
         assert_eq!((config.name.as_str(), &*config.data), ("us-7", Path::new("data/us-7")));
