@@ -1,6 +1,7 @@
 //! Collects the errors and warnings about a document, with their location and help.
 
 use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ pub struct Diagnostics {
 struct Found {
     diagnostics: Vec<Diagnostic>,
     errors: usize,
+    warnings: usize,
     broken_lines: BTreeSet<u32>,
 }
 
@@ -123,17 +125,16 @@ impl Diagnostics {
         self.report(Severity::Error, cause, location, message, help);
     }
 
-    /// Reports a probable mistake with help.
+    /// Reports a probable mistake with help. No number of warnings makes a document invalid.
     pub fn warn(&self, location: Location, message: impl Into<String>, help: impl Into<String>) {
-        self.report(Severity::Warning, Cause::Other, location, &message.into(), Some(help.into()));
-    }
-
-    /// Warns about something that earlier releases accept in silence. It is left out if there is much to read already,
-    /// because too many diagnostics make a document invalid.
-    pub fn advise(&self, location: Location, message: impl Into<String>, help: impl Into<String>) {
-        if self.found.borrow().diagnostics.len() < ADVICE_MAX {
-            self.warn(location, message, help);
-        }
+        let earlier = self.found.borrow().warnings;
+        let (message, help): (String, String) = match earlier.cmp(&WARNINGS_MAX) {
+            Ordering::Less => (message.into(), help.into()),
+            Ordering::Equal => ("further warnings are not shown".into(), "correct the others first".into()),
+            Ordering::Greater => return,
+        };
+        self.found.borrow_mut().warnings += 1;
+        self.report(Severity::Warning, Cause::Other, location, &message, Some(help));
     }
 
     /// Reports a missing key, unless the text has syntax errors: then the key may be in a part that was
@@ -296,7 +297,7 @@ fn visible(text: &str) -> String {
 
 /// Maximum number of diagnostics of one document.
 const DIAGNOSTICS_MAX: usize = 1_000;
-const ADVICE_MAX: usize = 32;
+const WARNINGS_MAX: usize = DIAGNOSTICS_MAX / 2;
 
 const NAMES_SHOWN_MAX: usize = 12;
 const TEXT_SHOWN_CHARS_MAX: usize = 64;

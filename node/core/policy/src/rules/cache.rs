@@ -157,7 +157,7 @@ impl Cache {
         {
             let message =
                 format!("`{key}` is cut to {}, the default of `ttl_max`", shown_duration(self.ttl_max));
-            diagnostics.advise(
+            diagnostics.warn(
                 node.location,
                 message,
                 format!("add `ttl_max = \"{}\"`", shown_duration(longest)),

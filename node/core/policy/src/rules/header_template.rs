@@ -191,7 +191,7 @@ pub(super) fn warn_about_variable(diagnostics: &Diagnostics, location: Location,
                      the client's headers reach backends anyway"
                 .to_owned(),
         };
-        diagnostics.advise(location, format!("`{variable}` is sent as it is"), help);
+        diagnostics.warn(location, format!("`{variable}` is sent as it is"), help);
     }
 }
 

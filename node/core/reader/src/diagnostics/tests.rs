@@ -56,24 +56,17 @@ fn missing_keys_are_not_reported_after_a_syntax_error() {
 }
 
 #[test]
-fn advice_never_makes_a_document_invalid() {
-    let diagnostics = Diagnostics::new("x.toml");
-    (1..=2_000).for_each(|line| diagnostics.advise(at(line, 1), "odd", "change it"));
-    assert!(!diagnostics.has_errors());
-    assert_eq!(shown(diagnostics).len(), ADVICE_MAX);
-}
-
-#[test]
 fn number_of_diagnostics_is_limited_and_the_limit_is_reported() {
     let diagnostics = Diagnostics::new("x.toml");
     (1..=2_000).for_each(|line| diagnostics.error(at(line, 1), "no"));
     let found = shown(diagnostics);
     assert_eq!(found.len(), DIAGNOSTICS_MAX + 1);
     assert!(found[DIAGNOSTICS_MAX].ends_with("more than 1000 diagnostics; the rest is not shown"));
-    // Exceeding the limit is an error, even if only warnings are omitted.
+    // A later release can warn about more, and must still accept the document.
     let diagnostics = Diagnostics::new("x.toml");
     (1..=2_000).for_each(|line| diagnostics.warn(at(line, 1), "hm", "do"));
-    assert!(diagnostics.has_errors());
+    assert!(!diagnostics.has_errors());
+    assert_eq!(shown(diagnostics).len(), WARNINGS_MAX + 1);
 }
 
 #[test]
