@@ -16,6 +16,7 @@ use crate::rules::shared::files;
 mod admission;
 mod certificates;
 pub mod changes;
+mod cloud_regions;
 mod conflicts;
 mod field_check;
 mod file_names;

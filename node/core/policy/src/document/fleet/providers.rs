@@ -19,6 +19,7 @@ use super::FleetDocument;
 use super::provider_cloud::{self, WrittenUrl};
 use super::provider_models::{Site, countries};
 use crate::digest::Canonical;
+use crate::document::cloud_regions::named_regions;
 use crate::document::global_names::is_global_url;
 use crate::policy::{
     Backend, BackendAuthorities, BackendHost, BackendTls, Cloud, CloudAccess, Digest, HostPattern, Pool,
@@ -77,12 +78,11 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let location_tag = site.location_tag(&countries);
     let models = site.read_models(&table, &mut prices);
     let countries = countries.0;
-    match &models {
-        None => warn_about_global_url(diagnostics, written, countries.iter()),
-        Some(models) => {
-            warn_about_global_url(diagnostics, written, models.values().flat_map(|model| &model.countries));
-        }
-    }
+    let declared: Vec<_> = match &models {
+        None => countries.iter().collect(),
+        Some(models) => models.values().flat_map(|model| &model.countries).collect(),
+    };
+    warn_about_countries(diagnostics, written, addressing.access.as_ref(), &declared);
     let provider = Provider {
         pool: name.of_provider(),
         tag: identity.prefix(),
@@ -108,12 +108,30 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     Some(ProviderDocument { provider, pool, digest: canonical_text(&entry.node).text(&entry.key).digest() })
 }
 
-fn warn_about_global_url<'c>(
+/// Warns if prompts are known to go outside of the countries that are `declared` for one of the models.
+fn warn_about_countries(
     diagnostics: &Diagnostics,
     url: WrittenUrl<'_>,
-    mut of_models: impl Iterator<Item = &'c BTreeSet<Country>>,
+    access: Option<&CloudAccess>,
+    declared: &[&BTreeSet<Country>],
 ) {
-    if of_models.any(|countries| is_global_url(url.host, url.path, countries)) {
+    let signed = match access.map(|access| &access.cloud) {
+        Some(Cloud::Bedrock { region, .. }) => Some(&**region),
+        _ => None,
+    };
+    let is_declared = |code: &str| {
+        declared.iter().all(|countries| countries.iter().any(|country| country.as_str() == code))
+    };
+    if let Some((region, code)) =
+        named_regions(url.host, url.path, signed).into_iter().find(|(_, code)| !is_declared(code))
+    {
+        diagnostics.warn(
+            url.location,
+            format!("the cloud region `{region}` is in {code}, which is outside of `countries`"),
+            format!("use another region, or add \"country:{code}\" to the `countries` of the provider and its models"),
+        );
+    }
+    if declared.iter().any(|countries| is_global_url(url.host, url.path, countries)) {
         let help = "use a regional URL, or write `countries = [\"any\"]`";
         diagnostics.warn(
             url.location,
