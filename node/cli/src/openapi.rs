@@ -170,7 +170,8 @@ fn route_warnings(description: &Description, prefix: &str) -> Vec<String> {
     if base == prefix.trim_end_matches('/') {
         if !server.is_empty() && base != server {
             warnings.push(format!(
-                "the description's server has the path {server}; if the backend expects it, add rewrite = \"{server}\" to the route"
+                "the description's server has the path {server}; if the backend expects it, add rewrite = \"{server}\" to the route, \
+                 and close the direct way with respond.status = 404 in a route for {server}"
             ));
         }
         return warnings;

@@ -4,7 +4,7 @@
 //!
 //! 1. Write `rules/NAME.rs` with its type, `impl RoutePolicy`, and the function that applies it.
 //! 2. Declare the module here and add it to `route_policies!`. That gives it its field in [`GateRoute`], and makes
-//!    its key known to the reader, digests, `plan`, `why` and the check of document formats.
+//!    its key known to the reader, digests, `plan`, `why`, and the checks of formats and lost protections.
 //! 3. Call the function from one phase in `gate/`: `screen`, `prepare_for_backend` or `finish_response`.
 //!
 //! The first new key after a release also raises `DocumentFormat::CURRENT`.
@@ -30,6 +30,7 @@ pub(crate) mod explanation;
 mod fields;
 pub(crate) mod header_template;
 pub(crate) mod headers;
+pub(crate) mod lifts;
 pub(crate) mod limits;
 mod model_route;
 mod networks;
@@ -138,6 +139,7 @@ route_policies! {
     Fields { fields: Option<Arc<Fields>>, }
     Cache { cache: Option<Inherited<Cache>>, }
     Waf { waf: Option<Inherited<Waf>>, }
+    lifts::Lifts {}
 }
 
 /// The request policies of one tenant.
@@ -188,6 +190,12 @@ pub struct Written<T> {
 /// The position of a route in [`Gate::routes`]; the position after the last one stands for [`Gate::general`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GateRouteIndex(u16);
+
+impl GateRouteIndex {
+    pub(crate) fn position(self) -> usize {
+        self.0.into()
+    }
+}
 
 /// The routes that apply to a path.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -184,6 +184,7 @@ pub(super) fn read(
     let mut found = diagnostics.into_diagnostics();
     for diagnostic in &mut found {
         diagnostic.message = diagnostic.message.replace(SPECIMEN_ID, ID_PLACEHOLDER);
+        diagnostic.help = diagnostic.help.take().map(|help| help.replace(SPECIMEN_ID, ID_PLACEHOLDER));
     }
     (plan, found)
 }

@@ -31,6 +31,7 @@ pub(super) mod pool;
 mod portal;
 mod primary;
 mod proofs;
+pub(super) mod protections;
 pub(super) mod reading;
 pub(super) mod residency_rules;
 mod route;

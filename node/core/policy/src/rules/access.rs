@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::consumers::grants::{claims, scopes};
 use super::consumers::{ClaimCondition, ClaimName, Consumer, Consumers};
 use super::explanation::{Explanation, Hypothesis, Phase, verdict};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, MatchedRoutes};
 use crate::effect::Effect;
 use crate::names::ConsumerName;
@@ -79,8 +79,8 @@ impl RoutePolicy for Access {
         Effect::narrows_if(new.is_within(old))
     }
 
-    fn restriction(node: &Node) -> Restriction {
-        Restriction::Replaceable.unless_open(node)
+    fn protection() -> Protection {
+        Protection::Similar(losses, |depths| depths.access)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -110,6 +110,20 @@ impl RoutePolicy for Access {
             explanation.add(Phase::Authorize, "application", prefix, verdict(is_open), detail);
         }
     }
+}
+
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let Some(required) = protected.access.as_ref().map(|access| &access.table) else { return Vec::new() };
+    let open = Access { by_method: Vec::new(), otherwise: AccessRule::Anyone };
+    let actual = other.access.as_ref().map_or(&open, |access| &access.table);
+    let named = required.by_method.iter().chain(&actual.by_method).filter_map(|(method, _)| {
+        Some((method.as_str(), required.rules(method).next()?, actual.rules(method).next()?))
+    });
+    named
+        .chain([("*", &required.otherwise, &actual.otherwise)])
+        .filter(|(_, required, actual)| required != actual && !actual.is_within(required))
+        .map(|(method, required, _)| Loss::with_detail(format!("access.{method}"), required))
+        .collect()
 }
 
 impl Access {

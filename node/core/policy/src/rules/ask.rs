@@ -13,7 +13,7 @@ use http::uri::{Authority, PathAndQuery};
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
 use super::headers::header_name;
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{GateReader, TenantParts, canonical_text, read_redirect};
 use crate::digest::Digest;
 use crate::effect::Effect;
@@ -57,14 +57,24 @@ impl RoutePolicy for Ask {
         Effect::narrows_if(change.old.ask.is_none())
     }
 
-    fn restriction(node: &Node) -> Restriction {
-        Restriction::Replaceable.unless_open(node)
+    fn protection() -> Protection {
+        Protection::Similar(losses, |depths| depths.ask)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
         for (_, route) in explanation.gate.applying(explanation.routes, |depths| depths.ask) {
             explanation.applies(Phase::Ask, Self::KEY, route.ask.as_ref(), describe);
         }
+    }
+}
+
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let Some(required) = protected.ask.as_ref().map(|ask| &ask.table) else { return Vec::new() };
+    match other.ask.as_ref().map(|ask| &ask.table) {
+        None => vec![Loss::of("ask")],
+        Some(ask) if ask.pool_name != required.pool_name => vec![Loss::of("ask.pool")],
+        Some(ask) if ask.target != required.target => vec![Loss::of("ask.path")],
+        Some(_) => Vec::new(),
     }
 }
 

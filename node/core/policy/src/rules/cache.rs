@@ -11,7 +11,7 @@ use http::Method;
 
 use super::explanation::{Explanation, Phase};
 use super::headers::Privacy;
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 use crate::effect::Effect;
 
@@ -88,8 +88,8 @@ impl RoutePolicy for Cache {
         Effect::narrows_if(change.new.cache.is_none())
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {

@@ -12,7 +12,7 @@ use http::StatusCode;
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use crate::effect::Effect;
 
 mod accept_encoding;
@@ -46,8 +46,8 @@ impl RoutePolicy for Compression {
         Effect::Neutral
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {

@@ -154,12 +154,17 @@ impl Gate {
                 .as_ref()
                 .and_then(|rewrite| rewrite.matched_path(&rule.tables.path_prefix, content.path))
         {
-            let reached = self.match_routes(&path);
-            for index in reached.similar.into_iter().chain([reached.exact]) {
-                let is_route = usize::from(index.0) < self.routes.len();
-                if is_route && index != matched.exact && !matched.similar.contains(&index) {
-                    matched.similar.push(index);
-                }
+            self.add_reached_routes(&path, matched);
+        }
+    }
+
+    /// Adds the routes of the path that a content rule rewrites a request to.
+    pub(crate) fn add_reached_routes(&self, path: &str, matched: &mut MatchedRoutes) {
+        let reached = self.match_routes(path);
+        for index in reached.similar.into_iter().chain([reached.exact]) {
+            let is_route = usize::from(index.0) < self.routes.len();
+            if is_route && index != matched.exact && !matched.similar.contains(&index) {
+                matched.similar.push(index);
             }
         }
     }

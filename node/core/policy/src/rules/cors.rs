@@ -15,7 +15,7 @@ use http::{HeaderName, Method, StatusCode};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use super::shared::OwnResponse;
 use crate::effect::Effect;
 use crate::names::HostPattern;
@@ -71,8 +71,8 @@ impl RoutePolicy for Cors {
         Effect::narrows_if(change.new.cors.is_none())
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {

@@ -10,7 +10,7 @@ use graticule_node_reader::value_readers::{mismatch, text, unix_time};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use crate::effect::Effect;
 
 /// The announcement that a route is going away.
@@ -41,9 +41,9 @@ impl RoutePolicy for Deprecation {
         }
     }
 
-    fn restriction(_: &Node) -> Restriction {
+    fn protection() -> Protection {
         // A newer route is often rewritten to the backend paths of the one that it replaces.
-        Restriction::None
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {

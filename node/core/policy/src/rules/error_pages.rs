@@ -9,7 +9,7 @@ use http::StatusCode;
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use super::shared::{GateReader, Page, accepts_html, read_page, remove_body_headers};
 use crate::effect::Effect;
 
@@ -36,8 +36,8 @@ impl RoutePolicy for ErrorPages {
         Effect::Neutral
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use graticule_geo::CountrySets;
 use graticule_node_base::Reason;
-use graticule_node_fields::{EditError, Options, Rule, edit};
+use graticule_node_fields::{Action, EditError, Options, Rule, edit};
 use graticule_node_reader::diagnostics::Location;
-use graticule_node_reader::toml_tree::Node;
 use smallvec::SmallVec;
 
 use super::explanation::{APPLIES, Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes, MediaTypePattern};
 use crate::digest::{Canonical, Digest};
 use crate::effect::Effect;
@@ -98,13 +97,8 @@ impl RoutePolicy for Fields {
         }
     }
 
-    fn restriction(node: &Node) -> Restriction {
-        let has_rules = |key| node.get(key).and_then(Node::as_list).is_some_and(|rules| !rules.is_empty());
-        if has_rules("request") || has_rules("response") {
-            Restriction::Replaceable
-        } else {
-            Restriction::None
-        }
+    fn protection() -> Protection {
+        Protection::Similar(losses, |depths| depths.fields)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -132,6 +126,32 @@ impl RoutePolicy for Fields {
             }
         }
     }
+}
+
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let Some(required) = protected.field_rules() else { return Vec::new() };
+    let actual = other.field_rules();
+    let mut found = Vec::new();
+    for direction in [Direction::Request, Direction::Response] {
+        let Some(written) = required.rules(direction) else { continue };
+        let kept = actual.and_then(|fields| fields.rules(direction));
+        for (rule, exception) in written.table.rules.iter().zip(&written.table.exceptions) {
+            let mut candidates =
+                kept.iter().flat_map(|kept| kept.table.rules.iter().zip(&kept.table.exceptions));
+            let is_kept = candidates.any(|(own, unless)| {
+                own.covers(rule) && Exception::is_within(unless.as_ref(), exception.as_ref())
+            });
+            if !is_kept && !matches!(rule.action(), Action::Rename(_)) {
+                found.push(Loss::with_detail(format!("fields.{}", direction.name()), rule));
+            }
+        }
+    }
+    if actual
+        .is_some_and(|fields| fields.pass_types.iter().any(|pattern| !required.pass_types.contains(pattern)))
+    {
+        found.push(Loss::of("fields.pass_types"));
+    }
+    found
 }
 
 impl Fields {

@@ -10,7 +10,7 @@ use http::HeaderName;
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
 use super::header_template::{HeaderTemplate, warn_about_variable};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::has_name;
 use crate::effect::Effect;
 
@@ -69,8 +69,8 @@ impl RoutePolicy for HeaderRules {
         if lost_request_header(old, new).is_some() { Effect::Widens } else { Effect::Neutral }
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::Exact(losses)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -83,6 +83,29 @@ impl RoutePolicy for HeaderRules {
             describe,
         );
     }
+}
+
+/// Finds request headers that clients can forge, security headers that are not set, and response headers that are not removed.
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let forgeable = protected
+        .controlled_request_headers()
+        .filter(|name| !has_name(other.controlled_request_headers(), name));
+    let mut found: Vec<_> = forgeable.map(|name| Loss::of(format!("headers.request.{name}"))).collect();
+    let Some(required) = protected.response_headers.as_ref().map(|rules| &rules.table) else { return found };
+    let actual = other.response_headers.as_ref().map(|rules| &rules.table);
+    for name in required.names.iter().chain(&required.appended) {
+        let is_lost = if !required.lines.contains(name) {
+            actual.is_none_or(|rules| !rules.names.contains(name))
+        } else if name.ends_with("cache-control") {
+            other.privacy() < protected.privacy()
+        } else {
+            SECURITY_HEADERS.contains(&&**name) && actual.is_none_or(|rules| !rules.lines.contains(name))
+        };
+        if is_lost {
+            found.push(Loss::of(format!("headers.response.{name}")));
+        }
+    }
+    found
 }
 
 impl HeaderRules {
@@ -274,6 +297,17 @@ const APPEND_KEYS: &[Key] = &[key("append", "\"1\"")];
 const TEMPLATE_KEYS: &[Key] = &[key("template", "\"{uri}\"")];
 const MANAGED: [&str; 7] =
     ["content-length", "content-encoding", "content-range", "expect", "host", "trailer", "via"];
+const SECURITY_HEADERS: [&str; 9] = [
+    "content-security-policy",
+    "cross-origin-embedder-policy",
+    "cross-origin-opener-policy",
+    "cross-origin-resource-policy",
+    "permissions-policy",
+    "referrer-policy",
+    "strict-transport-security",
+    "x-content-type-options",
+    "x-frame-options",
+];
 const RULES_MAX: usize = 64;
 /// Each can be as long as a URL.
 const FACTS_MAX: usize = 16;

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use graticule_node_reader::settings::{optional, settings};
-use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{duration, size};
 
 use super::GateRoute;
 use super::explanation::Explanation;
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use crate::digest::Canonical;
 use crate::effect::Effect;
 
@@ -37,13 +36,20 @@ impl RoutePolicy for RequestLimits {
         Effect::Neutral
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::Exact(losses)
     }
 
     fn explain(_: &mut Explanation<'_>) {
         // A hypothetical request has no body and takes no time.
     }
+}
+
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let bytes_max = |route: &GateRoute| {
+        route.limits.as_ref().and_then(|limits| limits.table.body_bytes_max).unwrap_or(u64::MAX)
+    };
+    if bytes_max(other) > bytes_max(protected) { vec![Loss::of("limits.body_bytes_max")] } else { Vec::new() }
 }
 
 settings! {

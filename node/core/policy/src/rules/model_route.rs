@@ -7,7 +7,7 @@ use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, text};
 
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute};
 use crate::effect::Effect;
 
@@ -46,8 +46,8 @@ impl RoutePolicy for ModelRoute {
         Effect::Widens
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -89,8 +89,8 @@ impl RoutePolicy for Prompt {
         }
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {

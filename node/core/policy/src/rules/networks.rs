@@ -10,7 +10,7 @@ use graticule_node_reader::value_readers::{list, text};
 use ipnet::{IpNet, Ipv4Net};
 
 use super::explanation::{Explanation, Hypothesis, Phase, verdict};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{FeedLists, FeedName, GateReader, NetworkList, is_feed, is_file};
 use super::{GateRoute, Inherited};
 use crate::effect::Effect;
@@ -67,8 +67,8 @@ impl RoutePolicy for Networks {
         Effect::narrows_if(change.old.networks.iter().all(is_enforced))
     }
 
-    fn restriction(node: &Node) -> Restriction {
-        Restriction::Permanent.unless_open(node)
+    fn protection() -> Protection {
+        Protection::Similar(losses, |_| 0)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -84,6 +84,28 @@ impl RoutePolicy for Networks {
             );
         }
     }
+}
+
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let is_enforced = |required: &Inherited<Networks>| {
+        other.networks.iter().any(|own| Arc::ptr_eq(own, required))
+            || other.networks.iter().any(|own| own.table.is_within_by(&required.table, plainly_covers))
+    };
+    if protected.networks.iter().all(is_enforced) { Vec::new() } else { vec![Loss::of("networks")] }
+}
+
+/// Returns whether each network of `inner` is within one of `outer`.
+fn covers(outer: &[Arc<NetworkList>], inner: &[Arc<NetworkList>]) -> bool {
+    let mut networks = inner.iter().flat_map(|list| &list.networks);
+    networks.all(|(network, _)| outer.iter().any(|list| list.containing(network).is_some()))
+}
+
+/// Like [`covers`] within one document, but a file, which can have a million entries, is covered only by itself.
+pub(super) fn plainly_covers(outer: &[Arc<NetworkList>], inner: &[Arc<NetworkList>]) -> bool {
+    inner.iter().all(|list| match list.file {
+        Some(_) => outer.iter().any(|other| other.file == list.file),
+        None => covers(outer, std::slice::from_ref(list)),
+    })
 }
 
 impl Networks {
@@ -118,12 +140,16 @@ impl Networks {
 
     /// Returns whether every entry of `other` is still enforced, so that no further client can pass.
     fn is_within(&self, other: &Self) -> bool {
-        let covers = |outer: &[Arc<NetworkList>], inner: &[Arc<NetworkList>]| {
-            let mut networks = inner.iter().flat_map(|list| &list.networks);
-            networks.all(|(network, _)| outer.iter().any(|list| list.containing(network).is_some()))
-        };
+        self.is_within_by(other, covers)
+    }
+
+    fn is_within_by(
+        &self,
+        other: &Self,
+        covers: impl Fn(&[Arc<NetworkList>], &[Arc<NetworkList>]) -> bool,
+    ) -> bool {
         let includes = |outer: &[FeedName], inner: &[FeedName]| inner.iter().all(|feed| outer.contains(feed));
-        let allows_less = |wider: &Vec<_>| {
+        let allows_less = |wider: &Vec<Arc<NetworkList>>| {
             self.allow.as_ref().is_some_and(|allow| covers(wider, allow))
                 && includes(&other.allow_feeds, &self.allow_feeds)
         };

@@ -10,7 +10,7 @@ use graticule_node_reader::value_readers::{mismatch, one_of, parsed, size};
 
 use super::consumers::grants::scope;
 use super::explanation::{APPLIES, Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{CompiledApi, DescriptionUse, GateReader};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 use crate::digest::Digest;
@@ -97,8 +97,8 @@ impl RoutePolicy for OpenApi {
         of_scopes.min(of_validation)
     }
 
-    fn restriction(node: &Node) -> Restriction {
-        if Self::restricts(node) { Restriction::Replaceable } else { Restriction::None }
+    fn protection() -> Protection {
+        Protection::Similar(losses, |depths| depths.openapi)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -112,6 +112,12 @@ impl RoutePolicy for OpenApi {
             explanation.add(Phase::Validate, Self::KEY, &written.path_prefix, result, detail);
         }
     }
+}
+
+/// Its scopes are part of `access`. Whether another description permits more cannot be decided.
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let blocks = |route: &GateRoute| route.openapi.as_ref().is_some_and(|api| api.table.blocks());
+    if blocks(protected) && !blocks(other) { vec![Loss::of("openapi.validate")] } else { Vec::new() }
 }
 
 impl OpenApi {

@@ -11,7 +11,7 @@ use graticule_node_reader::value_readers::{count, duration, mismatch, text};
 use http::StatusCode;
 
 use super::explanation::{Explanation, Phase, verdict};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{
     GateReader, NetworkList, OwnResponse, PLAIN_TEXT, Page, RequestUrl, read_page, read_redirect,
 };
@@ -69,9 +69,8 @@ impl RoutePolicy for Respond {
         }
     }
 
-    fn restriction(node: &Node) -> Restriction {
-        let is_error = node.get("status").and_then(Node::as_integer).is_some_and(|status| status >= 400);
-        if is_error { Restriction::Replaceable } else { Restriction::None }
+    fn protection() -> Protection {
+        Protection::Similar(losses, |depths| depths.respond)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -84,6 +83,18 @@ impl RoutePolicy for Respond {
                 explanation.add(Phase::Answer, Self::KEY, &respond.path_prefix, result, detail);
             }
         }
+    }
+}
+
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let [required, actual] =
+        [protected, other].map(|route| route.respond.as_ref().map(|respond| &respond.table));
+    match (required.filter(|respond| respond.is_restriction()), actual) {
+        (Some(required), None) => vec![Loss::with_detail("respond", required.status.as_u16())],
+        (Some(required), Some(actual)) if !networks::plainly_covers(&required.except, &actual.except) => {
+            vec![Loss::of("respond.except")]
+        }
+        _ => Vec::new(),
     }
 }
 

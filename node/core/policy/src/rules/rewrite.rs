@@ -9,7 +9,7 @@ use graticule_node_reader::value_readers::text;
 use http::uri::PathAndQuery;
 
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use super::shared::replace_prefix;
 use super::{Gate, GateRoute};
 use crate::effect::Effect;
@@ -32,8 +32,8 @@ impl RoutePolicy for Rewrite {
         if change.new_gate.is_some_and(Gate::has_restrictions) { Effect::Widens } else { Effect::Neutral }
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(explanation: &mut Explanation<'_>) {

@@ -1,14 +1,13 @@
 //! `rewrite_responses`: maps the paths in a backend's response back to those that clients use.
 
 use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, Headers};
-use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::boolean;
 use http::uri::Authority;
 
 use super::GateRoute;
 use super::explanation::Explanation;
 use super::rewrite::Rewrite;
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
 use crate::effect::Effect;
 
 /// The policy `rewrite_responses`. Its value is a boolean.
@@ -37,8 +36,8 @@ impl RoutePolicy for RewriteResponses {
         Effect::Neutral
     }
 
-    fn restriction(_: &Node) -> Restriction {
-        Restriction::None
+    fn protection() -> Protection {
+        Protection::None
     }
 
     fn explain(_: &mut Explanation<'_>) {

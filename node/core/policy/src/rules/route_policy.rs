@@ -1,17 +1,18 @@
 //! What every policy of a route declares, and how its table is inherited.
 
 use std::cmp::Ordering;
+use std::fmt;
 use std::sync::Arc;
 
 use graticule_node_http::path_prefix::PathPrefix;
-use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::diagnostics::{Diagnostics, shortened};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
 use super::consumers::Consumers;
 use super::explanation::Explanation;
 use super::shared::GateReader;
-use super::{Gate, GateRoute, Inherited, Written};
+use super::{Depths, Gate, GateRoute, Inherited, Written};
 use crate::effect::Effect;
 
 /// A key that routes can have. No item has a default, so that a new policy must answer every question.
@@ -31,9 +32,9 @@ pub(super) trait RoutePolicy {
     /// rollout, so it is the answer in case of doubt.
     fn effect(change: Comparison<'_>) -> Effect;
 
-    /// Returns whether this value keeps clients out, so that a rewrite that bypasses it causes a warning. A policy
-    /// that does also belongs in [`Gate::has_restrictions`] and [`reserved_headers`](super::reserved_headers).
-    fn restriction(node: &Node) -> Restriction;
+    /// Returns whether it protects a backend, so that requests which avoid it cause a warning. A policy that keeps
+    /// clients out also belongs in [`Gate::has_restrictions`] and [`reserved_headers`](super::reserved_headers).
+    fn protection() -> Protection;
 
     /// Adds its stages to the answer of `graticule why`.
     fn explain(explanation: &mut Explanation<'_>);
@@ -50,20 +51,47 @@ pub(crate) enum Scope {
 /// a list of tables, `*` stands for any name, and the kind `free` has any keys. Rows of released formats never change.
 pub(crate) type FormatRow = (u32, &'static str, &'static str);
 
-/// Whether a value keeps clients out of a route.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Restriction {
+/// How a policy takes part in the analysis of lost protections.
+#[derive(Clone, Copy)]
+pub(crate) enum Protection {
     None,
-    /// It does, and the routes below can replace it.
-    Replaceable,
-    /// It does, also in all routes below.
-    Permanent,
+    /// Only the longest route of a request applies it, and its content rule.
+    Exact(FindLosses),
+    /// Similar routes apply it too, by these depths: see [`Gate::applying`].
+    Similar(FindLosses, fn(&Depths) -> usize),
 }
 
-impl Restriction {
-    /// Returns `None` for the values that turn a restriction off.
-    pub(crate) fn unless_open(self, node: &Node) -> Self {
-        if node.as_text() == Some("anyone") || node.as_boolean().is_some() { Self::None } else { self }
+/// Returns what `protected` enforces, and `other` may not.
+pub(crate) type FindLosses = fn(protected: &GateRoute, other: &GateRoute) -> Vec<Loss>;
+
+/// A protection that some requests lack.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Loss {
+    /// The dotted key that has it, such as `waf.paranoia`. A route that gives this key a plain value intends the loss.
+    pub(crate) key: String,
+    /// What it is, if the key does not say that. Never a secret.
+    pub(crate) detail: Option<String>,
+}
+
+impl Loss {
+    pub(crate) fn of(key: impl Into<String>) -> Self {
+        Self { key: key.into(), detail: None }
+    }
+
+    pub(crate) fn with_detail(key: impl Into<String>, detail: impl fmt::Display) -> Self {
+        Self { key: key.into(), detail: Some(format!("{detail}")) }
+    }
+
+    /// Returns the first part of its key, by which `lifts` names it.
+    pub(crate) fn policy(&self) -> &str {
+        self.key.split('.').next().unwrap_or_default()
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "`{}`", self.key.trim_end_matches(".*"))?;
+        self.detail.iter().try_for_each(|detail| write!(f, " ({})", shortened(detail)))
     }
 }
 
@@ -122,7 +150,7 @@ pub(crate) struct Declaration {
     pub(crate) format: u32,
     pub(crate) inner_keys: &'static [FormatRow],
     pub(crate) read: fn(Section<'_>, &mut GateRoute),
-    pub(crate) restriction: fn(&Node) -> Restriction,
+    pub(crate) protection: fn() -> Protection,
     pub(super) explain: fn(&mut Explanation<'_>),
 }
 
@@ -134,7 +162,7 @@ impl Declaration {
             format: P::FORMAT,
             inner_keys: P::INNER_KEYS,
             read: P::read,
-            restriction: P::restriction,
+            protection: P::protection,
             explain: P::explain,
         }
     }

@@ -89,7 +89,7 @@ impl UrlRewrite {
     }
 
     /// Returns the normalized path that backends receive for a normalized one, if it changes.
-    pub(super) fn matched_path(&self, prefix: &PathPrefix, requested: &str) -> Option<String> {
+    pub(crate) fn matched_path(&self, prefix: &PathPrefix, requested: &str) -> Option<String> {
         let written = match self.path.as_ref()? {
             NewPath::Prefix(new) => format!("/{new}{}", requested.strip_prefix(prefix.as_str())?),
             NewPath::Whole(path) => path.to_string(),

@@ -12,7 +12,7 @@ use graticule_node_reader::value_readers::{
 };
 
 use super::explanation::{APPLIES, Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 use crate::digest::{Canonical, Digest};
 use crate::effect::Effect;
@@ -83,10 +83,8 @@ impl RoutePolicy for Waf {
         }
     }
 
-    fn restriction(node: &Node) -> Restriction {
-        let is_open =
-            node.as_boolean() == Some(false) || node.get("mode").and_then(Node::as_text) == Some("detect");
-        if is_open { Restriction::None } else { Restriction::Replaceable }
+    fn protection() -> Protection {
+        Protection::Similar(losses, |depths| depths.waf)
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
@@ -95,6 +93,26 @@ impl RoutePolicy for Waf {
             explanation.add(Phase::Firewall, Self::KEY, &written.path_prefix, APPLIES, waf.describe());
         }
     }
+}
+
+fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
+    let Some(required) = blocking(protected) else { return Vec::new() };
+    let Some(actual) = blocking(other) else { return vec![Loss::with_detail("waf.mode", "block")] };
+    let is_skipped =
+        |own: &RuleRange| required.skip_rules.iter().any(|range| own.intersection(*range) == Some(*own));
+    let admits_larger = required.limits_files()
+        && actual.inspects_body
+        && actual.body_bytes_max.is_none_or(|bytes| bytes > required.inspected_bytes_max());
+    let keys = [
+        ("waf.paranoia", actual.paranoia < required.paranoia),
+        ("waf.threshold", actual.threshold > required.threshold),
+        ("waf.skip_rules", !actual.skip_rules.difference(&required.skip_rules).all(is_skipped)),
+        ("waf.skip_fields", !actual.skip_fields.is_subset(&required.skip_fields)),
+        ("waf.body", required.inspects_body && !actual.inspects_body),
+        ("waf.body_bytes_max", admits_larger),
+        ("waf.on_failure", actual.fails_open && !required.fails_open),
+    ];
+    keys.into_iter().filter(|(_, is_weaker)| *is_weaker).map(|(key, _)| Loss::of(key)).collect()
 }
 
 impl Waf {

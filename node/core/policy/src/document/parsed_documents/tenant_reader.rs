@@ -16,7 +16,7 @@ use crate::document::resolve::{check_names, resolve, with_settings};
 use crate::document::spellings::parse;
 use crate::document::tenant::plan::merge;
 use crate::document::tenant::reading::{self, Origin, is_identity};
-use crate::document::tenant::{TenantParseResult, merge_with_plan, within_plan};
+use crate::document::tenant::{TenantParseResult, merge_with_plan, protections, within_plan};
 use crate::document::weakening::Weakening;
 use crate::policy::{PlanName, Tenant};
 use crate::rules::shared::canonical_text;
@@ -139,7 +139,12 @@ impl TenantReader<'_> {
             return with_warning(read, template.weakening.clone());
         }
         let merged = merge_with_plan(&plan.text, own, &diagnostics);
-        let origin = Origin { plan_headers: &merged.plan_headers, ..origin };
+        let origin = Origin {
+            plan_headers: &merged.plan_headers,
+            plan_gate: plan.specimen.gate.as_ref().map(|written| &*written.gate),
+            inherits_protections: !protections::are_affected_by(own),
+            ..origin
+        };
         let reading = reading::read(&merged.tree, &origin, &diagnostics, self.files);
         if within_plan::is_set(own)
             && !diagnostics.has_errors()

@@ -16,8 +16,8 @@ use super::plan::{PlanHeaders, PlanText};
 use super::primary::{self, PrimaryDocument};
 use super::{
     ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
-    content, exclusive_hosts, gate, metadata, mode, models, pool, portal, proofs, residency_rules, route,
-    unconfirmed, values,
+    content, exclusive_hosts, gate, metadata, mode, models, pool, portal, proofs, protections,
+    residency_rules, route, unconfirmed, values,
 };
 use crate::digest::Canonical;
 use crate::policy::{
@@ -61,6 +61,10 @@ pub(in crate::document) struct Origin<'o> {
     pub(in crate::document) is_managed: bool,
     /// The request headers that the plan sets, also in tables that the tenant replaces.
     pub(in crate::document) plan_headers: &'o [PlanHeaders],
+    /// The request policies of that plan by itself.
+    pub(in crate::document) plan_gate: Option<&'o Gate>,
+    /// Whether it leaves all protections to its plan, whose own warnings then cover it.
+    pub(in crate::document) inherits_protections: bool,
     /// See [`TenantDocument::own_keys`].
     pub(in crate::document) own_keys: u64,
     /// Whether it is a plan without a tenant or a tenant without its plan, which may lack `match`, `residency` and
@@ -155,6 +159,11 @@ pub(in crate::document) fn read(
             origin.plan.map(|_| body.append(Canonical::of("body/1"), Coverage::TextAndFiles).digest());
         Arc::new(body)
     });
+    if let Some(body) = &body
+        && !origin.inherits_protections
+    {
+        protections::check(body, &identity.claims, table, &route_tables, &rule_tables, origin.plan_gate);
+    }
     TenantParseResult { exclusive_hosts, files, ..identity.with_body(body, origin, diagnostics) }
 }
 

@@ -207,4 +207,4 @@ fn entries<'n>(table: &'n Node, key: &str) -> &'n [Entry] {
 /// The keys that are merged with the plan's, that are compared later, or that restrict nothing. Every other key of the plan
 /// is kept, so that a new policy is safe without being listed.
 const OWN_KEYS: &str = "match route path_prefix budgets consumers named_pools models residency unconfirmed_max \
-    pools primary forward_http cors headers compression error_pages rewrite rewrite_responses informational";
+    pools primary forward_http cors headers compression error_pages rewrite rewrite_responses informational lifts";

@@ -129,9 +129,9 @@ fn rewrite_into_a_protected_route_is_a_warning() {
         );
         shown(&load(&format!("{CONSUMERS}access = 'anyone'\nroute = [{routes}]"), &[]).unwrap().warnings)
     };
-    assert!(warnings("/").contains("this rewrite leads to `/admin` without the rules of that route"));
-    assert!(warnings("/admin/x").contains("leads to `/admin`"));
-    assert!(warnings("/Admin").contains("leads to `/admin`"));
+    assert!(warnings("/").contains("`/a/admin` reaches the same backend path as `/admin`"));
+    assert!(warnings("/admin/x").contains("as `/admin/x`, but without `access`"));
+    assert!(warnings("/Admin").contains("as `/Admin`, but without `access`"));
     assert_eq!(warnings("/v2"), "");
 }
 
@@ -142,12 +142,12 @@ fn valid_documents_load_with_the_expected_warnings() {
     for (policies, expected) in [
         (
             routes(route("/a", "access = 'consumers'"), route("/a/b", "access = 'anyone', rewrite = '/a'")),
-            "leads to `/a`",
+            "backend path as `/a`",
         ),
-        (routes(route("/a", "respond.status = 403"), route("/b", "rewrite = '/'")), "leads to `/a`"),
+        (routes(route("/a", "respond.status = 403"), route("/b", "rewrite = '/'")), "backend path as `/a`"),
         (
             routes(route("/a", "access = 'consumers', rewrite = '/c'"), route("/b", "rewrite = '/c'")),
-            "leads to `/a`",
+            "backend path as `/a`",
         ),
         (routes(route("/a", "access = 'consumers'"), route("/a/b", "rewrite = '/a'")), ""),
         (routes(route("/a", "ask = false"), route("/b", "rewrite = '/a'")), ""),

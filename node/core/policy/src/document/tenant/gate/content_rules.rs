@@ -59,5 +59,5 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
     }
 }
 
-const KEYS: [&str; 9] =
-    ["access", "ask", "cors", "fail", "headers", "limits", "networks", "respond", "rewrite"];
+const KEYS: [&str; 10] =
+    ["access", "ask", "cors", "fail", "headers", "lifts", "limits", "networks", "respond", "rewrite"];

@@ -48,7 +48,7 @@ impl<'p> ReplacedHeaders<'p> {
     }
 }
 
-/// Too many diagnostics are an error, and documents that earlier releases have accepted must stay valid.
+/// One mistake can repeat in every route.
 const WARNINGS_MAX: usize = 16;
 
 #[cfg(test)]
@@ -95,9 +95,11 @@ mod tests {
         let with_route = |table: &str| format!("{SET}\nroute = [{{ path_prefix = '/a', {table} }}]");
         let messages = Example::new(&with_route("headers.request.x-v = '2'")).messages();
         assert!(messages.contains("replace a table that sets") && messages.contains("x-org"), "{messages}");
-        for table in
-            ["headers.request.X-Org = 'b'", "headers.request.x-org = false", "headers.response = false"]
-        {
+        for table in [
+            "headers.request = { X-Org = 'b', cookie = false }",
+            "headers.request = { x-org = false, cookie = false }",
+            "headers.response = false",
+        ] {
             assert_accepted(&with_route(table));
         }
     }

@@ -1,14 +1,10 @@
-//! Finds mistakes between routes: rewrites that bypass another route's rules, and redirects that never end.
+//! Finds mistakes between routes: rewrites without effect, and redirects that never end.
 
 use graticule_node_http::path;
-use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::table_reader::Table;
-use graticule_node_reader::toml_tree::Node;
 
 use super::RouteTable;
 use crate::policy::{FixedResponse, Gate, HostPattern};
-use crate::rules::POLICIES;
-use crate::rules::route_policy::Restriction;
 
 /// Checks the tables of the tenant and its routes, from which `gate` was read.
 pub(super) fn check(gate: &Gate, tenant: &Table<'_>, routes: &[RouteTable<'_>], hosts: &[&HostPattern]) {
@@ -17,7 +13,7 @@ pub(super) fn check(gate: &Gate, tenant: &Table<'_>, routes: &[RouteTable<'_>], 
     redirects.check(tenant);
     for route in routes {
         redirects.check(&route.table);
-        route.check_rewrite(routes);
+        route.check_rewrite();
     }
 }
 
@@ -83,8 +79,8 @@ impl Redirects<'_> {
 }
 
 impl RouteTable<'_> {
-    /// Reports a rewrite that has no effect, or that leads to paths for which another route has restrictions.
-    fn check_rewrite(&self, all: &[RouteTable<'_>]) {
+    /// Reports a rewrite that has no effect.
+    fn check_rewrite(&self) {
         let diagnostics = self.table.diagnostics();
         let Some(entry) = self.table.entry("rewrite").filter(|entry| entry.node.as_text().is_some()) else {
             return;
@@ -93,45 +89,11 @@ impl RouteTable<'_> {
             let help = "requests that get `respond` reach no backend; remove one of the two";
             diagnostics.error_with(entry.location, "`respond` and `rewrite` in one route", help);
         }
-        if let Some(RouteTable { prefix, .. }) = all.iter().find(|other| self.bypasses(other)) {
-            let message =
-                format!("this rewrite leads to `{}` without the rules of that route", prefix.as_path());
-            let help =
-                "rules match the path that the client sends; repeat them for the paths under this route";
-            diagnostics.warn(entry.node.location, message, help);
-        }
     }
 
     fn responds_to_all_clients(&self) -> bool {
         let respond = self.table.entry("respond").map(|entry| &entry.node);
         respond.is_some_and(|respond| respond.as_table().is_some() && respond.get("except").is_none())
-    }
-
-    /// Returns whether its requests can reach the backend paths of `other` without a restriction of that route.
-    fn bypasses(&self, other: &RouteTable<'_>) -> bool {
-        let target = self.backend_prefix();
-        let reached = other.backend_prefix();
-        let is_inherited = other.prefix.matches(self.prefix.as_str());
-        let overlaps = target.matches(reached.as_str()) || !is_inherited && reached.matches(target.as_str());
-        let is_lost = |key, restriction: fn(&Node) -> Restriction| match other
-            .table
-            .entry(key)
-            .map_or(Restriction::None, |entry| restriction(&entry.node))
-        {
-            Restriction::None => false,
-            Restriction::Replaceable => !is_inherited || self.table.entry(key).is_some(),
-            Restriction::Permanent => !is_inherited,
-        };
-        other.prefix != self.prefix
-            && overlaps
-            && (POLICIES.iter().any(|policy| is_lost(policy.key.name, policy.restriction))
-                || is_lost("residency", |node| Restriction::Replaceable.unless_open(node)))
-    }
-
-    /// Returns the prefix under which backends receive its requests, in lower case.
-    fn backend_prefix(&self) -> PathPrefix {
-        let rewritten = self.table.entry("rewrite").and_then(|entry| entry.node.as_text());
-        PathPrefix::new(&rewritten.unwrap_or(self.prefix.as_str()).to_ascii_lowercase()).unwrap_or_default()
     }
 }
 
@@ -140,7 +102,7 @@ const REDIRECTS_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests {
-    use crate::document::testing::{AUTHORIZER, CONSUMERS, Example, assert_accepted, assert_rejected};
+    use crate::document::testing::{AUTHORIZER, Example, assert_accepted, assert_rejected};
 
     const ENDLESS: &str = "redirected again, without end";
 
@@ -199,30 +161,9 @@ mod tests {
     #[test]
     fn rewrite_is_permitted_if_some_clients_pass_the_response() {
         assert_accepted(
-            "route = [{ path_prefix = '/a', rewrite = '/b', respond = { status = 503, except = ['::1'] } }]",
+            "route = [{ path_prefix = '/a', rewrite = '/b', respond = { status = 503, except = ['::1'] } },
+                      { path_prefix = '/b', respond.status = 404 }]",
         );
         assert_accepted("route = [{ path_prefix = '/a', rewrite = '/b', respond = false }]");
-    }
-
-    #[test]
-    fn rewrite_around_networks_or_residency_is_a_warning() {
-        let messages = |table: &str| {
-            let routes =
-                format!("{{ path_prefix = '/in', {table} }}, {{ path_prefix = '/out', rewrite = '/in/x' }}");
-            Example::new(&format!("{CONSUMERS}access = 'anyone'\nroute = [{routes}]")).messages()
-        };
-        for table in ["networks.allow = ['10.0.0.0/8']", "residency.allow = ['set:EU']"] {
-            assert_eq!(messages(table), "this rewrite leads to `/in` without the rules of that route");
-        }
-        for table in ["access = 'anyone'", "respond.status = 200", "cors.origins = ['*']"] {
-            assert_eq!(messages(table), "");
-        }
-    }
-
-    #[test]
-    fn bypassed_route_for_all_paths_is_shown_as_a_slash() {
-        let routes = "{ path_prefix = '/', access = 'consumers' }, { path_prefix = '/a', access = 'anyone', rewrite = '/' }";
-        let messages = Example::new(&format!("{CONSUMERS}access = 'anyone'\nroute = [{routes}]")).messages();
-        assert_eq!(messages, "this rewrite leads to `/` without the rules of that route");
     }
 }

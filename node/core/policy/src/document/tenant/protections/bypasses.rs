@@ -1,0 +1,211 @@
+//! Finds the ways around a protection: another path to the same path of a backend, or an earlier content rule.
+
+use std::collections::BTreeSet;
+
+use graticule_node_http::path_prefix::PathPrefix;
+
+use super::entrances::{self, Entrance, literal_paths};
+use super::{Analysis, LAYER_STEPS, Layer, Limit, Wording};
+use crate::document::tenant::residency_rules::{PermittedPlaces, Rules};
+use crate::policy::{Budget, ContentCondition, PoolName};
+use crate::rules::POLICIES;
+use crate::rules::lifts::is_lifted;
+use crate::rules::route_policy::{Loss, Protection};
+
+pub(super) fn check(analysis: &Analysis<'_>, claimed: &BTreeSet<PathPrefix>) -> Result<(), Limit> {
+    for position in 0..analysis.gate.rules.len() {
+        check_earlier_rules(analysis, position)?;
+    }
+    for group in entrances::by_target(analysis, claimed)? {
+        for other in group.iter().filter(|entrance| entrance.reaches_backend(analysis)) {
+            for protected in &group {
+                check_pair(analysis, protected, other)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Compares a rule with the earlier ones that cover all its paths. A rule for fewer paths is a deliberate exception.
+fn check_earlier_rules(analysis: &Analysis<'_>, position: usize) -> Result<(), Limit> {
+    let rule = &analysis.gate.rules[position];
+    let condition = &rule.condition;
+    // Clients can avoid any other condition anyway.
+    let is_binding = *condition
+        == ContentCondition {
+            methods: condition.methods.clone(),
+            path_regex: condition.path_regex.clone(),
+            ..literal_paths(condition)
+        };
+    if !is_binding || analysis.rules[position].is_closed() && rule.refusal().is_none() {
+        return Ok(());
+    }
+    let path = analysis.rules[position].path.as_str();
+    let protected = Entrance::new(analysis, path, Some(position))?;
+    for (at, earlier) in analysis.gate.rules[..position].iter().map(|rule| &rule.condition).enumerate() {
+        analysis.spend(if earlier.path_regex.is_some() { path.len() } else { 1 })?;
+        let covers = earlier.covers_path(path)
+            && (earlier.path.is_none() && earlier.path_regex.is_none() || condition.path.is_some());
+        if !covers || !overlap(&earlier.methods, &condition.methods) {
+            continue;
+        }
+        let other = Entrance::new(analysis, path, Some(at))?;
+        if other.reaches_backend(analysis) {
+            let layer = &analysis.rules[at];
+            analysis.report(layer, policy_losses(analysis, &protected, &other)?, || Wording {
+                location: layer.table.location,
+                message: format!(
+                    "this rule takes requests for `{path}` from rule {}, but lacks",
+                    position + 1
+                ),
+                remedy: format!("move it below that rule, or move the policies to a route for `{path}`"),
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Compares two entrances with the same target, of which `other` reaches a backend.
+fn check_pair(analysis: &Analysis<'_>, protected: &Entrance, other: &Entrance) -> Result<(), Limit> {
+    let [protected_pools, other_pools] = [protected, other].map(|entrance| pools(analysis, entrance));
+    analysis.spend(other.path.len() + protected_pools.len() * other_pools.len())?;
+    if protected.path.trim_end_matches('/').eq_ignore_ascii_case(other.path.trim_end_matches('/'))
+        || !overlap(&protected_pools, &other_pools)
+        || protected.route(analysis).policies.model.is_some()
+    {
+        return Ok(());
+    }
+    // A rule that gets the same requests at both paths is not avoided.
+    let is_common = |at: &usize| {
+        !protected.is_rewritten_by_rule
+            && other.rule.is_none_or(|own| *at < own)
+            && analysis.body.content[*at].condition.covers_path(&other.path)
+    };
+    let protected = &Entrance { rule: protected.rule.filter(|at| !is_common(at)), ..protected.clone() };
+    let closure = protected.closed_by(analysis);
+    let begins_here =
+        |layer: &Layer<'_>| layer.path == protected.path && layer.table.entry("respond").is_some();
+    // Closing one way to a path that is published under another is the remedy, and no mistake.
+    if closure.is_some_and(|layer| other.is_named || !begins_here(layer)) {
+        return Ok(());
+    }
+    let mut losses = policy_losses(analysis, protected, other)?;
+    if closure.is_some() {
+        losses.retain(|loss| loss.policy() == "respond");
+    } else {
+        losses.extend(budget_loss(analysis, protected, other)?);
+        losses.extend(residency_loss(analysis, protected, other)?);
+    }
+    report(analysis, protected, other, losses)
+}
+
+fn report(
+    analysis: &Analysis<'_>,
+    protected: &Entrance,
+    other: &Entrance,
+    mut losses: Vec<Loss>,
+) -> Result<(), Limit> {
+    let [of_protected, of_other] = [protected, other].map(|entrance| match entrance.rule {
+        Some(at) if entrance.is_rewritten_by_rule => &analysis.rules[at],
+        _ => entrance.route(analysis),
+    });
+    let layers = other.layers(analysis, Protection::None);
+    losses.retain(|loss| !layers.iter().any(|layer| is_lifted(&layer.table, loss.policy())));
+    analysis.report(of_other, losses, || {
+        let open = PathPrefix::new(other.path.trim_end_matches('*')).unwrap_or_default();
+        // A route would also close the paths that a rule rewrites to.
+        let (table, exception) = match (protected.is_rewritten_by_rule, open.matches(&protected.path)) {
+            (true, _) => ("routing rule", String::new()),
+            (false, true) => ("route", format!(" and `respond = false` for `{}`", of_protected.prefix().as_path())),
+            (false, false) => ("route", String::new()),
+        };
+        Wording {
+            location: if of_other.is_tenant() { of_protected } else { of_other }.table.location,
+            message: format!("`{}` reaches the same backend path as `{}`, but without", other.path, protected.path),
+            remedy: format!(
+                "write `respond.status = 404` in a {table} for `{}`{exception}, or give both paths these policies",
+                open.as_path()
+            ),
+        }
+    })
+}
+
+/// Returns what a layer of `protected` enforces, and no layer of `other` does.
+fn policy_losses(
+    analysis: &Analysis<'_>,
+    protected: &Entrance,
+    other: &Entrance,
+) -> Result<Vec<Loss>, Limit> {
+    let [required_steps, actual_steps] = [protected, other].map(|entrance| {
+        let similar = entrance.routes.similar.iter().map(|index| &analysis.routes[index.position()]);
+        similar.chain(entrance.layers(analysis, Protection::None)).map(|layer| layer.steps).sum::<usize>()
+    });
+    analysis.spend(
+        required_steps * (1 + other.routes.similar.len())
+            + actual_steps * (1 + protected.routes.similar.len()),
+    )?;
+    let mut losses = Vec::new();
+    for protection in POLICIES.iter().map(|policy| (policy.protection)()) {
+        let (Protection::Exact(find) | Protection::Similar(find, _)) = protection else { continue };
+        let actual = other.layers(analysis, protection);
+        for required in protected.layers(analysis, protection) {
+            let by_layer = actual.iter().map(|layer| find(&required.policies, &layer.policies));
+            losses.extend(by_layer.min_by_key(Vec::len).unwrap_or_default());
+        }
+    }
+    Ok(losses)
+}
+
+/// Finds a budget that counts only `protected`, unless `other` has one of its own.
+fn budget_loss(
+    analysis: &Analysis<'_>,
+    protected: &Entrance,
+    other: &Entrance,
+) -> Result<Option<Loss>, Limit> {
+    let body = analysis.body;
+    analysis.spend(body.budgets.len())?;
+    let counts = |budget: &Budget, entrance: &Entrance| {
+        let rule = entrance.rule.and_then(|at| body.content[at].name.as_deref());
+        !budget.shadow && budget.covers_path(&entrance.path, &[]) && budget.covers_rule(rule)
+    };
+    let only = |one: &Entrance, not: &Entrance| {
+        body.budgets.iter().find(|budget| counts(budget, one) && !counts(budget, not))
+    };
+    Ok(match (only(protected, other), only(other, protected)) {
+        (Some(budget), None) => Some(Loss::of(format!("budgets.{}", budget.name))),
+        _ => None,
+    })
+}
+
+/// Finds residency rules of a route that `other` does not have. Without the fleet's sets, only equal rules are known to suffice.
+fn residency_loss(
+    analysis: &Analysis<'_>,
+    protected: &Entrance,
+    other: &Entrance,
+) -> Result<Option<Loss>, Limit> {
+    let body = analysis.body;
+    analysis.spend(body.routes.len())?;
+    let [required, actual] = [protected, other].map(|entrance| {
+        let matching = body.routes.iter().filter(|route| route.path_prefix.value.matches(&entrance.path));
+        matching.max_by_key(|route| route.path_prefix.value.as_str().len()).map(|route| &route.rules)
+    });
+    let Some(required) = required.filter(|rules| !is_unrestricted(rules)) else { return Ok(None) };
+    let actual = actual.unwrap_or(&body.residency);
+    analysis.spend(LAYER_STEPS * required.places().chain(actual.places()).count())?;
+    Ok((required.canonical() != actual.canonical()).then(|| Loss::of("residency")))
+}
+
+fn is_unrestricted(rules: &Rules) -> bool {
+    matches!(rules.other_clients.allow, PermittedPlaces::Anywhere) && rules.places().next().is_none()
+}
+
+/// Returns the pools of an entrance, with `None` for the unnamed one. A rule that only responds has none.
+fn pools<'d>(analysis: &Analysis<'d>, entrance: &Entrance) -> Vec<Option<&'d PoolName>> {
+    let Some(at) = entrance.rule else { return vec![None] };
+    analysis.body.content[at].shares.iter().map(|(pool, _)| pool.as_ref()).collect()
+}
+
+/// An empty list stands for all items.
+fn overlap<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    one.is_empty() || other.is_empty() || one.iter().any(|item| other.contains(item))
+}

@@ -1,0 +1,159 @@
+//! Each kind of lost protection, with its remedies.
+
+use graticule_node_reader::source::Source;
+
+use crate::document::testing::{
+    AUTHORIZER, CONSUMERS, Example, assert_rejected, loaded, shown, tenant_known_by,
+};
+
+const MASK: &str = "fields.response = [{ at = '/card', mask = true }]";
+const OTHER_MASK: &str = "fields.response = [{ at = '/note', remove = true }]";
+const KEY: &str = "access = 'consumers'";
+
+fn routes(tables: &[(&str, &str)]) -> String {
+    let tables: Vec<_> =
+        tables.iter().map(|(prefix, keys)| format!("{{ path_prefix = '{prefix}', {keys} }}")).collect();
+    format!("route = [{}]\n", tables.join(", "))
+}
+
+/// An empty `expected` stands for no warning.
+#[track_caller]
+fn assert_warns(keys: &str, expected: &str) {
+    let found = shown(&Example::new(&format!("{CONSUMERS}access = 'anyone'\n{keys}")).loaded().warnings);
+    assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{keys}\n{found}");
+}
+
+#[test]
+fn path_without_its_prefix_is_a_warning_until_it_is_closed_or_lifted() {
+    let api = format!("rewrite = '/', {KEY}, {MASK}");
+    let open = routes(&[("/v2", &api)]);
+    assert_warns(
+        &open,
+        "`/` reaches the same backend path as `/v2`, but without `access` (any consumer), `fields",
+    );
+    assert_warns(&open, "`respond.status = 404` in a route for `/` and `respond = false` for `/v2`");
+    assert_warns(&routes(&[("/", "respond.status = 404"), ("/v2", &format!("{api}, respond = false"))]), "");
+    assert_warns(&format!("{open}lifts = ['access']"), "but without `fields.response` (mask /card)");
+    assert_warns(&format!("{open}lifts = ['access', 'fields']"), "");
+    assert_rejected("lifts = ['cors']", "unknown protection `cors`");
+}
+
+#[test]
+fn rewrite_around_each_protection_is_a_warning() {
+    let around = |keys: &str| routes(&[("/in", keys), ("/out", "rewrite = '/in/x'")]);
+    for (keys, expected) in [
+        ("networks.allow = ['10.0.0.0/8']", "`networks`"),
+        ("residency.allow = ['set:EU']", "`residency`"),
+        ("respond = { status = 403, except = ['::1'] }", "`respond` (403)"),
+        ("waf = true", "`waf.mode`"),
+        ("limits.body_bytes_max = 1", "`limits.body_bytes_max`"),
+        ("headers.request.x-role = 'guest'", "`headers.request.x-role`"),
+        ("access = 'anyone'", ""),
+        ("respond.status = 200", ""),
+        ("cors.origins = ['*']", ""),
+    ] {
+        assert_warns(&around(keys), expected);
+    }
+    assert_warns(&(around("ask = { pool = 'auth', path = '/' }") + AUTHORIZER), "`ask`");
+    assert_warns(
+        &(around("cors = false") + "budgets.a = { path_prefix = '/in', rate = '5/s' }"),
+        "`budgets.a`",
+    );
+    assert_warns(&routes(&[("/", KEY), ("/a", "access = 'anyone', rewrite = '/'")]), "backend path as `/`,");
+}
+
+#[test]
+fn closing_the_second_way_causes_no_further_warning() {
+    let tables = [("/admin", KEY), ("/a", "rewrite = '/'"), ("/a/admin", "respond.status = 404")];
+    assert_warns(&routes(&tables[..2]), "in a route for `/a/admin`");
+    assert_warns(&routes(&tables), "");
+    assert_warns(&routes(&tables[1..]), "`/admin` reaches the same backend path as `/a/admin`");
+}
+
+#[test]
+fn rewrite_around_a_regular_expression_is_a_warning() {
+    let rule = "content = [{ path_regex = '^/admin', respond.status = 403 }]";
+    assert_warns(&(routes(&[("/a", "rewrite = '/'")]) + rule), "but without `respond` (403)");
+}
+
+#[test]
+fn other_pools_and_unclaimed_paths_are_no_way() {
+    let api = routes(&[("/v2", &format!("rewrite = '/', {MASK}"))]);
+    assert_warns(&format!("{api}{AUTHORIZER}content = [{{ path_prefix = '/v2', pool = 'auth' }}]"), "");
+    let mut source = tenant_known_by("a", "host = 'a.example'\npath_prefix = '/v2'", "allow = ['any']");
+    source.text = format!("{api}{}", String::from_utf8_lossy(&source.text)).into();
+    assert_eq!(shown(&loaded(&[source]).warnings), "");
+}
+
+#[test]
+fn route_below_and_later_version_keep_what_they_do_not_turn_off() {
+    let frames = "headers.response.x-frame-options = 'DENY'";
+    for (first, second, expected) in [
+        (MASK, OTHER_MASK, "`fields.response` (mask /card)"),
+        (MASK, "fields.response = [{ at = '/card', remove = true }]", ""),
+        (MASK, "fields = false", ""),
+        (frames, "headers.response.x-a = '1'", "`headers.response.x-frame-options`"),
+        (frames, "headers.response.x-a = '1', lifts = ['headers']", ""),
+        (frames, "headers.response.X-Frame-Options = false", ""),
+        ("headers.response.x-b = '1'", "headers.response.x-a = '1'", ""),
+        ("waf.paranoia = 3", "waf.body = false", "has: `waf.paranoia`\n"),
+        ("waf.paranoia = 3", "waf.paranoia = 2", ""),
+        ("access.scopes = ['a']", "access.scopes = ['b']", "with scope a"),
+        (KEY, "access = { GET = 'anyone', '*' = 'consumers' }", ""),
+        (KEY, "access = 'anyone'", ""),
+    ] {
+        for prefix in ["/v9/orders", "/v10"] {
+            assert_warns(&routes(&[("/v9", first), (prefix, second)]), expected);
+        }
+    }
+    let slow = routes(&[("/a", "limits.request_timeout = '1s'")]);
+    assert_warns(&(slow + "limits.body_bytes_max = 1"), "drops what the tenant has: `limits.body_bytes_max`");
+}
+
+#[test]
+fn versions_are_compared_path_by_path_in_their_order() {
+    let plain = "cors = false";
+    assert_warns(&routes(&[("/v1/admin", KEY), ("/v2", plain)]), "`/v2/admin` lacks");
+    assert_warns(&routes(&[("/v2beta1", KEY), ("/v2", plain)]), "`/v2` lacks");
+    assert_warns(
+        &routes(&[("/v1", "respond.status = 410"), ("/v2", plain), ("/v3", KEY), ("/a/v4", plain)]),
+        "",
+    );
+}
+
+#[test]
+fn earlier_rule_for_the_same_paths_is_a_warning() {
+    let rules = |first: &str| {
+        format!(
+            "content = [{{ {first}, pool = 'default' }}, {{ path_prefix = '/admin', {KEY}, pool = 'default' }}]"
+        )
+    };
+    assert_warns(&rules("cookie = { name = 'a', value = '1' }"), "takes requests for `/admin` from rule 2");
+    assert_warns(&rules("methods = ['GET'], lifts = ['access']"), "");
+    assert_warns(&rules("path_prefix = '/admin/logo'"), "");
+}
+
+#[test]
+fn plan_is_reported_once_and_a_tenant_for_what_it_replaces() {
+    let api = routes(&[("/v2", "rewrite = '/', waf = true")]);
+    let base = "match = [{ host = '{id}.example' }]\nresidency.allow = ['country:DE']\npools.de.backends = ['10.0.0.1:80']";
+    let tenant = |id: &str, keys: &str| {
+        Source::new(format!("tenants/{id}.toml"), format!("version = 1\nid = '{id}'\nplan = 'pro'\n{keys}"))
+    };
+    let plan = Source::new("plans/pro.toml", format!("{base}\n{MASK}\n{api}"));
+    let warnings = loaded(&[plan, tenant("a", ""), tenant("b", OTHER_MASK)]).warnings;
+    let files: Vec<_> = warnings.iter().map(|warning| warning.file.as_str()).collect();
+    assert_eq!(files, ["plans/pro.toml", "tenants/b.toml"]);
+    assert_eq!(warnings[1].message, "the tenant drops what the plan has: `fields.response` (mask /card)");
+}
+
+#[test]
+fn document_beyond_the_limits_stays_valid_and_says_so() {
+    let prefixes: Vec<_> = (0..256).map(|at| format!("/{at}")).collect();
+    let many = |keys: [&str; 2]| {
+        routes(&prefixes.iter().map(String::as_str).zip(keys.into_iter().cycle()).collect::<Vec<_>>())
+    };
+    assert_warns(&many([KEY, MASK]), "");
+    assert_warns(&(many([OTHER_MASK; 2]) + MASK), "further lost protections are not shown");
+    assert_warns(&many(["rewrite = '/'", KEY]), "too many routes, rules and rewrites");
+}

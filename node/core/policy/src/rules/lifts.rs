@@ -1,0 +1,60 @@
+//! `lifts`: the protections that a tenant, route or content rule is meant to lack. It only ends warnings.
+
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::table_reader::Table;
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{text, values};
+
+use super::explanation::Explanation;
+use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::{GateRoute, POLICIES};
+use crate::effect::Effect;
+
+/// The key `lifts`. Routes do not inherit it.
+pub(super) struct Lifts;
+
+impl RoutePolicy for Lifts {
+    const KEY: &'static str = "lifts";
+    const SCOPE: Scope = Scope::TenantAndRoutes;
+    const FORMAT: u32 = 7;
+    const INNER_KEYS: &'static [FormatRow] = &[];
+
+    fn read(section: Section<'_>, _: &mut GateRoute) {
+        section.table.optional(Self::KEY, values(NAMES_MAX, name));
+    }
+
+    fn effect(_: Comparison<'_>) -> Effect {
+        Effect::Neutral
+    }
+
+    fn protection() -> Protection {
+        Protection::None
+    }
+
+    fn explain(_: &mut Explanation<'_>) {
+        // It has no effect on requests.
+    }
+}
+
+/// Returns whether the `lifts` of a table names a policy.
+pub(crate) fn is_lifted(table: &Table<'_>, policy: &str) -> bool {
+    let names = table.entry(Lifts::KEY).and_then(|entry| entry.node.as_list());
+    names.is_some_and(|names| names.iter().any(|name| name.as_text() == Some(policy)))
+}
+
+/// Returns the keys of the policies that protect a backend.
+pub(crate) fn protecting_keys() -> impl Iterator<Item = &'static str> + Clone {
+    let protecting = POLICIES.iter().filter(|policy| !matches!((policy.protection)(), Protection::None));
+    protecting.map(|policy| policy.key.name)
+}
+
+fn name(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    let written = text(diagnostics, node)?;
+    let known = protecting_keys().chain(["budgets", "residency"]);
+    if !known.clone().any(|key| key == written) {
+        diagnostics.unknown(node.location, "protection", &written, known);
+    }
+    Some(written)
+}
+
+const NAMES_MAX: usize = 32;
