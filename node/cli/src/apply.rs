@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{Contents, DocumentKind, DocumentPath};
 use graticule_node_policy::document::LoadedDocuments;
+use graticule_node_reader::diagnostics::Diagnostic;
 
 use super::client::block_on;
 use super::export_base::ExportBase;
@@ -29,6 +30,7 @@ use selection::Selection;
 
 /// Compare documents with those of the fleet.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(super) struct PlanOptions {
     /// The directory with fleet.toml and tenants/, or single files, which leave all other documents as they are
     #[arg(value_name = "DIR", required = true)]
@@ -43,6 +45,9 @@ pub(super) struct PlanOptions {
     /// changes without --overwrite
     #[arg(long, conflicts_with = "adopt")]
     restore: bool,
+    /// Exit with 1 and publish nothing if these documents have a warning, or cause one in another
+    #[arg(long)]
+    fail_on_warnings: bool,
     #[command(flatten)]
     admin: AdminOptions,
 }
@@ -104,13 +109,15 @@ pub(super) fn plan(options: &PlanOptions) -> Result<(), Failure> {
         .iter()
         .for_each(|obstacle| print_error(format_args!("warning: {obstacle}")));
     let (before, after) = (comparison.published.load()?, comparison.result()?);
+    let has_warnings = comparison.warn(&before, &after);
     let plan = comparison.plan(&before, &after);
     block_on(side_effects::warn_of_destinations(options.admin.at(), &before.policy, &after.policy))??;
     if options.admin.json {
-        return print_json(&plan);
+        print_json(&plan)?;
+    } else {
+        print(plan.text());
     }
-    print(plan.text());
-    Ok(())
+    options.check_warnings(has_warnings)
 }
 
 /// Publishes documents, and waits until they are in force on all nodes.
@@ -156,6 +163,14 @@ fn is_binary_file(difference: &Difference) -> bool {
 }
 
 impl PlanOptions {
+    fn check_warnings(&self, has_warnings: bool) -> Result<(), Failure> {
+        if self.fail_on_warnings && has_warnings {
+            print_error("the documents have warnings; correct them, or leave out --fail-on-warnings");
+            return Err(Failure::Found);
+        }
+        Ok(())
+    }
+
     /// Reads the documents. `prunes` says whether tenants may be removed without asking.
     fn draft(&self, prunes: bool) -> Result<Draft, Failure> {
         let draft = Draft::read(&self.paths)?;
@@ -240,22 +255,34 @@ impl Comparison {
         })
     }
 
-    /// Warns about tenants that weaken their plans, and masks that miss their descriptions. Single files were read without these.
-    fn warn_about_single_files(&self, after: &LoadedDocuments) {
-        if self.draft.is_whole {
-            return;
+    /// Prints the warnings that the draft has or causes only beside the fleet's other documents. Returns whether it has any
+    /// warning at all.
+    fn warn(&self, before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
+        fn identity(warning: &Diagnostic) -> (Option<&str>, &str) {
+            (warning.file.rsplit('/').next(), &warning.message)
         }
-        for difference in &self.selection.differences {
-            if let DocumentKind::Tenant(id) = difference.path.kind() {
-                after.documents.weakening_warning(&id).iter().for_each(print_error);
-            }
+        let paths: BTreeSet<_> = self.draft.texts.keys().map(DocumentPath::as_str).collect();
+        let of_masks = if self.draft.is_whole {
+            Vec::new()
+        } else {
+            after.documents.field_warnings(|path| paths.contains(path))
+        };
+        let known: BTreeSet<_> = before.warnings.iter().map(identity).collect();
+        let printed: BTreeSet<_> = self.draft.warnings.iter().map(identity).collect();
+        let caused = after
+            .warnings
+            .iter()
+            .filter(|warning| paths.contains(warning.file.as_str()) || !known.contains(&identity(warning)));
+        let further: Vec<_> =
+            caused.chain(&of_masks).filter(|warning| !printed.contains(&identity(warning))).collect();
+        further.iter().take(WARNINGS_SHOWN_MAX).for_each(print_error);
+        if further.len() > WARNINGS_SHOWN_MAX {
+            print_error(format_args!("warning: and {} more", further.len() - WARNINGS_SHOWN_MAX));
         }
-        let paths: Vec<_> = self.draft.texts.keys().map(DocumentPath::as_str).collect();
-        after.documents.field_warnings(|path| paths.contains(&path)).iter().for_each(print_error);
+        !printed.is_empty() || !further.is_empty()
     }
 
     fn plan(&self, before: &LoadedDocuments, after: &LoadedDocuments) -> Plan {
-        self.warn_about_single_files(after);
         side_effects::warn(&before.policy, &after.policy);
         let joined: usize = self.selection.joined.values().map(Vec::len).sum();
         Plan {
@@ -271,6 +298,7 @@ impl Comparison {
     fn review(&self, options: &ApplyOptions) -> Result<(), Failure> {
         let before = self.published.load()?;
         let after = self.result()?;
+        options.plan.check_warnings(self.warn(&before, &after))?;
         let plan = self.plan(&before, &after);
         if !options.plan.admin.json {
             print(plan.text());
@@ -342,6 +370,9 @@ fn check_immediate(now: bool, plan: &Plan) -> Result<(), Failure> {
     }
     Ok(())
 }
+
+/// A change of a plan can cause a warning in each of its tenants.
+const WARNINGS_SHOWN_MAX: usize = 100;
 
 #[cfg(test)]
 mod tests {

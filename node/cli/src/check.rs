@@ -19,6 +19,7 @@ mod regions;
 
 /// Check documents or a node's configuration.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(super) struct CheckOptions {
     /// A directory of documents (fleet.toml, plans/, tenants/), one of its files, or a node's configuration
     #[arg(value_name = "FILE|DIR")]
@@ -29,6 +30,9 @@ pub(super) struct CheckOptions {
     /// For a directory that can be published, list where each tenant may be served and have its TLS keys
     #[arg(long, conflicts_with = "written_only")]
     regions: bool,
+    /// Exit with 1 if there is a warning
+    #[arg(long, conflicts_with = "regions")]
+    fail_on_warnings: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -53,14 +57,14 @@ pub(super) fn run(options: &CheckOptions, wiring: Wiring) -> Result<(), Failure>
         Ok((warnings, summary)) => (warnings, Some(summary)),
         Err(found) => (found, None),
     };
-    let is_valid = summary.is_some();
+    let passes = summary.is_some() && (found.is_empty() || !options.fail_on_warnings);
     if options.json {
         print_json(&found.into_iter().map(finding).collect::<Vec<_>>())?;
     } else {
         found.iter().for_each(print_error);
         summary.iter().for_each(print);
     }
-    if is_valid { Ok(()) } else { Err(Failure::Found) }
+    if passes { Ok(()) } else { Err(Failure::Found) }
 }
 
 type Checked = Result<(Vec<Diagnostic>, String), Vec<Diagnostic>>;
@@ -174,6 +178,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn warning_fails_only_on_request() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join("plans")).unwrap();
+        let path = home.path().join("plans/pro.toml");
+        std::fs::write(&path, "route = [{ path_prefix = '/v2', rewrite = '/', waf = true }]").unwrap();
+        for fail_on_warnings in [false, true] {
+            let options = CheckOptions {
+                path: path.clone(),
+                written_only: false,
+                regions: false,
+                fail_on_warnings,
+                json: false,
+            };
+            assert_eq!(run(&options, Wiring::UNUSED).is_err(), fail_on_warnings);
+        }
+    }
+
+    #[test]
     fn name_and_directory_determine_how_a_file_is_checked() {
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(home.path().join("tenants")).unwrap();
@@ -182,9 +204,18 @@ mod tests {
         }
         let checked = |name: &str| {
             let path = home.path().join(name);
-            file(&CheckOptions { path, written_only: true, regions: false, json: false }, Wiring::UNUSED)
-                .unwrap()
-                .map(|(_, summary)| summary)
+            file(
+                &CheckOptions {
+                    path,
+                    written_only: true,
+                    regions: false,
+                    fail_on_warnings: false,
+                    json: false,
+                },
+                Wiring::UNUSED,
+            )
+            .unwrap()
+            .map(|(_, summary)| summary)
         };
         let tenant = starter::files().into_iter().find(|(name, _)| name.starts_with("tenants/")).unwrap().0;
         assert!(checked("fleet.toml").unwrap().contains("fleet.toml: fleet `"));

@@ -103,6 +103,44 @@ fn leader_refuses_the_file_of_another_tenant_and_apply_warns_about_weaker_reside
 }
 
 #[test]
+fn lost_protection_is_a_warning_of_the_api_and_can_stop_commands() {
+    run_test(LIMIT, async {
+        let saas = start(two_regions(), async |fleet| {
+            let path = fleet.documents().join("plans/eu.toml");
+            let route = "\nroute = [{ path_prefix = '/admin', limits.body_bytes_max = 1 }]";
+            fs::write(&path, fs::read_to_string(&path).unwrap() + route).unwrap();
+            let path = fleet.documents().join("fleet.toml");
+            let text = fs::read_to_string(&path).unwrap();
+            fs::write(
+                path,
+                text.replace("plans = [", "may_route = true\nbackends = ['kubernetes:*']\nplans = ["),
+            )
+            .unwrap();
+        })
+        .await;
+        let route = json!({ "path_prefix": "/v2", "rewrite": "/", "networks": { "deny": ["192.0.2.1"] } });
+        let body = json!({ "plan": "loose", "within_plan": true, "route": [route] });
+        let created = saas.call("PUT tenants/open", body).await.has(201);
+        assert!(created["rollout"]["warnings"].to_string().contains("but without `networks`"), "{created}");
+
+        // The file has this warning only together with its plan.
+        let file = saas.published.fleet.scratch("acme.toml");
+        let text = "version = 1\nid = 'acme'\nplan = 'eu'\n[[route]]\npath_prefix = '/a'\nrewrite = '/'\n";
+        fs::write(&file, text).unwrap();
+        let path = file.to_str().unwrap();
+        saas.published.run(OTHER, &["plan", path]).await.succeeded();
+        let planned = saas.published.run(OTHER, &["plan", path, "--fail-on-warnings"]).await;
+        let applied = saas.published.apply(OTHER, &file, &["--fail-on-warnings"]).await;
+        for failed in [planned.ended_with(1), applied.ended_with(1)] {
+            assert!(failed.stderr.contains("`/a/admin` reaches the same backend path"), "{failed:?}");
+        }
+        saas.call("GET tenants/acme", NONE).await.has(404);
+        fs::write(&file, format!("{text}lifts = ['limits']")).unwrap();
+        saas.published.run(OTHER, &["plan", path, "--fail-on-warnings"]).await.succeeded();
+    });
+}
+
+#[test]
 fn key_outside_the_receiving_regions_is_reported_until_it_is_removed() {
     run_test(LIMIT, async {
         let saas = start(two_regions().certificate(&["filed.test"]), async |fleet| {

@@ -30,6 +30,8 @@ pub(super) struct Draft {
     pub(super) adoption: Adoption,
     /// The tenants of the tenant API that are to be published if the fleet lacks them.
     pub(super) restored: BTreeSet<DocumentPath>,
+    /// The warnings that were printed while they were read.
+    pub(super) warnings: Vec<Diagnostic>,
     /// The mesh that the fleet document names, if that is among them.
     mesh: Option<MeshName>,
 }
@@ -43,7 +45,14 @@ impl Draft {
             {
                 let LocalDocuments { loaded, texts } = LocalDocuments::read(directory)?;
                 let mesh = Some(loaded.policy.fleet.mesh.clone());
-                Ok(Self { texts, is_whole: true, root: directory.clone(), mesh, ..Self::default() })
+                Ok(Self {
+                    texts,
+                    is_whole: true,
+                    root: directory.clone(),
+                    warnings: loaded.warnings,
+                    mesh,
+                    ..Self::default()
+                })
             }
             files => {
                 let mut draft = Self::default();
@@ -90,7 +99,7 @@ impl Draft {
         self.root = root;
         let is_document = file.extension().is_some_and(|extension| extension == Documents::EXTENSION);
         if file.file_name().is_some_and(|name| name == starter::FLEET) {
-            let fleet = valid(check_fleet(&source(file)?))?;
+            let fleet = self.valid(check_fleet(&source(file)?))?;
             self.mesh = Some(fleet.fleet().mesh.clone());
             self.add_present(
                 file,
@@ -98,7 +107,7 @@ impl Draft {
             )?;
             self.texts.insert(DocumentPath::fleet(), text_of(file)?);
         } else if is_document && absolute.parent().is_some_and(|parent| parent.ends_with("plans")) {
-            let plan = valid(check_plan(&source(&absolute)?, None, None))?;
+            let plan = self.valid(check_plan(&source(&absolute)?, None, None))?;
             self.add_present(file, plan.named_files())?;
             self.texts.insert(DocumentPath::plan(plan.name()), text_of(file)?);
         } else if is_document {
@@ -119,10 +128,10 @@ impl Draft {
     /// Adds a tenant's document, and those of the files that it names which are here. The fleet may have the others.
     fn add_tenant(&mut self, file: &Path) -> Result<(), Failure> {
         let source = source(file)?;
-        let tenant = valid(check_tenant(&source, None))?;
+        let tenant = self.valid(check_tenant(&source, None))?;
         let is_here = |path: &str| self.root.join(path).exists();
         if !tenant.gate_files().is_empty() && tenant.gate_files().iter().all(|path| is_here(path)) {
-            valid(check_tenant_with_files(&source, None, Some(self.documents().file_reader())))?;
+            self.valid(check_tenant_with_files(&source, None, Some(self.documents().file_reader())))?;
         }
         self.add_present(file, tenant.named_files())?;
         match self.texts.insert(DocumentPath::tenant(tenant.id()), text_of(file)?) {
@@ -150,6 +159,14 @@ impl Draft {
         Ok(())
     }
 
+    /// Returns a document if it is valid, and prints its errors and warnings.
+    fn valid<T>(&mut self, (document, mut found): (Option<T>, Vec<Diagnostic>)) -> Result<T, Failure> {
+        found.retain(|diagnostic| !self.warnings.contains(diagnostic));
+        found.iter().for_each(print_error);
+        self.warnings.extend(found);
+        document.ok_or(Failure::Found)
+    }
+
     fn documents(&self) -> Documents {
         Documents::new(self.root.clone(), World::system().disk)
     }
@@ -165,10 +182,4 @@ fn root_of(file: &Path) -> PathBuf {
     let above_tenants = parent.parent().filter(|_| parent.ends_with("tenants") || parent.ends_with("plans"));
     let with_fleet = parent.ancestors().find(|directory| directory.join(starter::FLEET).exists());
     above_tenants.or(with_fleet).unwrap_or(parent).to_owned()
-}
-
-/// Returns a document if it is valid, and prints its errors and warnings.
-fn valid<T>((document, found): (Option<T>, Vec<Diagnostic>)) -> Result<T, Failure> {
-    found.iter().for_each(print_error);
-    document.ok_or(Failure::Found)
 }

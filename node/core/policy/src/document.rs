@@ -238,13 +238,6 @@ impl Documents {
     /// Maximum number of plans in a fleet.
     pub const PLANS_MAX: usize = 256;
 
-    /// Returns the warning for a tenant whose own rules permit more than those of its plan.
-    pub fn weakening_warning(&self, id: &TenantId) -> Option<Diagnostic> {
-        let tenant = &self.tenants[self.tenants.binary_search_by(|tenant| tenant.id().cmp(id)).ok()?];
-        let plan = self.plans.iter().find(|plan| Some(plan.name()) == tenant.plan())?;
-        weakening::Weakening::warning(tenant, plan, &self.fleet)
-    }
-
     /// Returns the warnings of a [`FieldCheck`] for the plans and tenants whose document, plan or files are selected.
     pub fn field_warnings(&self, is_selected: impl Fn(&str) -> bool) -> Vec<Diagnostic> {
         let mut check = FieldCheck::default();
