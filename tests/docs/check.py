@@ -1,9 +1,11 @@
 """Checks the manual against the repository and the programs in PATH. `.ci/docs` runs it."""
 
 import re
+import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import examples
@@ -13,6 +15,13 @@ import tutorial
 ROOT = Path(__file__).resolve().parents[2]
 REFERENCE = ROOT / "docs/reference"
 SKIPPED = 77  # as in .ci/lib.sh
+TEMPLATE_VALUES = {
+    "id": "tenant",
+    "allow": "country:DE",
+    "name": "eu-central",
+    "region.port": "3000",
+    "jsonencode(backends)": '["10.1.0.11:3000"]',
+}
 
 
 def check_commands():
@@ -52,6 +61,23 @@ def check_example():
             yield f"the complete example lacks `{key}`"
 
 
+def check_terraform():
+    """The documents of the Terraform examples have no warnings, in a fleet like those that Terraform writes."""
+    pool = {"backends": ["10.1.0.11:3000"]}
+    fleet = examples.BASES["fleet"] | {"pools": {"app": {"eu-central": pool, "us-east": pool}}}
+    for source in sorted(ROOT.glob("terraform/examples/*/documents")):
+        with tempfile.TemporaryDirectory() as directory:
+            shutil.copytree(source, directory, dirs_exist_ok=True)
+            examples.write(Path(directory, "fleet.toml"), "\n".join(examples.assignments(fleet)))
+            for template in source.parent.glob("*.toml.tftpl"):
+                text = re.sub(r"%\{.*\}", "", template.read_text())
+                text = re.sub(r"\$\{(.*?)\}", lambda match: TEMPLATE_VALUES[match[1]], text)
+                examples.write(Path(directory, "tenants", template.stem), text)
+            result = run(["graticule", "check", "--fail-on-warnings", directory])
+        if result.returncode != 0:
+            yield f"{source.relative_to(ROOT)} has errors or warnings:\n{result.stderr}"
+
+
 def check_keys():
     """The overview of a tenant names every key that a page about its tables describes."""
     overview = (REFERENCE / "tenant.md").read_text().split("\n## ")[1]
@@ -80,6 +106,7 @@ CHECKS = {
     "example": check_example,
     "examples": lambda: examples.check([ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]),
     "keys": check_keys,
+    "terraform": check_terraform,
     "tutorial": lambda: tutorial.check(ROOT / "docs/tutorial.md"),
 }
 

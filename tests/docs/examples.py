@@ -6,7 +6,7 @@ remark may follow it.
 
 A block may be a fragment. It is merged over the base of its kind in examples.toml: tables are merged, and other values,
 including lists, are replaced. If that is invalid, the page's other blocks are merged in between, so a block can use a pool or
-a provider that the page defines elsewhere. Warnings are allowed.
+a provider that the page defines elsewhere. A warning counts as an error.
 
 A key or digest may be shortened with two dots, as in "ed25519:3b6a..". Plans and files that a document names get stand-ins.
 The files that a node.toml names are not read.
@@ -35,6 +35,7 @@ FOREIGN_FILES = {"Cargo.toml", ".cargo/config.toml"}
 BLOCK = re.compile(r"^ *```toml\b.*\n((?s:.*?))^ *```", re.MULTILINE)
 OWN_FILE = re.compile(r"(?:^|/)((?:tenants|plans)/[^/]+|node|fleet|scenario|contexts)\.toml$")
 SHORTENED = re.compile(r'"(ed25519:|sha256:|)[0-9a-f]*\.\."')
+MODEL_UNIT = re.compile(r'"unit" = "(tokens|cost)"')
 NAMED_FILE = re.compile(r"file:(\w[\w./-]*)|(\w[\w./-]*\.(?:pem|crt|json|html|txt|svg))")
 
 
@@ -99,10 +100,15 @@ def write_files(directory: Path, blocks: list[Block]) -> None:
         files[block.name] = merge(files.get(block.name, {}), block.table)
         if "plan" in block.table:
             files.setdefault(f"plans/{block.table['plan']}", {})
+        if block.name.startswith("tenants/") and len(blocks) == 1 and MODEL_UNIT.search(to_toml(block.table)):
+            files["fleet"] = BASES["with-models"]["fleet"]
+            files[block.name] = merge(BASES["with-models"]["tenant"], block.table)
         if block.name == "scenario":
             files.setdefault("tenants/shop", {})
     for name, fragment in files.items():
         table = merge(base(name, fragment), fragment)
+        if name.startswith("tenants/") and "plan" not in table:
+            align_regions(table, fragment)
         is_document = name == "fleet" or "/" in name
         home = directory / "documents" if is_document else directory
         write(home / f"{name}.toml", "\n".join(assignments(table)))
@@ -119,14 +125,22 @@ def base(name: str, fragment: Table) -> Table:
     return BASES["scenario-with-documents" if kind == "scenario" and "documents" in fragment else kind]
 
 
+def align_regions(tenant: Table, fragment: Table) -> None:
+    """Lets the base's residency follow the fragment's pools, or the base's pools follow its residency."""
+    if "residency" not in fragment and "us-east" not in to_toml(fragment):
+        tenant["residency"] = {"allow": ["country:DE"]}
+    elif isinstance(tenant["pools"], dict) and re.search('"any"|:US', to_toml(tenant["residency"])):
+        tenant["pools"] = {"us-east": tenant["pools"]["eu-central"]} | tenant["pools"]
+
+
 def run_check(directory: Path, name: str) -> str:
     """Returns the errors that the program prints."""
     command = {
-        "node": "graticule check --written-only node.toml",
+        "node": "graticule check --fail-on-warnings --written-only node.toml",
         "scenario": "graticule-sim check scenario.toml",
         # No command only checks this file. This one reads it, and stops at the unknown name before it connects anywhere.
         "contexts": "graticule status --context absent",
-    }.get(name, "graticule check documents")
+    }.get(name, "graticule check --fail-on-warnings documents")
     if not shutil.which(program := command.split()[0]):
         return f"{program} is not in PATH"
     environment = {"PATH": os.environ["PATH"], "GRATICULE_CONTEXTS": "contexts.toml"}

@@ -23,6 +23,8 @@ fn json_line_describes_a_working_fleet() {
         let port = consecutive_ports(120).to_string();
         let mut demo = Demo::start(&["--for", "30s", "--no-wan-delay", "--port", &port]).await;
         demo.is_as_documented();
+        let documents = demo.line.authority.parent().unwrap().with_file_name("documents");
+        run(["check", "--fail-on-warnings", documents.to_str().unwrap()]).await.succeeded();
         berlin_is_served_in_the_union_only(&demo).await;
         globe_is_served_over_tls(&demo).await;
         demo.ends_by_itself(started_at + Duration::from_secs(30)).await;

@@ -72,7 +72,7 @@ pub(super) static TENANTS: [Tenant; 7] = [
         residency: "anywhere (cached)",
         plan: None,
         rules: "allow = [\"any\"]\n\n[cache]\ndefault_ttl = \"1m\"\nstale_if_error = \"1h\"\n",
-        pools: &["eu-central"],
+        pools: &["eu-central", "us-east", "ap-southeast"],
     },
     Tenant {
         id: "assistant",
