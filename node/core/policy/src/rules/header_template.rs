@@ -157,7 +157,7 @@ impl HeaderTemplate {
             match FACTS.into_iter().find(|(known, ..)| *known == word) {
                 Some((_, fact, _)) => parts.extend([Part::Text(before.into()), Part::Fact(fact)]),
                 None => {
-                    diagnostics.unknown(location, "fact", word, FACTS.into_iter().map(|(known, ..)| known))
+                    diagnostics.unknown(location, "fact", word, FACTS.into_iter().map(|(known, ..)| known));
                 }
             }
             rest = tail;

@@ -190,7 +190,7 @@ impl<'a> Survey<'a> {
                     match subject {
                         Subject::Same => self.visits.push(Visit { schema, ..visit }),
                         Subject::Member(name) if name.len() <= NAME_BYTES_MAX => {
-                            self.enter(at, Child::Member(name), schema)
+                            self.enter(at, Child::Member(name), schema);
                         }
                         // A body that is open as a whole counts as not described.
                         Subject::AnyMember
