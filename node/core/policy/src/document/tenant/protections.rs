@@ -23,6 +23,7 @@ use crate::rules::{Gate, GateRoute, POLICIES, Written};
 
 mod bypasses;
 mod entrances;
+mod pool_groups;
 mod replacements;
 
 /// Warns about the lost protections of a valid document. `body` was read from the tables `tenant`, `routes` and `rules`.

@@ -1,5 +1,7 @@
 //! `[residency]`: where a tenant's requests may be served, as written in the document.
 
+use std::collections::BTreeSet;
+
 use graticule_geo::Place;
 use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
@@ -174,6 +176,16 @@ impl Rules {
         permissions.flat_map(PermissionRules::places).chain(conditions)
     }
 
+    /// Returns whether they permit nothing that `other` does not, whatever the fleet's sets contain.
+    pub(super) fn is_plainly_within(&self, other: &Self) -> bool {
+        if !other.by_client.is_empty() {
+            return self.canonical() == other.canonical();
+        }
+        let mut permissions = self.by_client.iter().map(|rule| &rule.permission).chain([&self.other_clients]);
+        permissions.all(|permission| permission.is_plainly_within(&other.other_clients))
+            && (self.exclusive_hosts.is_some() || other.exclusive_hosts.is_none())
+    }
+
     /// Returns the canonical encoding of the rules.
     pub(in crate::document) fn canonical(&self) -> Canonical {
         let client =
@@ -188,6 +200,22 @@ impl Rules {
 }
 
 impl PermissionRules {
+    fn is_plainly_within(&self, other: &Self) -> bool {
+        let denied: BTreeSet<_> = self.deny.iter().map(|place| &place.value).collect();
+        other.deny.iter().all(|place| denied.contains(&place.value))
+            && other.permitted().is_none_or(|wider| self.permitted().is_some_and(|own| own.is_subset(&wider)))
+    }
+
+    /// Returns the places of all tiers, or `None` for anywhere.
+    fn permitted(&self) -> Option<BTreeSet<&Place>> {
+        let mut permitted = BTreeSet::new();
+        for tier in self.fallback.iter().chain([&self.allow]) {
+            let PermittedPlaces::Places(places) = tier else { return None };
+            permitted.extend(places.iter().map(|place| &place.value));
+        }
+        Some(permitted)
+    }
+
     fn places(&self) -> impl Iterator<Item = &Located<Place>> {
         let tiers = self.fallback.iter().chain([&self.allow]);
         tiers.flat_map(PermittedPlaces::places).chain(&self.deny)

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::entrances::{self, Entrance, literal_paths};
+use super::pool_groups::PoolGroups;
 use super::{Analysis, LAYER_STEPS, Layer, Limit, Wording};
-use crate::document::tenant::residency_rules::{PermittedPlaces, Rules};
-use crate::policy::{Budget, ContentCondition, PoolName};
+use crate::policy::{Budget, ContentCondition};
 use crate::rules::POLICIES;
 use crate::rules::lifts::is_lifted;
 use crate::rules::route_policy::{Loss, Protection};
@@ -16,10 +16,20 @@ pub(super) fn check(analysis: &Analysis<'_>, claimed: &BTreeSet<PathPrefix>) -> 
     for position in 0..analysis.gate.rules.len() {
         check_earlier_rules(analysis, position)?;
     }
-    for group in entrances::by_target(analysis, claimed)? {
+    let by_target = entrances::by_target(analysis, claimed)?;
+    if by_target.is_empty() {
+        return Ok(());
+    }
+    let pool_groups = PoolGroups::of(analysis.body);
+    for group in by_target {
         for other in group.iter().filter(|entrance| entrance.reaches_backend(analysis)) {
             for protected in &group {
-                check_pair(analysis, protected, other)?;
+                let [protected_pools, other_pools] =
+                    [protected, other].map(|entrance| pool_groups.behind(entrance.rule));
+                analysis.spend(1 + protected_pools.len() * other_pools.len())?;
+                if overlap(protected_pools, other_pools) {
+                    check_pair(analysis, protected, other)?;
+                }
             }
         }
     }
@@ -67,10 +77,8 @@ fn check_earlier_rules(analysis: &Analysis<'_>, position: usize) -> Result<(), L
 
 /// Compares two entrances with the same target, of which `other` reaches a backend.
 fn check_pair(analysis: &Analysis<'_>, protected: &Entrance, other: &Entrance) -> Result<(), Limit> {
-    let [protected_pools, other_pools] = [protected, other].map(|entrance| pools(analysis, entrance));
-    analysis.spend(other.path.len() + protected_pools.len() * other_pools.len())?;
+    analysis.spend(other.path.len())?;
     if protected.path.trim_end_matches('/').eq_ignore_ascii_case(other.path.trim_end_matches('/'))
-        || !overlap(&protected_pools, &other_pools)
         || protected.route(analysis).policies.model.is_some()
     {
         return Ok(());
@@ -177,7 +185,7 @@ fn budget_loss(
     })
 }
 
-/// Finds residency rules of a route that `other` does not have. Without the fleet's sets, only equal rules are known to suffice.
+/// Finds that `other` may be served where `protected` may not.
 fn residency_loss(
     analysis: &Analysis<'_>,
     protected: &Entrance,
@@ -187,22 +195,15 @@ fn residency_loss(
     analysis.spend(body.routes.len())?;
     let [required, actual] = [protected, other].map(|entrance| {
         let matching = body.routes.iter().filter(|route| route.path_prefix.value.matches(&entrance.path));
-        matching.max_by_key(|route| route.path_prefix.value.as_str().len()).map(|route| &route.rules)
+        matching
+            .max_by_key(|route| route.path_prefix.value.as_str().len())
+            .map_or(&body.residency, |route| &route.rules)
     });
-    let Some(required) = required.filter(|rules| !is_unrestricted(rules)) else { return Ok(None) };
-    let actual = actual.unwrap_or(&body.residency);
+    if std::ptr::eq(required, actual) {
+        return Ok(None);
+    }
     analysis.spend(LAYER_STEPS * required.places().chain(actual.places()).count())?;
-    Ok((required.canonical() != actual.canonical()).then(|| Loss::of("residency")))
-}
-
-fn is_unrestricted(rules: &Rules) -> bool {
-    matches!(rules.other_clients.allow, PermittedPlaces::Anywhere) && rules.places().next().is_none()
-}
-
-/// Returns the pools of an entrance, with `None` for the unnamed one. A rule that only responds has none.
-fn pools<'d>(analysis: &Analysis<'d>, entrance: &Entrance) -> Vec<Option<&'d PoolName>> {
-    let Some(at) = entrance.rule else { return vec![None] };
-    analysis.body.content[at].shares.iter().map(|(pool, _)| pool.as_ref()).collect()
+    Ok((!actual.is_plainly_within(required)).then(|| Loss::of("residency")))
 }
 
 /// An empty list stands for all items.

@@ -16,10 +16,10 @@ use crate::rules::{AccessRule, RequestLimits};
 
 /// What has happened to a request that has reached a backend.
 struct Arrival {
-    /// The pool and the path.
-    destination: (u16, String),
+    /// Whether it is the backend of the pool `auth`, and the path.
+    destination: (bool, String),
     /// Whether each policy has restricted it.
-    restricted: [(&'static str, bool); 7],
+    restricted: [(&'static str, bool); 11],
 }
 
 fn send(tenant: &Tenant, method: &Method, path: &str, headers: &Headers) -> Option<Arrival> {
@@ -49,14 +49,18 @@ fn send(tenant: &Tenant, method: &Method, path: &str, headers: &Headers) -> Opti
         prepare_for_backend(route, &mut target, &mut received);
     }
     Some(Arrival {
-        destination: (tenant.split_for(&content).shares()[0].pool.0, target.path().to_owned()),
+        destination: (tenant.split_for(&content).shares()[0].pool.0 == 1, target.path().to_owned()),
         restricted: [
             ("access", !gate.passes_access(&routes, method, AccessRule::is_anyone)),
             ("ask", gate.ask(&routes).is_some()),
+            ("budgets", tenant.budgets.iter().any(|budget| budget.applies_to(&content, &[]))),
             ("fields", gate.has_response_fields(&routes)),
             ("headers", !received.contains("x-role")),
             ("limits", gate.limits(&routes, RequestLimits::default()).body_bytes_max.is_some()),
             ("networks", !passes([192, 0, 2, 1])),
+            ("openapi", gate.validates(&routes)),
+            ("residency", tenant.residency_for(path).permission != tenant.residency.permission),
+            ("respond", !passes([10, 0, 0, 2])),
             ("waf", gate.waf(&routes).is_some()),
         ],
     })
@@ -87,29 +91,39 @@ fn document() -> impl Strategy<Value = String> {
     let of_routes = select([ANYWHERE, IN_ROUTES].concat());
     let routes = prop::collection::btree_map(PATH, (of_routes, prop::option::of(PATH)), 0..5);
     let rule = (
-        select(vec!["path", "path_prefix"]),
+        select(vec!["path", "path_prefix", "path_prefix", "path_regex = '/b$', path_prefix", "path_regex"]),
         PATH,
         select(vec!["", "methods = ['POST'],", "header = { name = 'x-v', value = '2' },"]),
         prop::option::of((select(vec!["prefix", "path"]), PATH)),
         select(ANYWHERE),
-        select(vec!["default", "default", "auth"]),
+        select(vec!["default", "default", "auth", "twin"]),
     );
-    (routes, prop::collection::vec(rule, 0..3)).prop_map(|(routes, rules)| {
+    (routes, prop::collection::vec(rule, 0..3), PATH).prop_map(|(routes, rules, limited)| {
         let routes = routes.into_iter().map(|(prefix, (policy, target))| {
             let rewrite = match target {
                 Some(target) if policy != CLOSED => format!("rewrite = '{target}',"),
                 _ => String::new(),
             };
+            let policy = policy.replace('#', &prefix.replace('/', "x"));
             format!("{{ path_prefix = '{prefix}', {rewrite} {policy} }}")
         });
         let rules = rules.into_iter().map(|(key, path, condition, rewrite, policy, pool)| {
-            let rewrite =
-                rewrite.map_or_else(String::new, |(part, target)| format!("rewrite.{part} = '{target}',"));
-            format!("{{ {key} = '{path}', {condition} {rewrite} {policy}, pool = '{pool}' }}")
+            let anchor = if key == "path_regex" { "^" } else { "" };
+            let rewrite = match rewrite {
+                Some((part, target)) if anchor.is_empty() || part == "path" => {
+                    format!("rewrite.{part} = '{target}',")
+                }
+                _ => String::new(),
+            };
+            format!("{{ {key} = '{anchor}{path}', {condition} {rewrite} {policy}, pool = '{pool}' }}")
         });
         let routes = routes.collect::<Vec<_>>().join(",\n");
         let rules = rules.collect::<Vec<_>>().join(",\n");
-        format!("{CONSUMERS}{AUTHORIZER}access = 'anyone'\nroute = [{routes}]\ncontent = [{rules}]")
+        let twin = AUTHORIZER.replace("auth", "twin").replace("10.0.0.2", "10.0.0.1");
+        let budget = format!("budgets.a = {{ path_prefix = '{limited}', rate = '5/s' }}\n");
+        format!(
+            "{CONSUMERS}{AUTHORIZER}{twin}{budget}access = 'anyone'\nroute = [{routes}]\ncontent = [{rules}]"
+        )
     })
 }
 
@@ -118,7 +132,7 @@ proptest! {
 
     #[test]
     fn every_avoidable_protection_is_named_by_a_warning(keys in document()) {
-        let loaded = Example::new(&keys).loaded();
+        let loaded = Example::new(&keys).file("a.json", DESCRIPTION).loaded();
         let warnings = shown(&loaded.warnings);
         for policy in avoidable_policies(&loaded.policy.tenants[0]) {
             let is_named = warnings.contains(&format!("\"{policy}\"")) || warnings.contains("are not shown");
@@ -134,6 +148,7 @@ fn oracle_sees_a_bypass() {
 }
 
 const PATH: &str = "/([ab](/[ab])?)?";
+const DESCRIPTION: &str = r#"{"openapi": "3.1.0", "info": {"title": "A", "version": "1"}, "paths": {}}"#;
 const CLOSED: &str = "respond.status = 404";
 const ANYWHERE: &[&str] = &[
     "access = 'consumers'",
@@ -148,6 +163,9 @@ const IN_ROUTES: &[&str] = &[
     "access = 'anyone', ask = false, respond = false",
     "fields = false, headers = false, limits = false, waf = false",
     "fields.response = [{ at = '/card', mask = true }]",
+    "openapi = { file = 'a.json', name = '#', validate = 'block' }",
+    "residency.allow = ['set:EU']",
+    "respond = { status = 403, except = ['10.0.0.1', '192.0.2.1'] }",
     "waf = true",
     CLOSED,
 ];

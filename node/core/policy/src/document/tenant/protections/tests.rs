@@ -86,6 +86,28 @@ fn other_pools_and_unclaimed_paths_are_no_way() {
 }
 
 #[test]
+fn pool_with_the_same_backend_is_a_way() {
+    let api = routes(&[("/v2", &format!("rewrite = '/', {MASK}"))]);
+    for (backend, expected) in [("10.0.0.1:80", "same backend path as `/v2`"), ("10.0.0.1:81", "")] {
+        let pools = AUTHORIZER.replace("10.0.0.2:80", backend);
+        assert_warns(&format!("{api}{pools}content = [{{ path_prefix = '/v2', pool = 'auth' }}]"), expected);
+    }
+}
+
+#[test]
+fn narrower_residency_is_no_loss() {
+    let wide = "residency.allow = ['set:EU', 'country:CH'], lifts = ['residency']";
+    for (rules, expected) in [
+        ("allow = ['country:CH']", ""),
+        ("allow = ['set:EU'], deny = ['country:FR']", ""),
+        ("allow = ['set:EU'], fallback = [['any']]", "`residency`"),
+    ] {
+        let other = format!("rewrite = '/in', residency = {{ {rules} }}");
+        assert_warns(&routes(&[("/in", wide), ("/out", &other)]), expected);
+    }
+}
+
+#[test]
 fn route_below_and_later_version_keep_what_they_do_not_turn_off() {
     let frames = "headers.response.x-frame-options = 'DENY'";
     for (first, second, expected) in [
