@@ -117,6 +117,24 @@ impl PlanDocument {
         self.specimen.named_files()
     }
 
+    /// Returns a specimen with the id of the tenant `own`, if that replaces paths or claims which depend on the id.
+    pub(super) fn specimen_for(&self, own: &Node, files: &Files) -> Option<Arc<TenantDocument>> {
+        let keys = specimen_keys(own.get("id")?.as_text()?);
+        let is_replaced = |key: &str| matches!(key, "access" | "content" | "route") && own.get(key).is_some();
+        if !merge(&self.text.entries, &keys, is_replaced).uses_id {
+            return None;
+        }
+        let origin = Origin {
+            plan: Some(&self.text),
+            plan_regexes: &self.specimen.regexes,
+            inherits_protections: true,
+            is_part: true,
+            ..Origin::default()
+        };
+        let tree = merge(&self.text.entries, &keys, |_| true).tree;
+        reading::read(&tree, &origin, &Diagnostics::new(self.file()), files).document
+    }
+
     /// Returns the domains directly below which it gives each tenant a host.
     pub(super) fn domains(&self) -> impl Iterator<Item = &str> {
         self.hosts_with_id().filter_map(|host| match host {
@@ -165,7 +183,7 @@ pub(super) fn read(
     diagnostics.inherit_from(&Arc::clone(diagnostics.file()));
     let plan = read_text(source, &diagnostics).and_then(|text| {
         let text = Arc::new(text);
-        let tree = merge(&text.entries, &specimen_keys(), |_| true).tree;
+        let tree = merge(&text.entries, &specimen_keys(SPECIMEN_ID), |_| true).tree;
         // A portal replaces `{id}` when it is used, and reports it elsewhere.
         for entry in tree.as_table().unwrap_or_default().iter().filter(|entry| entry.key != "portal") {
             warn_about_placeholders(&entry.node, &diagnostics);
@@ -259,11 +277,10 @@ fn inherit(node: &mut Node) {
     }
 }
 
-fn specimen_keys() -> Node {
+fn specimen_keys(id: &str) -> Node {
     let location = Location::Document;
     let entry = |key: &str, value| Entry { key: key.to_owned(), location, node: Node { location, value } };
-    let entries =
-        vec![entry("id", Value::Text(SPECIMEN_ID.to_owned())), entry("version", Value::Integer(Some(1)))];
+    let entries = vec![entry("id", Value::Text(id.to_owned())), entry("version", Value::Integer(Some(1)))];
     Node { location, value: Value::Table(entries) }
 }
 

@@ -139,9 +139,10 @@ impl TenantReader<'_> {
             return with_warning(read, template.weakening.clone());
         }
         let merged = merge_with_plan(&plan.text, own, &diagnostics);
+        let specimen = if merged.uses_id { plan.specimen_for(own, self.files) } else { None };
         let origin = Origin {
             plan_headers: &merged.plan_headers,
-            plan_gate: plan.specimen.gate.as_ref().map(|written| &*written.gate),
+            plan_body: Some(&*specimen.as_ref().unwrap_or(&plan.specimen).body),
             inherits_protections: !protections::are_affected_by(own),
             ..origin
         };

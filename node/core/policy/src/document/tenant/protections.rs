@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Located, Location};
@@ -16,7 +16,7 @@ use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use super::TenantBody;
 use super::content::RuleTable;
 use super::gate::RouteTable;
-use crate::policy::TenantMatch;
+use crate::policy::{Consumers, Digest, TenantMatch};
 use crate::rules::lifts::{is_lifted, protecting_keys};
 use crate::rules::route_policy::{Loss, Protection};
 use crate::rules::{Gate, GateRoute, POLICIES, Written};
@@ -33,9 +33,9 @@ pub(super) fn check<'d>(
     tenant: Table<'d>,
     routes: &[RouteTable<'d>],
     rules: &[RuleTable<'d>],
-    plan: Option<&Gate>,
+    plan: Option<&TenantBody>,
 ) {
-    let Some(gate) = body.gate.as_ref().map(|written| &*written.gate) else { return };
+    let gate = gate_of(body);
     let is_single_table = gate.routes.is_empty() && gate.rules.is_empty() && plan.is_none();
     if is_single_table || tenant.diagnostics().has_errors() {
         return;
@@ -64,9 +64,7 @@ pub(super) fn check<'d>(
 
 /// Returns whether a tenant with these keys of its own can lose a protection that its plan alone does not.
 pub(in crate::document) fn are_affected_by(own: &Node) -> bool {
-    let budgets = own.get("budgets").and_then(Node::as_table).unwrap_or_default();
-    protecting_keys().chain(["route", "content"]).any(|key| own.get(key).is_some())
-        || budgets.iter().any(|budget| budget.node.get("path_prefix").or(budget.node.get("rule")).is_some())
+    protecting_keys().chain(["budgets", "content", "named_pools", "route"]).any(|key| own.get(key).is_some())
 }
 
 /// The analysis of one document.
@@ -115,10 +113,8 @@ impl<'d> Analysis<'d> {
         routes: &[RouteTable<'d>],
         rules: &[RuleTable<'d>],
     ) -> Self {
-        let limits = Arc::new(Written { path_prefix: PathPrefix::default(), table: body.limits });
         let layer = |table: Table<'d>, route: &GateRoute, inherited_steps: usize| {
-            let limits = Some(Arc::clone(route.limits.as_ref().unwrap_or(&limits)));
-            Layer::new(table, GateRoute { limits, ..route.clone() }, inherited_steps)
+            Layer::new(table, with_limits(route, body), inherited_steps)
         };
         let mut layers = vec![layer(tenant, &gate.general, 0)];
         for route in gate.routes.iter().rev() {
@@ -220,6 +216,28 @@ impl<'d> Layer<'d> {
         });
         by_policy.collect()
     }
+}
+
+/// Returns the request policies of a tenant. One that has none can still have replaced those of its plan.
+fn gate_of(body: &TenantBody) -> &Gate {
+    static EMPTY: LazyLock<Gate> = LazyLock::new(|| Gate {
+        consumers: Consumers::default(),
+        redirect_host: None,
+        general: GateRoute::default(),
+        routes: Vec::new(),
+        rules: Vec::new(),
+        rules_digest: Digest([0; 32]),
+        reserved_headers: Vec::new(),
+        rule_claims: Vec::new(),
+        digest: Digest([0; 32]),
+    });
+    body.gate.as_ref().map_or(&*EMPTY, |written| &*written.gate)
+}
+
+/// Lets a route inherit the tenant's own `limits`, which are not part of its gate.
+fn with_limits(route: &GateRoute, body: &TenantBody) -> GateRoute {
+    let of_tenant = || Arc::new(Written { path_prefix: PathPrefix::default(), table: body.limits });
+    GateRoute { limits: Some(route.limits.clone().unwrap_or_else(of_tenant)), ..route.clone() }
 }
 
 /// Like [`Table::entry`], but also for a key that this kind of table cannot have.

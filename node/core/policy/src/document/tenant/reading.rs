@@ -61,8 +61,8 @@ pub(in crate::document) struct Origin<'o> {
     pub(in crate::document) is_managed: bool,
     /// The request headers that the plan sets, also in tables that the tenant replaces.
     pub(in crate::document) plan_headers: &'o [PlanHeaders],
-    /// The request policies of that plan by itself.
-    pub(in crate::document) plan_gate: Option<&'o Gate>,
+    /// What it would be with nothing but that plan.
+    pub(in crate::document) plan_body: Option<&'o TenantBody>,
     /// Whether it leaves all protections to its plan, whose own warnings then cover it.
     pub(in crate::document) inherits_protections: bool,
     /// See [`TenantDocument::own_keys`].
@@ -162,7 +162,7 @@ pub(in crate::document) fn read(
     if let Some(body) = &body
         && !origin.inherits_protections
     {
-        protections::check(body, &identity.claims, table, &route_tables, &rule_tables, origin.plan_gate);
+        protections::check(body, &identity.claims, table, &route_tables, &rule_tables, origin.plan_body);
     }
     TenantParseResult { exclusive_hosts, files, ..identity.with_body(body, origin, diagnostics) }
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use graticule_node_reader::diagnostics::Location;
 use graticule_node_reader::toml_tree::Value;
 
-use super::{Analysis, Layer, Limit, Wording, entry};
-use crate::rules::Gate;
+use super::{Analysis, Layer, Limit, Wording, entry, gate_of, with_limits};
+use crate::document::tenant::TenantBody;
+use crate::policy::{Budget, BudgetLimit};
 use crate::rules::route_policy::Loss;
 
-pub(super) fn check(analysis: &Analysis<'_>, plan: Option<&Gate>) -> Result<(), Limit> {
+pub(super) fn check(analysis: &Analysis<'_>, plan: Option<&TenantBody>) -> Result<(), Limit> {
     for (at, layer) in analysis.routes.iter().enumerate() {
         let mut shorter = analysis.routes[at + 1..].iter();
         if let Some(parent) = shorter.find(|above| above.prefix().matches(layer.prefix().as_str())) {
@@ -28,21 +29,77 @@ pub(super) fn check(analysis: &Analysis<'_>, plan: Option<&Gate>) -> Result<(), 
 }
 
 /// Compares the keys that a tenant writes itself with those of the same table in its plan.
-fn check_plan(analysis: &Analysis<'_>, layer: &Layer<'_>, plan: &Gate) -> Result<(), Limit> {
+fn check_plan(analysis: &Analysis<'_>, layer: &Layer<'_>, plan: &TenantBody) -> Result<(), Limit> {
     let replaced = if layer.is_tenant() {
-        Some(&plan.general)
+        Some(&gate_of(plan).general)
     } else {
-        plan.routes.iter().find(|route| route.path_prefix == *layer.prefix())
+        gate_of(plan).routes.iter().find(|route| route.path_prefix == *layer.prefix())
     };
     let Some(replaced) = replaced.filter(|_| !layer.table.location.is_inherited()) else { return Ok(()) };
     let is_own = |key: &str| {
         entry(&layer.table, key).is_some_and(|entry| matches!(entry.location, Location::Text { .. }))
     };
     analysis.spend(layer.steps)?;
-    let mut losses = layer.losses(replaced);
+    let mut losses = layer.losses(&with_limits(replaced, plan));
     // The scopes of an API are part of `access`.
     losses.retain(|loss| is_own(loss.policy()) || loss.policy() == "access" && is_own("openapi"));
+    if layer.is_tenant() {
+        let budgets = &analysis.body.budgets;
+        losses.extend(plan.budgets.iter().filter_map(|replaced| {
+            budget_loss(replaced, budgets.iter().find(|own| own.name == replaced.name)?)
+        }));
+        if is_own("content") {
+            check_plan_rules(analysis, layer, plan)?;
+        }
+    }
     report(analysis, layer, losses, "the plan")
+}
+
+/// Finds the key that a budget leaves out of the one that it replaces. Other numbers and conditions are spelt out.
+fn budget_loss(replaced: &Budget, own: &Budget) -> Option<Loss> {
+    let [required, actual] = [replaced, own].map(|budget| match budget.limit {
+        BudgetLimit::Calendar { .. } => "quota",
+        BudgetLimit::InFlight(_) => "in_flight_max",
+        _ => "rate",
+    });
+    let key = match (replaced.limit, own.limit) {
+        (BudgetLimit::Fleet { strict: true, .. }, BudgetLimit::Fleet { strict: false, .. }) => "strict",
+        _ if required == actual => return None,
+        _ => required,
+    };
+    (!replaced.shadow).then(|| Loss::of(format!("budgets.{}.{key}", own.name)))
+}
+
+/// Finds the policies and budgets of the plan's content rules, all of which the tenant's rules replace.
+fn check_plan_rules(analysis: &Analysis<'_>, tenant: &Layer<'_>, plan: &TenantBody) -> Result<(), Limit> {
+    let own = &analysis.body.content;
+    for (at, replaced) in plan.content.iter().enumerate() {
+        let prefix = replaced.condition.prefix();
+        let route =
+            analysis.routes.iter().find(|route| route.prefix().matches(prefix.as_str())).unwrap_or(tenant);
+        let same = own.iter().position(|rule| rule.condition == replaced.condition);
+        let same = same.map(|position| &analysis.rules[position]);
+        analysis
+            .spend(own.len() + analysis.routes.len() + route.steps + same.map_or(0, |rule| rule.steps))?;
+        let mut losses = Vec::new();
+        if let Some(required) = gate_of(plan).rules.get(at) {
+            losses = route.losses(&required.tables);
+            if let Some(rule) = same {
+                let lacking = rule.losses(&required.tables);
+                losses.retain(|loss| lacking.contains(loss) && !states(rule, loss) && !rule.is_closed());
+            }
+        }
+        if replaced.name.is_some() && own.iter().all(|rule| rule.name != replaced.name) {
+            let idle = analysis.body.budgets.iter().filter(|budget| budget.rule == replaced.name);
+            losses.extend(idle.map(|budget| Loss::of(format!("budgets.{}", budget.name))));
+        }
+        analysis.report(tenant, losses, || Wording {
+            location: entry(&tenant.table, "content").map_or(tenant.table.location, |entry| entry.location),
+            message: format!("these rules drop what rule {} of the plan has:", at + 1),
+            remedy: "repeat that rule, because a tenant's `content` replaces the plan's whole".to_owned(),
+        })?;
+    }
+    Ok(())
 }
 
 /// Compares each route below one of two prefixes with the route for the same path below the other.

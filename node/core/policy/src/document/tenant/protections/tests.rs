@@ -16,6 +16,15 @@ fn routes(tables: &[(&str, &str)]) -> String {
     format!("route = [{}]\n", tables.join(", "))
 }
 
+fn plan(keys: &str) -> Source {
+    let base = "match = [{ host = '{id}.example' }]\nresidency.allow = ['country:DE']\npools.de.backends = ['10.0.0.1:80']";
+    Source::new("plans/pro.toml", format!("{base}\n{keys}"))
+}
+
+fn tenant(id: &str, keys: &str) -> Source {
+    Source::new(format!("tenants/{id}.toml"), format!("version = 1\nid = '{id}'\nplan = 'pro'\n{keys}"))
+}
+
 /// An empty `expected` stands for no warning.
 #[track_caller]
 fn assert_warns(keys: &str, expected: &str) {
@@ -158,15 +167,38 @@ fn earlier_rule_for_the_same_paths_is_a_warning() {
 #[test]
 fn plan_is_reported_once_and_a_tenant_for_what_it_replaces() {
     let api = routes(&[("/v2", "rewrite = '/', waf = true")]);
-    let base = "match = [{ host = '{id}.example' }]\nresidency.allow = ['country:DE']\npools.de.backends = ['10.0.0.1:80']";
-    let tenant = |id: &str, keys: &str| {
-        Source::new(format!("tenants/{id}.toml"), format!("version = 1\nid = '{id}'\nplan = 'pro'\n{keys}"))
-    };
-    let plan = Source::new("plans/pro.toml", format!("{base}\n{MASK}\n{api}"));
-    let warnings = loaded(&[plan, tenant("a", ""), tenant("b", OTHER_MASK)]).warnings;
+    let warnings =
+        loaded(&[plan(&format!("{MASK}\n{api}")), tenant("a", ""), tenant("b", OTHER_MASK)]).warnings;
     let files: Vec<_> = warnings.iter().map(|warning| warning.file.as_str()).collect();
     assert_eq!(files, ["plans/pro.toml", "tenants/b.toml"]);
     assert_eq!(warnings[1].message, "the tenant drops what the plan has: `fields.response` (mask /card)");
+}
+
+#[test]
+fn tenant_keeps_the_limits_budgets_rules_and_claims_of_its_plan() {
+    let size = "limits.body_bytes_max = 1";
+    let strict = "budgets.a = { rate = '500/s', strict = true }";
+    let closed = "content = [{ path_prefix = '/{id}', respond.status = 403 }]";
+    let named =
+        "content = [{ name = 'n', path = '/n', pool = 'default' }]\nbudgets.a = { rule = 'n', rate = '5/s' }";
+    let other = "content = [{ path = '/b', pool = 'default' }]";
+    let claim = "consumers.staff = { issuer = 'https://login.example', audience = ['api'] }\naccess.claims.org = '{id}'";
+    for (of_plan, own, expected) in [
+        (size, "limits.request_timeout = '1s'", "`limits.body_bytes_max`"),
+        (size, "limits.body_bytes_max = 2", ""),
+        (strict, "budgets.a.rate = '900/s'", "`budgets.a.strict`"),
+        (strict, "budgets.a = { rate = '900/s', strict = false }", ""),
+        (strict, "budgets.a.in_flight_max = 9", "`budgets.a.rate`"),
+        (closed, other, "rule 1 of the plan has: `respond` (403)"),
+        (closed, closed, ""),
+        (closed, "content = []\nroute = [{ path_prefix = '/a', respond.status = 404 }]", ""),
+        (named, other, "rule 1 of the plan has: `budgets.a`"),
+        (claim, "access = { claims.org = '{id}', scopes = ['s'] }", ""),
+        (claim, "access.scopes = ['s']", "claim org = \"a\""),
+    ] {
+        let found = shown(&loaded(&[plan(of_plan), tenant("a", own)]).warnings);
+        assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{own}\n{found}");
+    }
 }
 
 #[test]
