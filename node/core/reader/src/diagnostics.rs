@@ -127,6 +127,17 @@ impl Diagnostics {
 
     /// Reports a probable mistake with help. No number of warnings makes a document invalid.
     pub fn warn(&self, location: Location, message: impl Into<String>, help: impl Into<String>) {
+        self.warn_of(Cause::Other, location, message, help);
+    }
+
+    /// Reports a warning that code recognises by its cause.
+    pub fn warn_of(
+        &self,
+        cause: Cause,
+        location: Location,
+        message: impl Into<String>,
+        help: impl Into<String>,
+    ) {
         let earlier = self.found.borrow().warnings;
         let (message, help): (String, String) = match earlier.cmp(&WARNINGS_MAX) {
             Ordering::Less => (message.into(), help.into()),
@@ -134,7 +145,7 @@ impl Diagnostics {
             Ordering::Greater => return,
         };
         self.found.borrow_mut().warnings += 1;
-        self.report(Severity::Warning, Cause::Other, location, &message, Some(help));
+        self.report(Severity::Warning, cause, location, &message, Some(help));
     }
 
     /// Reports a missing key, unless the text has syntax errors: then the key may be in a part that was

@@ -48,8 +48,8 @@ pub(super) struct Template {
     pub(super) document: Arc<TenantDocument>,
     pub(super) tenant: Option<Arc<Tenant>>,
     pub(super) files: UsedFiles,
-    /// The warning that it weakens the residency of its plan.
-    pub(super) weakening: Option<Diagnostic>,
+    /// The warnings that it loses protections, or weakens the residency of its plan.
+    pub(super) warnings: Vec<Diagnostic>,
 }
 
 impl Plans {

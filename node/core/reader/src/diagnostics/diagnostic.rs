@@ -30,6 +30,8 @@ pub enum Cause {
     UnknownKey,
     /// The document that values are inherited from does not exist.
     UnknownBase,
+    /// Some requests lack a policy that the document seems to give them.
+    LostProtection,
     Other,
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::{MANAGED_MARK, Source};
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
@@ -136,7 +136,7 @@ impl TenantReader<'_> {
         if let Some(template) = template.filter(|template| self.files.are_unchanged(&template.files)) {
             let identity = merge(&plan.text.entries, own, is_identity).tree;
             let read = from_template(&identity, &template, &origin, diagnostics);
-            return with_warning(read, template.weakening.clone());
+            return with_warnings(read, template.warnings.iter().cloned());
         }
         let merged = merge_with_plan(&plan.text, own, &diagnostics);
         let specimen = if merged.uses_id { plan.specimen_for(own, self.files) } else { None };
@@ -160,17 +160,16 @@ impl TenantReader<'_> {
             _ => None,
         };
         // Warnings about the plan are shown once for all its tenants.
-        let is_shared = !merged.uses_id && read.diagnostics.iter().all(|found| found.file == plan.file());
+        let warnings = || read.diagnostics.iter().filter(|found| found.file != plan.file());
+        let is_shared = !merged.uses_id && warnings().all(|found| found.cause == Cause::LostProtection);
         let document =
             read.reading.document.as_ref().filter(|document| is_shared && !document.depends_on_identity());
         if let Some((key, document)) = key.zip(document.cloned()).filter(|_| !read.has_errors()) {
             let files = read.reading.files.clone();
-            plans.add_template(
-                key,
-                Template { document, tenant: read.tenant.clone(), files, weakening: weakening.clone() },
-            );
+            let warnings = warnings().chain(&weakening).cloned().collect();
+            plans.add_template(key, Template { document, tenant: read.tenant.clone(), files, warnings });
         }
-        with_warning(read, weakening)
+        with_warnings(read, weakening)
     }
 
     /// Returns everything that the body of a tenant with these keys depends on, apart from files.
@@ -209,12 +208,12 @@ fn from_template(
     finished(TenantParseResult { files: template.files.clone(), ..reading }, tenant, diagnostics)
 }
 
-/// Adds a warning that was found for this tenant, or at the same place of one with the same keys.
-fn with_warning(mut read: TenantReading, warning: Option<Diagnostic>) -> TenantReading {
-    if let Some(warning) = warning {
+/// Adds warnings that were found for this tenant, or at the same places of one with the same keys.
+fn with_warnings(mut read: TenantReading, warnings: impl IntoIterator<Item = Diagnostic>) -> TenantReading {
+    for warning in warnings {
         read.diagnostics.push(Diagnostic { file: read.file.to_string(), ..warning });
-        read.diagnostics.sort_by_key(|found| (found.line, found.column));
     }
+    read.diagnostics.sort_by_key(|found| (found.line, found.column));
     read
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use graticule_node_http::path_prefix::PathPrefix;
-use graticule_node_reader::diagnostics::{Located, Location};
+use graticule_node_reader::diagnostics::{Cause, Located, Location};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
 
@@ -59,7 +59,7 @@ pub(super) fn check<'d>(
                 "divide them among several tenants",
             ),
         };
-    tenant.diagnostics().warn(tenant.location, message, help);
+    tenant.diagnostics().warn_of(Cause::LostProtection, tenant.location, message, help);
 }
 
 /// Returns whether a tenant with these keys of its own can lose a protection that its plan alone does not.
@@ -174,7 +174,8 @@ impl<'d> Analysis<'d> {
         let mut policies: Vec<_> = losses.iter().map(Loss::policy).collect();
         policies.dedup();
         let place = if layer.is_tenant() { "before the first table" } else { "here" };
-        layer.table.diagnostics().warn(
+        layer.table.diagnostics().warn_of(
+            Cause::LostProtection,
             location,
             format!("{message} {}{more}", shown.join(", ")),
             format!("{remedy}; if the loss is intended, write `lifts = {policies:?}` {place}"),

@@ -1,5 +1,7 @@
 //! Each kind of lost protection, with its remedies.
 
+use std::sync::Arc;
+
 use graticule_node_reader::source::Source;
 
 use crate::document::testing::{
@@ -172,6 +174,14 @@ fn plan_is_reported_once_and_a_tenant_for_what_it_replaces() {
     let files: Vec<_> = warnings.iter().map(|warning| warning.file.as_str()).collect();
     assert_eq!(files, ["plans/pro.toml", "tenants/b.toml"]);
     assert_eq!(warnings[1].message, "the tenant drops what the plan has: `fields.response` (mask /card)");
+}
+
+#[test]
+fn tenants_with_the_same_loss_share_their_settings() {
+    let loaded = loaded(&[plan(MASK), tenant("a", OTHER_MASK), tenant("b", OTHER_MASK)]);
+    let files: Vec<_> = loaded.warnings.iter().map(|warning| warning.file.as_str()).collect();
+    assert_eq!(files, ["tenants/a.toml", "tenants/b.toml"]);
+    assert!(Arc::ptr_eq(&loaded.policy.tenants[0].settings, &loaded.policy.tenants[1].settings));
 }
 
 #[test]
