@@ -28,6 +28,7 @@ mod start;
 
 use certificates::{ClientCertificates, OwnCertificate};
 use documents::DocumentFiles;
+pub(super) use documents::worth_logging;
 pub(super) use file_watcher::{FileWatcher, ReadReason};
 pub(super) use log_dedup::LogDedup;
 pub(super) use start::{LoadedFiles, ReloadRequests, ReloadSetup, start};

@@ -9,7 +9,7 @@ use graticule_node_control::documents::{Documents, TenantFiles};
 use graticule_node_policy::document::{self, DocumentCache, ReloadedDocuments};
 use graticule_node_policy::policy::Policy;
 use graticule_node_proxy::upstream::{Trust, authority_files};
-use graticule_node_reader::diagnostics::{Diagnostic, Severity};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Severity};
 use graticule_node_runtime::world::World;
 use graticule_node_state::{ReloadRefusal, Reloadable};
 use graticule_node_tls::identity::Identity;
@@ -170,7 +170,9 @@ impl DocumentFiles {
     }
 
     fn log(&mut self, reloaded: &ReloadedDocuments) {
-        for diagnostic in reloaded.diagnostics.iter().filter(|diagnostic| self.log_dedup.is_new(diagnostic)) {
+        for diagnostic in
+            worth_logging(&reloaded.diagnostics).filter(|diagnostic| self.log_dedup.is_new(diagnostic))
+        {
             match diagnostic.severity {
                 Severity::Error => tracing::error!(%diagnostic, "documents"),
                 Severity::Warning => tracing::warn!(%diagnostic, "documents"),
@@ -187,6 +189,12 @@ impl DocumentFiles {
             tracing::error!(%tenant, "this tenant is not served: its only document is broken");
         }
     }
+}
+
+/// Leaves out all lost protections but the first. Generated documents can have thousands, which their authors have been shown.
+pub(in crate::node) fn worth_logging(diagnostics: &[Diagnostic]) -> impl Iterator<Item = &Diagnostic> {
+    let others = diagnostics.iter().filter(|found| found.cause != Cause::LostProtection);
+    others.chain(diagnostics.iter().find(|found| found.cause == Cause::LostProtection))
 }
 
 /// Returns the fleet document, the directory of plans, and the plans.

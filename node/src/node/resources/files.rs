@@ -68,7 +68,7 @@ impl Loader {
         mut loaded: LoadedDocuments,
         cache: DocumentCache,
     ) -> Result<(Snapshot, LoadedFiles), StartError> {
-        loaded.warnings.iter().for_each(|warning| tracing::warn!(%warning, "documents"));
+        reload::worth_logging(&loaded.warnings).for_each(|warning| tracing::warn!(%warning, "documents"));
         let mut lives = LivesFile::open(&self.world, &self.config, &self.data);
         lives.follow(&mut loaded);
         let databases = DatabaseFiles::watcher(&self.config.geo, &self.world);
