@@ -8,11 +8,12 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::text;
-use regex_automata::hybrid::BuildError;
 use regex_automata::hybrid::dfa::DFA;
-use regex_automata::nfa::thompson::{self, WhichCaptures};
-use regex_syntax::ParserBuilder;
-use regex_syntax::ast::ErrorKind;
+use regex_automata::nfa::thompson::{self, State, WhichCaptures};
+use regex_syntax::ast::parse::ParserBuilder;
+use regex_syntax::ast::{self, AssertionKind, Ast, ErrorKind, Flag};
+use regex_syntax::hir::Hir;
+use regex_syntax::hir::translate::TranslatorBuilder;
 
 mod transition_table;
 
@@ -37,14 +38,19 @@ pub(crate) struct RegexReader<'p> {
     has_exceeded_limit: Cell<bool>,
 }
 
+/// Rejects the parts of the library's syntax that documents cannot use.
+struct SyntaxCheck;
+
 #[derive(Debug, thiserror::Error)]
 enum RegexError {
     #[error("expected a regular expression of visible ASCII characters")]
     NotAscii,
     #[error("invalid regular expression: {}", describe(.0))]
     Syntax(Box<regex_syntax::Error>),
-    #[error("unsupported regular expression: {0}")]
-    Unsupported(Box<BuildError>),
+    #[error("regular expressions match bytes, not Unicode")]
+    Unicode,
+    #[error("`\\<` and `\\>` differ between dialects of regular expressions")]
+    EscapedAngle,
     #[error("more than {} regular expressions", EXPRESSIONS_MAX)]
     TooMany,
     #[error("with this one, the tenant's regular expressions are too complex")]
@@ -73,8 +79,7 @@ impl Regex {
         if source.is_empty() || !source.bytes().all(is_visible) {
             return Err(RegexError::NotAscii);
         }
-        let mut parser = ParserBuilder::new().unicode(false).utf8(false).nest_limit(DEPTH_MAX).build();
-        let tree = parser.parse(source).map_err(|error| RegexError::Syntax(Box::new(error)))?;
+        let tree = parse(source)?;
         let config = thompson::Config::new()
             .utf8(false)
             .which_captures(WhichCaptures::None)
@@ -85,13 +90,10 @@ impl Regex {
             .build_from_hir(&tree)
             .map_err(|_| RegexError::TooComplex)?;
         // Computing one transition can visit all states of the NFA, so the weight bounds the time to compile.
-        let weight = 1 + nfa.states().len() / STATES_PER_WEIGHT;
+        let weight = 1 + nfa.states().iter().map(steps).sum::<usize>() / STEPS_PER_WEIGHT;
         // A full cache fails instead of being cleared, which would renumber the states.
         let config = DFA::config().cache_capacity(SCRATCH_BYTES_MAX).minimum_cache_clear_count(Some(0));
-        let dfa = DFA::builder()
-            .configure(config)
-            .build_from_nfa(nfa)
-            .map_err(|error| RegexError::Unsupported(Box::new(error)))?;
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa).map_err(|_| RegexError::TooComplex)?;
         let table = TransitionTable::of(&dfa, bytes_max / weight).ok_or(RegexError::TooComplex)?;
         let charged_bytes = table.bytes() * weight;
         Ok(Self(Arc::new(Compiled { source: source.into(), table, charged_bytes })))
@@ -168,6 +170,36 @@ impl<'p> RegexReader<'p> {
     }
 }
 
+impl ast::Visitor for SyntaxCheck {
+    type Output = ();
+    type Err = RegexError;
+
+    fn visit_pre(&mut self, ast: &Ast) -> Result<(), RegexError> {
+        let flags = match ast {
+            Ast::Assertion(assertion)
+                if matches!(
+                    assertion.kind,
+                    AssertionKind::WordBoundaryStartAngle | AssertionKind::WordBoundaryEndAngle
+                ) =>
+            {
+                return Err(RegexError::EscapedAngle);
+            }
+            Ast::Flags(set) => Some(&set.flags),
+            Ast::Group(group) => group.flags(),
+            _ => None,
+        };
+        // To ignore letter case in one Unicode class, the library can visit a million characters, which no limit counts.
+        if flags.and_then(|flags| flags.flag_state(Flag::Unicode)) == Some(true) {
+            return Err(RegexError::Unicode);
+        }
+        Ok(())
+    }
+
+    fn finish(self) -> Result<(), RegexError> {
+        Ok(())
+    }
+}
+
 impl RegexError {
     fn help(&self) -> &'static str {
         match self {
@@ -180,10 +212,30 @@ impl RegexError {
                 }
                 _ => "write `.*` for any text, and `\\` before punctuation that stands for itself",
             },
-            Self::Unsupported(_) => "remove the flag `u`",
+            Self::Unicode => "remove the flag `u`",
+            Self::EscapedAngle => {
+                "write `<` and `>` for these characters, or `\\b` for the boundary of a word"
+            }
             Self::TooMany => "join several with `|`",
             Self::TooComplex => "begin them with `^`, and write `+` in place of counts such as `{1,64}`",
         }
+    }
+}
+
+fn parse(source: &str) -> Result<Hir, RegexError> {
+    let mut parser = ParserBuilder::new().nest_limit(DEPTH_MAX).build();
+    let ast = parser.parse(source).map_err(|error| RegexError::Syntax(Box::new(error.into())))?;
+    ast::visit(&ast, SyntaxCheck)?;
+    let mut translator = TranslatorBuilder::new().unicode(false).utf8(false).build();
+    translator.translate(source, &ast).map_err(|error| RegexError::Syntax(Box::new(error.into())))
+}
+
+/// Estimates the work of visiting a state of an NFA. Comparing a byte with a range is quicker than following an alternative.
+fn steps(state: &State) -> usize {
+    match state {
+        State::Union { alternates } => alternates.len(),
+        State::Sparse(sparse) => 1 + sparse.transitions.len() / 8,
+        _ => 1,
     }
 }
 
@@ -203,7 +255,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// The temporary memory of a compilation.
 const SCRATCH_BYTES_MAX: usize = 3 << 20;
 const NFA_BYTES_MAX: usize = 512 << 10;
-const STATES_PER_WEIGHT: usize = 1_024;
+const STEPS_PER_WEIGHT: usize = 1_024;
 const DEPTH_MAX: u32 = 64;
 
 #[cfg(test)]
@@ -227,6 +279,20 @@ mod tests {
     #[test]
     fn nested_repetition_does_not_backtrack() {
         assert!(!regex("^(a+)+b").is_match("a".repeat(64 << 10).as_bytes()));
+    }
+
+    #[test]
+    fn alternatives_are_charged_even_if_they_add_no_states() {
+        let Regex(compiled) = regex(&format!("(a?{})b", "|".repeat(2 * STEPS_PER_WEIGHT)));
+        assert_eq!(compiled.charged_bytes, 3 * compiled.table.bytes());
+    }
+
+    /// An update of the library that raised the charge would make valid documents invalid.
+    #[test]
+    fn charge_does_not_grow() {
+        // Each has 4 states, and columns for 5 or 9 classes of bytes and the end.
+        assert!(regex("abc").0.charged_bytes <= 48);
+        assert!(regex("(?i)abc").0.charged_bytes <= 80);
     }
 
     #[test]
