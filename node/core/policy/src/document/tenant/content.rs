@@ -107,6 +107,7 @@ fn rule(reader: &ShareReader<'_>, regexes: &RegexReader<'_>) -> Option<RawConten
         host_labels,
         ..condition?
     };
+    warn_about_unmatched_regex(table, &condition);
     Some(RawContentRule {
         name,
         condition,
@@ -114,6 +115,18 @@ fn rule(reader: &ShareReader<'_>, regexes: &RegexReader<'_>) -> Option<RawConten
         failing: failing.map(|failing| failing.value),
         primary,
     })
+}
+
+/// Finds what people copy with an expression, such as nginx's `~`, a doubled backslash or a query.
+fn warn_about_unmatched_regex(table: &Table<'_>, condition: &ContentCondition) {
+    if let Some(regex) = &condition.path_regex
+        && let Some(entry) = table.entry("path_regex")
+        && regex.example(condition.prefix().as_path(), b"/.-_~%!\"#$&'()*+,:<=>@[]^`{|}").is_none()
+    {
+        let help = "it is compared with the whole path from its first `/`, which has no query, `;` or backslash, \
+            and `%20` for a space; leave out nginx's `~`, and write `(?i)` for `~*`";
+        table.diagnostics().warn(entry.node.location, "this expression matches no ordinary path", help);
+    }
 }
 
 /// Compiles `path_regex` for any letter case if the rule may keep clients out, because that covers similar paths.

@@ -5,7 +5,7 @@ use http::uri::Authority;
 use super::*;
 use crate::document::changes::Effect::{self, Narrows, Neutral, Opens};
 use crate::document::changes::{changes, widens, widens_or_opens};
-use crate::document::testing::{assert_accepted, assert_limit, assert_rejected, lines};
+use crate::document::testing::{Example, assert_accepted, assert_limit, assert_rejected, lines};
 use crate::policy::RequestLimits;
 
 /// Returns the gate of a tenant with these keys and rules. Those that neither respond nor split use the unnamed pool.
@@ -196,6 +196,18 @@ fn regex_matches_the_decoded_value_of_a_parameter() {
     let gate = with_rules("", &["query = { name = 'a', regex = '^(b c)?$' }, respond.status = 403"]);
     let matches = |target: &str| gate.match_request(&request(target, &Headers::new())).rule.is_some();
     assert_eq!(["/?a=1&%61=%62+c", "/?a", "/?b=1", "/?a=1"].map(matches), [true, true, true, false]);
+}
+
+#[test]
+fn regex_that_matches_no_path_is_a_warning() {
+    let messages = |regex: &str| {
+        let rule = format!("path_prefix = '/a', path_regex = '{regex}'");
+        Example::new(&document("", &[&rule])).messages()
+    };
+    for regex in [r"~* \.php$", r"\\.php$", r"b\?c=", "^a", "^/b"] {
+        assert_eq!(messages(regex), "this expression matches no ordinary path", "{regex}");
+    }
+    assert_eq!([r"\.php$", "^/a$", "b%20c"].map(messages), [""; 3]);
 }
 
 #[test]
