@@ -163,6 +163,8 @@ impl HeaderTemplate {
             rest = tail;
         }
         parts.push(Part::Text(rest.into()));
+        // Braces have been dealt with.
+        warn_about_variable(diagnostics, location, &written.replace('{', " "));
         Self { name: name.into(), written: written.into(), parts }
     }
 
@@ -183,10 +185,15 @@ pub(super) fn warn_about_variable(diagnostics: &Diagnostics, location: Location,
     let with_facts = FACTS
         .into_iter()
         .flat_map(|(fact, _, variables)| variables.split(' ').map(move |variable| (variable, Some(fact))));
-    let mut all = with_facts.chain(OTHER_VARIABLES.split(' ').map(|variable| (variable, None)));
-    if let Some((variable, fact)) = all.find(|(variable, _)| value.contains(*variable)) {
+    let all = with_facts.chain(OTHER_VARIABLES.split(' ').map(|variable| (variable, None)));
+    // The longest tells `$hostname` from `$host`.
+    let found =
+        all.filter(|(variable, _)| value.contains(*variable)).max_by_key(|(variable, _)| variable.len());
+    if let Some((variable, fact)) = found {
         let help = match fact {
-            Some(fact) => format!("write `{{ template = \"{{{fact}}}\" }}` in place of the string"),
+            Some(fact) => {
+                format!("write `{{{fact}}}` in a template, as in `{{ template = \"{{{fact}}}\" }}`")
+            }
             None => "a `template` has only the URL, the request's id and the client's address; \
                      the client's headers reach backends anyway"
                 .to_owned(),
@@ -197,22 +204,23 @@ pub(super) fn warn_about_variable(diagnostics: &Diagnostics, location: Location,
 
 /// The name of each fact, and what people write for it in a string.
 const FACTS: [(&str, Fact, &str); 8] = [
-    ("scheme", Fact::Scheme, "$scheme {scheme}"),
-    ("host", Fact::Host, "$host $server_name {host}"),
+    ("scheme", Fact::Scheme, "$scheme {scheme} {http.request.scheme}"),
+    ("host", Fact::Host, "$host $server_name {host} {http.request.host}"),
     ("authority", Fact::Authority, "$http_host {hostport} {authority}"),
-    ("path", Fact::Path, "$uri {path}"),
-    ("query", Fact::Query, "$args $query_string {query}"),
-    ("uri", Fact::Uri, "$request_uri {request_uri} {uri}"),
+    ("path", Fact::Path, "$uri $document_uri {path} {orig_path} {http.request.uri.path}"),
+    ("query", Fact::Query, "$args $query_string {query} {orig_query}"),
+    ("uri", Fact::Uri, "$request_uri {request_uri} {uri} {orig_uri} {http.request.uri}"),
     ("request_id", Fact::RequestId, "$request_id {uuid} {request_id}"),
     (
         "client_address",
         Fact::ClientAddress,
-        "$remote_addr {remote_addr} {remote_host} {remote} {client_ip} {client_address}",
+        "$remote_addr {remote_addr} {remote_host} {remote} {client_ip} {client_address} {http.request.remote.host}",
     ),
 ];
 /// The beginnings of variables for which there is no fact.
 const OTHER_VARIABLES: &str = "$http_ $upstream_ $request_ $remote_ $server_ $proxy_ $ssl_ $cookie_ $arg_ $msec \
-    {http. {header. {env. {upstream_ {tls_ {method}";
+    $hostname $https $time_ $sent_http_ {http. {header. {cookie. {query. {labels. {re. {vars. {env. {upstream_ {tls_ \
+    {method} {port} {remote_port}";
 const INTERPRETED: [&str; 4] = ["cache-control", "cdn-cache-control", "cookie", "vary"];
 const HEX: &[u8; 16] = b"0123456789ABCDEF";
 
@@ -288,6 +296,8 @@ mod tests {
         let messages = |value: &str| Example::new(&format!("headers.response.a = {value}")).messages();
         assert_eq!(messages("'secret $request_uri'"), "`$request_uri` is sent as it is");
         assert_eq!(messages("{ append = '{remote_host}' }"), "`{remote_host}` is sent as it is");
+        assert_eq!(messages("'$hostname'"), "`$hostname` is sent as it is");
+        assert_eq!(messages("{ template = 'https://$host{uri}' }"), "`$host` is sent as it is");
         assert_eq!(messages(r#"'{"price": "$5"}'"#), "");
     }
 }
