@@ -38,8 +38,9 @@ const GOOGLE: &str = "AU australia-southeast1 australia-southeast2, BE europe-we
     DE europe-west3 europe-west10, ES europe-southwest1, FI europe-north1, FR europe-west9, GB europe-west2, \
     HK asia-east2, ID asia-southeast2, IL me-west1, IN asia-south1 asia-south2, IT europe-west8 europe-west12, \
     JP asia-northeast1 asia-northeast2, KR asia-northeast3, MX northamerica-south1, NL europe-west4, \
-    PL europe-central2, QA me-central1, SA me-central2, SE europe-north2, SG asia-southeast1, TW asia-east1, \
-    US us us-central1 us-east1 us-east4 us-east5 us-south1 us-west1 us-west2 us-west3 us-west4, ZA africa-south1";
+    PL europe-central2, QA me-central1, SA me-central2, SE europe-north2, SG asia-southeast1, TH asia-southeast3, \
+    TW asia-east1, US us us-central1 us-east1 us-east4 us-east5 us-south1 us-west1 us-west2 us-west3 us-west4, \
+    ZA africa-south1";
 
 const AZURE: &str = "AE uaecentral uaenorth, AT austriaeast, AU australiacentral australiaeast australiasoutheast, \
     BR brazilsouth brazilsoutheast, CA canadacentral canadaeast, CH switzerlandnorth switzerlandwest, \
@@ -68,6 +69,7 @@ mod tests {
             ("a.example", "cloud = 'bedrock'\nregion = 'eu-central-2'", "\"country:CH\""),
             ("a.example/v1/projects/p/locations/europe-west6", "cloud = 'vertex'", "is in CH"),
             ("us-east5-aiplatform.googleapis.com/v1/projects/p/locations/europe-west3", "", "is in US"),
+            ("aiplatform.us.rep.googleapis.com", "", "is in US"),
             ("uksouth.api.cognitive.microsoft.com", "cloud = 'azure'", "is in GB"),
             ("uksouth.openai.azure.com", "cloud = 'azure'", ""),
         ] {
