@@ -90,6 +90,23 @@ class Conditions(FieldsCase):
         resource = self.backend.fixed(encoded({"version": 7}), {"etag": 'W/"7"'})
         self.assertEqual([self.update(resource.path, tag, self.serving).status for tag in ('W/"7"', 'W/"6"')], [200, 412])
 
+    def test_tag_may_contain_a_comma(self) -> None:
+        resource = self.backend.fixed(encoded({"version": "1,2"}), {"etag": '"1,2"'})
+        for condition, status in ("if-match", 200), ("if-none-match", 412):
+            self.assertEqual(self.update(resource.path, '"0", "1,2"', self.serving, condition).status, status)
+
+    def test_redirect_takes_precedence_over_conditions(self) -> None:
+        resource = self.backend.fixed(b"moved", {"location": "/new", "content-type": "text/plain"}, 308)
+        response = self.update(resource.path, '"guess"', self.american)
+        self.assertEqual((response.status, response.headers.get("location")), (308, "/new"))
+        self.assertEqual(dict(resource.requests[-1].headers)["if-match"], '"fields-none"')
+
+    def test_date_is_ignored_beside_a_tag(self) -> None:
+        account = Account(self.backend)
+        conditions = [("if-match", self.tag(account.path)), ("if-unmodified-since", "Thu, 01 Jan 2015 00:00:00 GMT")]
+        self.assertEqual(self.send("shop", Request(account.path, conditions), self.serving).status, 200)
+        self.assertNotIn("if-unmodified-since", dict(account.resource.requests[-1].headers))
+
     def test_failed_read_stops_the_write_unless_the_url_has_no_tag(self) -> None:
         for status, expected in (429, 429), (406, 412), (405, 200):
             resource = self.backend.add(lambda call, own=status: call.reply(b"{}", status=own if call.command == "GET" else 200))

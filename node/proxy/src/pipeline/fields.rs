@@ -252,6 +252,7 @@ impl Exchange<'_> {
                 Current::Tagged(tags) if !tags.translate(&mut head.headers) => {
                     return Ok(empty_response(StatusCode::PRECONDITION_FAILED));
                 }
+                Current::Redirected => conditions::make_unsatisfiable(&mut head.headers),
                 Current::Unknown(response) => return Ok(*response),
                 Current::Tagged(_) | Current::Untagged => {}
             }

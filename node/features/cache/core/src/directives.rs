@@ -98,7 +98,7 @@ impl Directives {
 }
 
 /// Returns the members of a list, which commas in quoted strings do not separate.
-pub(crate) fn members<'h>(headers: &'h Headers, name: &'h str) -> impl Iterator<Item = &'h [u8]> {
+pub fn members<'h>(headers: &'h Headers, name: &'h str) -> impl Iterator<Item = &'h [u8]> {
     let members = headers.get_all(name).flat_map(|line| {
         let mut is_quoted = false;
         let mut is_escaped = false;

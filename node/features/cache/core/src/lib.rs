@@ -27,6 +27,7 @@ pub use arena::{Arena, Extent, Memory};
 pub use body::Body;
 pub use conditions::{has_conditions, is_not_modified, remove_conditions, requested_range, to_not_modified};
 pub use cookies::{KeptCookies, has_bypassing_cookie};
+pub use directives::members;
 pub use entry::{Entry, Head, Reply};
 pub use freshness::{Exchange, Freshness, is_error};
 pub use missed::{MissedPurge, MissedPurges};

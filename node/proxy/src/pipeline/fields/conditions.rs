@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use graticule_node_base::text::Hex;
-use graticule_node_cache_core::{is_not_modified, to_not_modified};
+use graticule_node_cache_core::{is_not_modified, members, to_not_modified};
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::Digest;
 use http::{Method, StatusCode};
@@ -27,6 +27,8 @@ pub(super) enum Current {
     Tagged(EntityTags),
     /// The backend has no tag for this URL and client, so it evaluates the conditions as they are.
     Untagged,
+    /// The write may be redirected too, which takes precedence over its conditions (section 13.2.1).
+    Redirected,
     /// The write gets this response without being sent.
     Unknown(Box<Response<ResponseBody>>),
 }
@@ -53,7 +55,7 @@ impl EntityTags {
         let known = [&self.client[..], &self.backend[..]];
         let known = if self.is_backend_visible { &known[..] } else { &known[..1] };
         if lists_tags(request, "if-match") {
-            if !request.elements("if-match").any(|tag| known.contains(&tag)) {
+            if !members(request, "if-match").any(|tag| known.contains(&tag)) {
                 return false;
             }
             request.insert("if-match", &self.backend);
@@ -61,7 +63,7 @@ impl EntityTags {
         if lists_tags(request, "if-none-match") {
             let is_current =
                 |tag: &[u8]| tag == b"*" || known.iter().any(|known| opaque_tag(known) == opaque_tag(tag));
-            if request.elements("if-none-match").any(is_current) {
+            if members(request, "if-none-match").any(is_current) {
                 return false;
             }
             request.remove("if-none-match");
@@ -74,6 +76,7 @@ impl Current {
     /// Interprets a read whose status is not 200. The client may have no right to see that response.
     pub(super) fn of_failed(read: &Response<ResponseBody>) -> Self {
         let status = match read.status().as_u16() {
+            301..=303 | 307 | 308 => return Self::Redirected,
             401 | 403..=405 | 410 | 501 => return Self::Untagged,
             429 | 500.. => read.status(),
             _ => StatusCode::PRECONDITION_FAILED,
@@ -100,6 +103,10 @@ impl ReadConditions {
             conditions.retain(is_own);
             Self(conditions)
         });
+        // The backend would have ignored the date beside a tag (section 13.1.4).
+        if head.headers.contains("if-match") {
+            head.headers.remove("if-unmodified-since");
+        }
         for name in ["if-none-match", "if-match", "if-modified-since"] {
             head.headers.remove(name);
         }
@@ -143,6 +150,12 @@ pub(super) fn read_for(write: &UpstreamRequest) -> Option<UpstreamRequest> {
     }
     read.headers.insert("cache-control", "no-cache");
     Some(read)
+}
+
+/// Replaces the tags of a write by a condition that never holds, so that the backend confirms no guess.
+pub(super) fn make_unsatisfiable(write: &mut Headers) {
+    write.remove("if-none-match");
+    write.insert("if-match", format!("{TAG_START}none\""));
 }
 
 pub(super) fn empty_response(status: StatusCode) -> Response<ResponseBody> {
