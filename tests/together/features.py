@@ -111,6 +111,7 @@ def has_pool_options(exchange):
 ALIASES = {"gpt": models("openai"), "claude": models("anthropic"), "spare": models_behind_unpaid_ones()}
 POOL_OPTIONS = {"forwarded_headers": True, "upgrade_timeout": "1h", "balance": "maglev", "hash": "cookie:route", "affinity_cookie": True}
 SESSIONS = {"session_header": "x-session"}
+RULE_POLICIES = {"rewrite": "/new", "headers": {"request": {"x-rule": {"template": "{path}"}}}}
 BASE_PLAN = {
     "pools": "app",
     "access": "consumers",
@@ -149,7 +150,7 @@ INVALID_ORDER = replace(VALID_ORDER, body=lambda marker, _: {"order": [str(marke
 PERSON = Request("/people", response_headers=PUBLIC | {"content-type": "application/json"}, is_shared=True)
 # All clients are in Germany, so the exception depends on their edge and their consumer.
 PERSON_RULES = [
-    {"at": "/card", "mask": {"keep_last": 4}},
+    {"at": "/**/card", "mask": {"keep_last": 4}},
     {"at": "/email", "remove": True, "unless": {"from": ["country:DE"], "consumers": ["alice"]}},
 ]
 
@@ -310,9 +311,9 @@ FEATURES = (
     ),
     Feature(
         "routing rule with policies",
-        plan={"content": [{"path_prefix": "/ruled", "pool": "default", "rewrite": "/new", "headers": {"request": {"x-rule": "1"}}}]},
+        plan={"content": [{"path_prefix": "/ruled", "path_regex": "^/ruled/[^/]+$", "pool": "default", **RULE_POLICIES}]},
         requests=(Request("/ruled/{marker}"),),
-        shows=lambda exchange: any(arrival.values("x-rule") for arrival in exchange.arrivals),
+        shows=lambda exchange: any(arrival.values("x-rule") == [f"/ruled/{exchange.marker}"] for arrival in exchange.arrivals),
     ),
     Feature(
         "rate limit",
