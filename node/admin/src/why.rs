@@ -10,7 +10,7 @@ use graticule_node_control::peer_calls::{Access, CallError, CallRefusal, CallRou
 use graticule_node_control::problems::{self, panicked, tenant_index};
 use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_policy::policy::{ClientCountry, Tenant, TenantIndex};
-use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain, explain_portal};
+use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain_portal};
 
 use super::problems::decode_query;
 use super::why_gate::{self, GateExplanation, Request};
@@ -79,7 +79,7 @@ async fn ask(
     if bytes > CALL_BYTES_MAX {
         return Err(bad_query(&format!(
             "the query is too long to be passed on to `{edge}`: {bytes} bytes with the token, of {CALL_BYTES_MAX}; \
-             shorten `path`, or call the admin API of that node"
+             shorten `path` or `headers`, or call the admin API of that node"
         )));
     }
     state.peers.ask(edge, call, token).await.map_err(|error| match error {
@@ -102,8 +102,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     }
     let query = &why_model::complete(query, document).map_err(problems::bad_query)?;
     let request = Request::read(query).map_err(bad_query)?;
-    let mut decided =
-        explain(&snapshot, tenant, &request.method, &request.path, request.query_string(), query.ip);
+    let mut decided = request.decide(&snapshot, tenant);
     state.shared.confirmations.enforce(&snapshot, &mut decided, &*state.clock);
     let routed = decided.decision;
     let gate = document.gate.as_deref();

@@ -10,13 +10,15 @@ use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_openapi::Mismatch;
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
 use graticule_node_policy::policy::{
-    ClaimName, ClientCountry, Consumer, Content, FeedLists, Gate, TokenKeys, Waf, Whereabouts,
+    ClaimName, ClientCountry, Consumer, Content, FeedLists, Gate, TenantIndex, TokenKeys, Waf, Whereabouts,
 };
 use graticule_node_reader::diagnostics::listed;
-use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict, explained_headers};
+use graticule_node_routing::decide::{
+    self, Decision, ExplainedDecision, Snapshot, Verdict, explained_headers,
+};
 use graticule_node_state::IssuerKeys;
-use http::Method;
 use http::uri::PathAndQuery;
+use http::{HeaderName, HeaderValue, Method};
 use serde_json::{Map, Value};
 
 /// The hypothetical request that a query describes.
@@ -31,7 +33,7 @@ pub(super) struct Request<'q> {
 }
 
 impl<'q> Request<'q> {
-    /// Reads the path and the method of `query`. The error says which of them is invalid.
+    /// Reads the path, method and headers of `query`. The error says which of them is invalid.
     pub(super) fn read(query: &'q WhyQuery) -> Result<Self, &'static str> {
         let target = query.path.as_deref().unwrap_or("/");
         let path = path::read(target.split('?').next().unwrap_or_default()).map_err(
@@ -40,7 +42,13 @@ impl<'q> Request<'q> {
         let method =
             query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
         let method = method.map_err(|_| "`method` is not the name of a method")?;
-        Ok(Self { query, method, target, path, headers: explained_headers() })
+        Ok(Self { query, method, target, path, headers: headers(query)? })
+    }
+
+    /// Returns where routing would send the request.
+    pub(super) fn decide(&self, snapshot: &Snapshot, tenant: TenantIndex) -> ExplainedDecision {
+        let Self { query, method, path, headers, .. } = self;
+        decide::explain(snapshot, tenant, method, path, self.query_string(), headers, query.ip)
     }
 
     /// Returns the properties that content rules match.
@@ -54,9 +62,30 @@ impl<'q> Request<'q> {
     }
 
     /// Returns the part of the target after the first `?`.
-    pub(super) fn query_string(&self) -> &str {
+    fn query_string(&self) -> &str {
         self.target.split_once('?').map_or("", |(_, query)| query)
     }
+}
+
+/// Returns the headers of the request that `query` describes.
+pub(super) fn headers(query: &WhyQuery) -> Result<Headers, &'static str> {
+    let lines = query.headers.as_deref().unwrap_or_default();
+    if lines.len() > HEADER_BYTES_MAX {
+        return Err("the headers are longer than 4096 bytes");
+    }
+    let parse = |line: &str| -> Option<(HeaderName, HeaderValue)> {
+        let (name, value) = line.split_once(':')?;
+        name.parse().ok().zip(value.trim_ascii().parse().ok())
+    };
+    let mut headers = explained_headers();
+    for line in lines.lines() {
+        let (name, value) = parse(line).ok_or("a header must be written as `NAME: VALUE`")?;
+        // The edge replaces what a client says about its scheme.
+        if name != "x-forwarded-proto" {
+            headers.append(name, value);
+        }
+    }
+    Ok(headers)
 }
 
 /// The valid credentials that a hypothetical request has.
@@ -253,3 +282,5 @@ fn consumer<'g>(gate: Option<&'g Gate>, name: &str) -> Result<&'g Consumer, Stri
 fn claims(json: &str) -> Result<Map<String, Value>, String> {
     serde_json::from_str(json).map_err(|_| "`claims` must be a JSON object".to_owned())
 }
+
+const HEADER_BYTES_MAX: usize = 4_096;

@@ -8,7 +8,7 @@ use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_reader::diagnostics::shortened;
 use http::{Method, Uri, Version};
 
-use super::problem;
+use super::{problem, why_gate};
 
 /// A question whose tenant is known by its id.
 pub(super) struct Resolved {
@@ -34,14 +34,19 @@ pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<Resolved, Pro
     };
     let url = url(written).ok_or_else(invalid)?;
     let target = query.path.clone().or_else(|| target(&url));
-    let headers = Headers::new();
-    let host =
-        request_host(&Method::GET, &url.into_parts(), Version::HTTP_2, &headers, &RecentHosts::default());
+    let host = request_host(
+        &Method::GET,
+        &url.into_parts(),
+        Version::HTTP_2,
+        &Headers::new(),
+        &RecentHosts::default(),
+    );
     let host = host.map_err(|_| invalid())?;
     let raw_path = target.as_deref().and_then(|target| target.split('?').next()).unwrap_or("/");
     let path =
         path::read(raw_path).map_err(|_| bad_query(format!("invalid path `{}`", shortened(raw_path))))?;
     let of_port = host.authority().port_u16().and_then(|port| policy.claims.owner_of_port(port));
+    let headers = why_gate::headers(query).map_err(bad_query)?;
     let owner = of_port.or_else(|| policy.claims.recognise(host.name(), &path.path, &headers));
     let Some(tenant) = owner.and_then(|index| policy.tenant(index)) else {
         let detail = format!(

@@ -28,6 +28,9 @@ pub struct WhyQuery {
     /// The method. By default it is `GET`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
+    /// The headers, as lines of `NAME: VALUE`. Nodes before 0.5.0 ignore them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headers: Option<String>,
     /// The consumer whose valid credentials the request is assumed to have. By default it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,

@@ -32,6 +32,9 @@ pub(super) struct WhyOptions {
     /// The request's method [default: GET]
     #[arg(long, value_name = "METHOD")]
     method: Option<String>,
+    /// A header of the request; can be repeated
+    #[arg(long, value_name = "NAME:VALUE")]
+    header: Vec<String>,
     /// The consumer whose valid credentials the request would have
     #[arg(long, value_name = "NAME")]
     consumer: Option<String>,
@@ -49,13 +52,19 @@ pub(super) struct WhyOptions {
 }
 
 pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
-    let WhyOptions { request, tenant, ip, edge, path, method, consumer, scope, claim, model, admin } =
+    let WhyOptions { request, tenant, ip, edge, path, method, header, consumer, scope, claim, model, admin } =
         options;
     let tenant = tenant.or(request).unwrap_or_default();
+    let headers = (!header.is_empty()).then(|| header.join("\n"));
     let scope = (!scope.is_empty()).then(|| scope.join(" "));
     let claims = (!claim.is_empty()).then(|| Value::from_iter(claim).to_string());
-    let query = WhyQuery { tenant, ip, edge, path, method, consumer, scope, claims, model };
+    let query = WhyQuery { tenant, ip, edge, path, method, headers, consumer, scope, claims, model };
     let why = block_on(call_as(admin.at(), &client::why(&query)))??;
+    if query.headers.is_some() && why.matched.is_none() {
+        return Err(Failure::Failed(
+            "portals and nodes before 0.5.0 ignore --header; omit it, or ask an upgraded node".to_owned(),
+        ));
+    }
     if admin.json {
         return print_json(&why);
     }

@@ -81,6 +81,21 @@ fn route_rule_and_pools_are_named() {
 }
 
 #[test]
+fn headers_select_the_rule_and_its_decision() {
+    let rule = "[[content]]\nheader = { name = 'user-agent', regex = 'Bot/[0-9]' }\nrespond.status = 410";
+    let explained = |headers: &str| {
+        let why =
+            why_with(policy(&[format!("{DOCUMENT}{rule}")]), &format!("consumer=reports&headers={headers}"));
+        why.map(|why| (why.matched.unwrap().rule, why.decision)).map_err(|problem| problem.status)
+    };
+    assert_eq!(explained("a:b%0AUser-Agent:%20Bot/2"), Ok((Some(1), "respond".to_owned())));
+    assert_eq!(explained("user-agent:curl"), Ok((None, "relay".to_owned())));
+    for invalid in ["user-agent", ":a", "a%20b:c", "a:%00", &"a:".repeat(2_049)] {
+        assert_eq!(explained(invalid), Err(400), "{invalid}");
+    }
+}
+
+#[test]
 fn url_or_host_selects_the_tenant_and_the_path() {
     let other = |id: &str, claim: &str| {
         format!(

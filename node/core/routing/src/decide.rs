@@ -241,25 +241,25 @@ impl Stages<'_> {
 }
 
 /// Returns the decision for a hypothetical request of `tenant` for its main host; nothing is sent. `query` is the part
-/// of the target after `?`.
+/// of the target after `?`, and `headers` include the [`explained_headers`].
 pub fn explain(
     snapshot: &Snapshot,
     tenant: TenantIndex,
     method: &Method,
     path: &NormalizedPath<'_>,
     query: &str,
+    headers: &Headers,
     client: Option<IpAddr>,
 ) -> ExplainedDecision {
     let mut rationale = Rationale { tenant: Some(tenant), ..Rationale::default() };
     let decision = snapshot.policy.tenant(tenant).ok_or(Reason::UnknownTenant).and_then(|document| {
-        let headers = explained_headers();
         let host = document.gate.as_ref().and_then(|gate| gate.redirect_host.as_deref()).unwrap_or_default();
         let arrival = match document.mode {
             Mode::Http => ClientTransport::Secured { server_name: None },
             Mode::Tls => ClientTransport::PassedThrough,
             Mode::Tcp => ClientTransport::Tcp { port: 0 },
         };
-        let request = Request { host, query, arrival, client, ..Request::typical(method, path, &headers) };
+        let request = Request { host, query, arrival, client, ..Request::typical(method, path, headers) };
         Stages { snapshot, request: &request, tenant, document, is_explained: true }.run(&mut rationale)
     });
     ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
