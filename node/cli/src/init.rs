@@ -184,7 +184,7 @@ fn documents<'p>(directory: &Path) -> Result<(Files<'p>, Source), Failure> {
 
 /// Adds the schemas that `directory` lacks. The starter files refer to them.
 fn with_schemas(directory: &Path, files: Files<'_>) -> Result<Vec<(String, String)>, Failure> {
-    let schemas = schema::files()?.into_iter().filter(|(name, _)| !directory.join(name).exists());
+    let schemas = schema::missing_in(directory)?;
     Ok(files.into_iter().map(|(name, text)| (name.to_owned(), text)).chain(schemas).collect())
 }
 

@@ -17,7 +17,7 @@ use super::client::block_on;
 use super::invitation::Invitation;
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::{print, print_error};
-use super::{Failure, Wiring, display_path, mesh_address, node_config};
+use super::{Failure, Wiring, display_path, mesh_address, node_config, schema};
 
 mod seeds;
 
@@ -59,9 +59,10 @@ pub(super) fn run(options: &JoinOptions, wiring: Wiring) -> Result<(), Failure> 
             authorities: config.mesh.authorities.clone(),
         },
     ));
-    files.extend(
-        invitation.documents.iter().map(|(path, text)| NewFile::public(config.documents.join(path), text)),
-    );
+    let documents = Vec::from_iter(invitation.documents.clone());
+    let documents = schema::add_if_referred(&config.documents, documents)?;
+    files
+        .extend(documents.into_iter().map(|(path, text)| NewFile::public(config.documents.join(path), text)));
     // Last, so that no node starts with the files of an interrupted run.
     files.push(NewFile::public(path.clone(), text));
     let is_repeated = files.iter().try_fold(true, |all, file| file.exists().map(|exists| all && exists))?;

@@ -1,5 +1,7 @@
 //! `graticule schema`: JSON Schemas, with which editors complete and check the keys of files.
 
+use std::path::Path;
+
 use clap::ValueEnum;
 use serde_json::json;
 
@@ -30,11 +32,27 @@ pub(super) fn run(options: &SchemaOptions) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns each schema with the path by which the starter files refer to it.
-pub(super) fn files() -> Result<Vec<(String, String)>, Failure> {
+/// Returns the schemas that `directory` lacks, each with the path by which the starter files refer to it.
+pub(super) fn missing_in(directory: &Path) -> Result<Vec<(String, String)>, Failure> {
     let tables = tables()?;
     let file = |kind: &FileKind| (format!("schemas/{}.json", kind.name()), kind.schema(&tables) + "\n");
-    Ok(FileKind::value_variants().iter().map(file).collect())
+    let files = FileKind::value_variants().iter().map(file);
+    Ok(files.filter(|(name, _)| !directory.join(name).exists()).collect())
+}
+
+/// Adds the missing schemas to the `files` that are copied to `directory`, if one of those refers to a schema.
+pub(super) fn add_if_referred<T: AsRef<[u8]> + From<String>>(
+    directory: &Path,
+    mut files: Vec<(String, T)>,
+) -> Result<Vec<(String, T)>, Failure> {
+    if files.iter().any(|(_, contents)| contents.as_ref().starts_with(b"#:schema .")) {
+        for (name, text) in missing_in(directory)? {
+            if files.iter().all(|(other, _)| *other != name) {
+                files.push((name, text.into()));
+            }
+        }
+    }
+    Ok(files)
 }
 
 impl FileKind {

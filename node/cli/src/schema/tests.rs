@@ -42,6 +42,19 @@ fn every_kind_of_difference_is_found() {
 }
 
 #[test]
+fn copied_files_get_the_missing_schemas_if_they_refer_to_one() {
+    let directory = tempfile::tempdir().unwrap();
+    crate::init::write_new(directory.path(), &[("schemas/node.json", "{}")]).unwrap();
+    let added = |text: &str| -> Vec<String> {
+        let files = ["fleet.toml", "schemas/plan.json"].map(|name| (name.to_owned(), text.to_owned()));
+        let files = add_if_referred(directory.path(), files.to_vec()).unwrap();
+        files.into_iter().skip(2).map(|(name, _)| name).collect()
+    };
+    assert_eq!(added("version = 1"), [""; 0]);
+    assert_eq!(added("#:schema ./schemas/fleet.json"), ["schemas/tenant.json", "schemas/fleet.json"]);
+}
+
+#[test]
 fn declarations_are_translated_to_json_schema() {
     let declarations = "
         [node]

@@ -8,14 +8,20 @@ use graticule_node_reader::toml_tree::parse;
 use super::plans::is_plan;
 
 /// Returns the text of a document in UTF-8 with another `version`. Everything else stays as it is,
-/// including comments. A plan without a version gets one in a new first line. Fails if another document has
-/// none, or if the text cannot be parsed.
+/// including comments. A plan without a version gets one in a new first line, or below a `#:schema` there.
+/// Fails if another document has none, or if the text cannot be parsed.
 pub fn with_version(source: &Source, version: u64) -> Result<String, Vec<Diagnostic>> {
     let diagnostics = Diagnostics::new(&source.name);
     let changed = Text::of(source, &diagnostics).and_then(|text| {
         let tree = parse(&text, &diagnostics)?;
         if is_plan(&source.name) && tree.get("version").is_none() {
-            return Some(format!("version = {version}\n{}", text.as_str()));
+            return Some(match text.as_str().split_once('\n') {
+                // Editors ignore the directive after a key.
+                Some((first, rest)) if first.starts_with("#:schema ") => {
+                    format!("{first}\nversion = {version}\n{rest}")
+                }
+                _ => format!("version = {version}\n{}", text.as_str()),
+            });
         }
         let written = tree.get("version").map(|written| written.location);
         let start = written.and_then(|location| offset(text.as_str(), location));

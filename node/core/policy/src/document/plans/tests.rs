@@ -434,6 +434,7 @@ fn tenant_without_its_plan_shows_its_own_destinations() {
 #[test]
 fn plan_without_a_version_gets_one() {
     assert_eq!(with_version(&plan("weight = 2"), 7).unwrap(), "version = 7\nweight = 2");
+    assert_eq!(with_version(&plan("#:schema a\n# b\n"), 7).unwrap(), "#:schema a\nversion = 7\n# b\n");
     assert_eq!(with_version(&plan("version = 1"), 7).unwrap(), "version = 7");
 }
 
