@@ -102,7 +102,7 @@ groups:
             {{ range printf `graticule_node_info and on (job, instance)
             (rate(graticule_refusals_total{role="serving",reason="policy-skew",tenant=%q}[5m]) > 0)`
             $labels.tenant | query | sortByLabel "node" }}{{ .Labels.node }} ({{ .Labels.region }}) {{ end }}
-          action: Compare DOCUMENTS in graticule status and copy the newest documents everywhere.
+          action: Compare DIGEST in graticule status and copy the newest documents everywhere.
           runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#invalid-document
       - alert: GraticuleTenantSlow
         # Streams and WebSockets count until their response begins. Models take longer than this when they are healthy.

@@ -18,7 +18,7 @@ def bootstrap(node: Node, documents: Documents) -> None:
 
 
 def begin(nodes: list[Node], documents: Documents, key_file: str) -> None:
-    """Gives a history to nodes that have none. `history found` refuses if the archive of one has snapshots."""
+    """Gives a history to nodes that have none. `history init` refuses if the archive of one has snapshots."""
     source = os.environ.get(RESTORE)
     if source and source != "none":
         file = [] if source == "archive" else [os.path.abspath(source)]
