@@ -89,11 +89,13 @@ impl ServeOptions {
         let shown = display_path(config);
         let text = fs::read_to_string(config)
             .map_err(|error| Failure::with_cause(format!("cannot read {shown}"), error))?;
-        let was_local = text.contains(&format!("certificates = \"{SELF_SIGNED}\""));
-        if was_local == self.acme_email().is_none() {
-            return Ok(());
-        }
-        let kind = if was_local { "localhost" } else { "public domains" };
+        // The node reports errors of syntax, with their place.
+        let Ok(settings) = text.parse::<toml::Table>() else { return Ok(()) };
+        let kind = match (self.acme_email(), settings.contains_key("acme")) {
+            (None, true) => "public domains",
+            (Some(_), false) if self.dir.join(SELF_SIGNED).exists() => "localhost",
+            _ => return Ok(()),
+        };
         Err(Failure::Failed(format!("{shown} was written for {kind}; name another directory with --dir")))
     }
 
@@ -324,6 +326,11 @@ mod tests {
         assert_eq!(read("self-signed/localhost.pem"), certificate);
         assert_ne!(read("self-signed/app.localhost.pem"), certificate);
         assert!(serve(&["a.example"], email).contains("was written for localhost"));
+        let config = directory.path().join("node.toml");
+        fs::write(&config, read("node.toml").replace(SELF_SIGNED, "mine")).unwrap();
+        assert_eq!(serve(&["localhost"], None), "Ok(())");
+        fs::write(&config, read("node.toml") + "[acme]").unwrap();
+        assert!(serve(&["localhost"], None).contains("was written for public domains"));
     }
 
     #[test]
