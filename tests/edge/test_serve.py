@@ -48,7 +48,9 @@ class Serve(Case):
         self.assertEqual(pebble.orders(), 1)
 
     def test_localhost_is_served_without_an_authority_or_a_warning(self):
-        self.shell = self.enterContext(contextlib.closing(tutorial.Shell(self.directory, ["bash"])))
+        directory = self.directory / "localhost"
+        directory.mkdir()
+        self.shell = self.enterContext(contextlib.closing(tutorial.Shell(directory, ["bash"])))
         self.type("echo Hello > index.html\npython3 -m http.server --bind 127.0.0.1 3001 &> app.log &")
         self.type("curl -sS http://127.0.0.1:3001/", "Hello")
         self.type("graticule serve --host localhost --backend 127.0.0.1:3001 2> serve.log &")
@@ -56,7 +58,7 @@ class Serve(Case):
         self.type("curl -sS --cacert graticule/self-signed/localhost.pem https://localhost:8443/", "Hello")
         self.type("graticule status --admin 127.0.0.1:9901 --fail-on-problems")
         self.type("kill $!; wait $!")
-        self.assertNotRegex((self.directory / "work/serve.log").read_text(), "ZZ|last usable|WARN.*(documents|certificate)")
+        self.assertNotRegex((directory / "work/serve.log").read_text(), "ZZ|last usable|WARN.*(documents|certificate)")
 
     def type(self, commands, expected="..."):
         if error := tutorial.run(self.shell, tutorial.Step(0, commands.rstrip() + "\n", expected)):
