@@ -410,6 +410,9 @@ fn status_and_why_show_the_view_of_a_node() {
         let why: Why = ran.succeeded().json();
         assert_eq!((why.edge.as_str(), why.decision.as_str()), ("eu-central-1", "local"));
 
+        run(["why", "eu-only", "--admin", &admin, "--header", "a: b", "--header", "c:"]).await.succeeded();
+        let ran = run(["why", "eu-only", "--admin", &admin, "--header", "a=b"]).await.ended_with(2);
+        assert!(ran.stderr.contains("`NAME: VALUE`"), "{}", ran.stderr);
         let ran = run(["why", "--admin", &admin, "--tenant", "missing-tenant"]).await.ended_with(2);
         assert!(ran.stderr.contains("missing-tenant"), "{}", ran.stderr);
         let ran = run(["why", "--admin", &admin, "--tenant", "eu-only", "--edge", "eu-central-9"])

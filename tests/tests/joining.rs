@@ -26,6 +26,7 @@ fn invited_node_relays_requests_with_the_documents_of_the_invitation() {
         );
         assert!(site.join("").await.succeeded().stdout.contains("open in both directions"));
         assert!(!site.has("invite"));
+        assert!(site.has("us/documents/schemas/fleet.json"), "fleet.toml refers to it");
         assert_eq!(site.mode("us/certificates/node.key"), 0o600);
 
         // An interrupted run is completed, and a complete one can be repeated while the node runs.
@@ -64,6 +65,10 @@ fn invited_node_copies_the_history() {
         site.join("").await.succeeded();
         let _second = site.start("us/node.toml", site.second).await;
         site.until_relayed().await;
+        site.run(&format!("history export @export --admin 127.0.0.1:{}", site.second + ADMIN))
+            .await
+            .succeeded();
+        assert!(site.has("export/schemas/fleet.json"), "fleet.toml refers to it");
     });
 }
 
