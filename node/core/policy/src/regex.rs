@@ -17,6 +17,7 @@ use regex_syntax::hir::translate::TranslatorBuilder;
 
 mod transition_table;
 
+pub(crate) use transition_table::Matches;
 use transition_table::TransitionTable;
 
 /// A regular expression over bytes. Two are equal if their texts are.
@@ -66,6 +67,10 @@ impl Regex {
     #[inline(never)]
     pub fn is_match(&self, haystack: &[u8]) -> bool {
         self.0.table.is_match(haystack)
+    }
+
+    pub(crate) fn matches_after(&self, prefix: &str) -> Matches {
+        self.0.table.matches_after(prefix.as_bytes())
     }
 
     /// Returns a shortest match that continues `start` with letters, digits and `punctuation`.

@@ -15,6 +15,15 @@ pub(super) struct TransitionTable {
     transitions: Box<[u16]>,
 }
 
+/// Which of the inputs with a common prefix match.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Matches {
+    Never,
+    Always,
+    /// The rest decides, in the same way for all prefixes that lead to this state.
+    Undecided(u16),
+}
+
 impl TransitionTable {
     /// Returns `None` if the table exceeds `bytes_max`, or the states do not fit into the cache of `dfa`.
     pub(super) fn of(dfa: &DFA, bytes_max: usize) -> Option<Self> {
@@ -57,6 +66,20 @@ impl TransitionTable {
 
     pub(super) fn is_match(&self, haystack: &[u8]) -> bool {
         self.accepts(self.advance(0, haystack))
+    }
+
+    pub(super) fn matches_after(&self, prefix: &[u8]) -> Matches {
+        match self.advance(0, prefix) {
+            DEAD => Matches::Never,
+            // A match shows one transition after its end.
+            state
+                if state == MATCHED
+                    || (0..self.columns).all(|column| self.transition(state, column) == MATCHED) =>
+            {
+                Matches::Always
+            }
+            state => Matches::Undecided(state),
+        }
     }
 
     /// Returns a shortest match that continues `start` with the ASCII characters of `alphabet`.

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use graticule_node_http::path_prefix::PathPrefix;
 
-use super::entrances::{self, Entrance, literal_paths};
+use super::entrances::{self, Entrance, matches, path_conditions};
 use super::pool_groups::PoolGroups;
 use super::{Analysis, LAYER_STEPS, Layer, Limit, Wording};
 use crate::policy::{Budget, ContentCondition};
+use crate::regex::Matches;
 use crate::rules::POLICIES;
 use crate::rules::lifts::is_lifted;
 use crate::rules::route_policy::{Loss, Protection};
@@ -41,12 +42,8 @@ fn check_earlier_rules(analysis: &Analysis<'_>, position: usize) -> Result<(), L
     let rule = &analysis.gate.rules[position];
     let condition = &rule.condition;
     // Clients can avoid any other condition anyway.
-    let is_binding = *condition
-        == ContentCondition {
-            methods: condition.methods.clone(),
-            path_regex: condition.path_regex.clone(),
-            ..literal_paths(condition)
-        };
+    let is_binding =
+        *condition == ContentCondition { methods: condition.methods.clone(), ..path_conditions(condition) };
     if !is_binding || analysis.rules[position].is_closed() && rule.refusal().is_none() {
         return Ok(());
     }
@@ -85,9 +82,11 @@ fn check_pair(analysis: &Analysis<'_>, protected: &Entrance, other: &Entrance) -
     }
     // A rule that gets the same requests at both paths is not avoided.
     let is_common = |at: &usize| {
+        let condition = &analysis.body.content[*at].condition;
         !protected.is_rewritten_by_rule
             && other.rule.is_none_or(|own| *at < own)
-            && analysis.body.content[*at].condition.covers_path(&other.path)
+            && [Matches::Always, matches(condition, &protected.path)]
+                .contains(&matches(condition, &other.path))
     };
     let protected = &Entrance { rule: protected.rule.filter(|at| !is_common(at)), ..protected.clone() };
     let closure = protected.closed_by(analysis);

@@ -10,6 +10,7 @@ use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{Analysis, Layer, Limit};
 use crate::policy::ContentCondition;
+use crate::regex::Matches;
 use crate::rules::respond::responding_route;
 use crate::rules::route_policy::Protection;
 use crate::rules::{GateRoute, MatchedRoutes};
@@ -109,11 +110,22 @@ fn with_child(path: &str) -> [String; 2] {
 }
 
 /// Returns the parts of a condition that the analysis evaluates. All others may hold or not.
-pub(super) fn literal_paths(condition: &ContentCondition) -> ContentCondition {
+pub(super) fn path_conditions(condition: &ContentCondition) -> ContentCondition {
     ContentCondition {
         path_prefix: condition.path_prefix.clone(),
         path: condition.path.clone(),
+        path_regex: condition.path_regex.clone(),
         ..ContentCondition::default()
+    }
+}
+
+/// Returns which of the paths that `path` stands for meet the conditions on paths.
+pub(super) fn matches(condition: &ContentCondition, path: &str) -> Matches {
+    let is_below = condition.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path));
+    match (&condition.path_regex, path.strip_suffix('*')) {
+        (Some(regex), Some(parent)) if is_below => regex.matches_after(parent),
+        _ if condition.covers_path(path) => Matches::Always,
+        _ => Matches::Never,
     }
 }
 
@@ -136,14 +148,14 @@ impl Entrance {
 
     /// Returns one entrance for each content rule that a request for `path` can select, and one if it can select none.
     fn all(analysis: &Analysis<'_>, path: &str) -> Result<Vec<Self>, Limit> {
-        analysis.spend(analysis.rules.len())?;
+        analysis.spend(analysis.rules.len() + analysis.body.regexes.len() * path.len())?;
         let body = analysis.body;
         let mut found = Vec::new();
-        for (at, (rule, layer)) in body.content.iter().zip(&analysis.rules).enumerate() {
-            if layer.prefix().matches(path) && rule.condition.path.as_deref().is_none_or(|only| only == path)
-            {
+        for (at, rule) in body.content.iter().enumerate() {
+            let matching = matches(&rule.condition, path);
+            if matching != Matches::Never {
                 found.push(Self::new(analysis, path, Some(at))?);
-                if rule.condition == literal_paths(&rule.condition) {
+                if matching == Matches::Always && rule.condition == path_conditions(&rule.condition) {
                     return Ok(found);
                 }
             }

@@ -88,6 +88,18 @@ fn rewrite_around_a_regular_expression_is_a_warning() {
 }
 
 #[test]
+fn regular_expression_that_treats_both_paths_alike_is_not_avoided() {
+    for (regex, expected) in
+        [("^/admin/", ""), ("[.]pdf$", ""), ("^/(old|new)/", ""), ("^/new/.*[.]pdf$", "`access`")]
+    {
+        let rule = format!("content = [{{ path_regex = '{regex}', {KEY}, pool = 'default' }}]");
+        assert_warns(&(routes(&[("/old", "rewrite = '/new'")]) + &rule), expected);
+    }
+    let closing = "content = [{ path_regex = '^/new', respond.status = 404 }]";
+    assert_warns(&(routes(&[("/old", "rewrite = '/new', waf = true")]) + closing), "");
+}
+
+#[test]
 fn other_pools_and_unclaimed_paths_are_no_way() {
     let api = routes(&[("/v2", &format!("rewrite = '/', {MASK}"))]);
     assert_warns(&format!("{api}{AUTHORIZER}content = [{{ path_prefix = '/v2', pool = 'auth' }}]"), "");
