@@ -93,10 +93,13 @@ impl TemplateInput<'_> {
     /// Clients choose most facts, so all that could end a string, a URL, a parameter or an item of a list is percent-encoded.
     fn write(&self, fact: Fact, value: &mut Vec<u8>) {
         let RequestUrl { authority, target, .. } = self.url;
-        let address;
+        let owned;
         let bytes = match fact {
             Fact::Scheme => self.url.scheme().as_bytes(),
-            Fact::Host => authority.host().as_bytes(),
+            Fact::Host => {
+                owned = authority.host().trim_end_matches('.').to_ascii_lowercase();
+                owned.as_bytes()
+            }
             Fact::Authority => authority.as_str().as_bytes(),
             Fact::Path | Fact::Uri => {
                 // With two slashes at its start, a path would name a host.
@@ -107,8 +110,8 @@ impl TemplateInput<'_> {
             Fact::Query => target.query().unwrap_or_default().as_bytes(),
             Fact::RequestId => self.headers.get("x-request-id").unwrap_or_default(),
             Fact::ClientAddress => {
-                address = self.client.map_or_else(String::new, |client| client.to_string());
-                address.as_bytes()
+                owned = self.client.map_or_else(String::new, |client| client.to_string());
+                owned.as_bytes()
             }
         };
         for &byte in bytes {
@@ -235,7 +238,7 @@ mod tests {
     fn response(keys: &str, target: &'static str) -> Headers {
         let gate = gate(keys);
         let (authority, target) =
-            (Authority::from_static("a.example:8443"), PathAndQuery::from_static(target));
+            (Authority::from_static("A.example.:8443"), PathAndQuery::from_static(target));
         let input = TemplateInput {
             url: RequestUrl { is_secure: true, authority: &authority, target: &target },
             headers: &lines(&[("x-request-id", "\"><{host}")]),
@@ -251,7 +254,7 @@ mod tests {
     #[test]
     fn facts_are_filled_in_and_cannot_leave_their_place() {
         for (template, target, expected) in [
-            ("{scheme}://{authority}{uri}", "/a%20b?c=d", "https://a.example:8443/a%20b?c=d"),
+            ("{scheme}://{authority}{uri}", "/a%20b?c=d", "https://A.example.:8443/a%20b?c=d"),
             ("{{host} {host} {query}", "/", "{host} a.example"),
             ("{path}", "//b.example/a;b,c'?d", "/b.example/a%3Bb%2Cc%27"),
             ("{request_id}", "/", "%22%3E%3C%7Bhost%7D"),
