@@ -69,6 +69,11 @@ impl Regex {
         self.0.table.is_match(haystack)
     }
 
+    /// Returns its share of its tenant's limit, which also bounds the work of finding an example.
+    pub(crate) fn charged_bytes(&self) -> usize {
+        self.0.charged_bytes
+    }
+
     pub(crate) fn matches_after(&self, prefix: &str) -> Matches {
         self.0.table.matches_after(prefix.as_bytes())
     }

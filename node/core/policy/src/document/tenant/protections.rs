@@ -25,6 +25,7 @@ mod bypasses;
 mod entrances;
 mod pool_groups;
 mod replacements;
+mod rule_order;
 
 /// Warns about the lost protections of a valid document. `body` was read from the tables `tenant`, `routes` and `rules`.
 pub(super) fn check<'d>(
@@ -48,17 +49,19 @@ pub(super) fn check<'d>(
         let of_backends = claims.iter().filter(|claim| !claim.value.is_portal);
         of_backends.map(|claim| claim.value.path_prefix.clone().unwrap_or_default()).collect()
     };
-    let (message, help) =
-        match replacements::check(&analysis, plan).and_then(|()| bypasses::check(&analysis, &claimed)) {
-            Ok(()) => return,
-            Err(Limit::Warnings) => {
-                ("further lost protections are not shown", "correct the others, and check again")
-            }
-            Err(Limit::Steps) => (
-                "there are too many routes, rules and rewrites to find all lost protections",
-                "divide them among several tenants",
-            ),
-        };
+    let (message, help) = match replacements::check(&analysis, plan)
+        .and_then(|()| rule_order::check(&analysis))
+        .and_then(|()| bypasses::check(&analysis, &claimed))
+    {
+        Ok(()) => return,
+        Err(Limit::Warnings) => {
+            ("further lost protections are not shown", "correct the others, and check again")
+        }
+        Err(Limit::Steps) => (
+            "there are too many routes, rules and rewrites to find all lost protections",
+            "divide them among several tenants",
+        ),
+    };
     tenant.diagnostics().warn_of(Cause::LostProtection, tenant.location, message, help);
 }
 

@@ -13,7 +13,7 @@ pub(super) fn check(gate: &Gate, tenant: &Table<'_>, routes: &[RouteTable<'_>], 
     redirects.check(tenant);
     for route in routes {
         redirects.check(&route.table);
-        route.check_rewrite();
+        route.check_rewrite(gate);
     }
 }
 
@@ -80,7 +80,7 @@ impl Redirects<'_> {
 
 impl RouteTable<'_> {
     /// Reports a rewrite that has no effect.
-    fn check_rewrite(&self) {
+    fn check_rewrite(&self, gate: &Gate) {
         let diagnostics = self.table.diagnostics();
         let Some(entry) = self.table.entry("rewrite").filter(|entry| entry.node.as_text().is_some()) else {
             return;
@@ -88,6 +88,16 @@ impl RouteTable<'_> {
         if self.responds_to_all_clients() {
             let help = "requests that get `respond` reach no backend; remove one of the two";
             diagnostics.error_with(entry.location, "`respond` and `rewrite` in one route", help);
+        } else if let Some(respond) = &gate.route(gate.match_routes(self.prefix.as_path()).exact).respond
+            && respond.table.status.as_u16() == 404
+            && respond.table.except.is_empty()
+        {
+            let message = format!(
+                "`{}` inherits the 404 of `{}`, so nothing is rewritten",
+                self.prefix.as_path(),
+                respond.path_prefix.as_path()
+            );
+            diagnostics.warn(entry.location, message, "add `respond = false` to open this route");
         }
     }
 

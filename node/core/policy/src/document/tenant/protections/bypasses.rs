@@ -1,22 +1,19 @@
-//! Finds the ways around a protection: another path to the same path of a backend, or an earlier content rule.
+//! Finds the paths that lead around a protection, to the same path of a backend.
 
 use std::collections::BTreeSet;
 
 use graticule_node_http::path_prefix::PathPrefix;
 
-use super::entrances::{self, Entrance, matches, path_conditions};
+use super::entrances::{self, Entrance, matches};
 use super::pool_groups::PoolGroups;
 use super::{Analysis, LAYER_STEPS, Layer, Limit, Wording};
-use crate::policy::{Budget, ContentCondition};
+use crate::policy::Budget;
 use crate::regex::Matches;
 use crate::rules::POLICIES;
 use crate::rules::lifts::is_lifted;
 use crate::rules::route_policy::{Loss, Protection};
 
 pub(super) fn check(analysis: &Analysis<'_>, claimed: &BTreeSet<PathPrefix>) -> Result<(), Limit> {
-    for position in 0..analysis.gate.rules.len() {
-        check_earlier_rules(analysis, position)?;
-    }
     let by_target = entrances::by_target(analysis, claimed)?;
     if by_target.is_empty() {
         return Ok(());
@@ -32,41 +29,6 @@ pub(super) fn check(analysis: &Analysis<'_>, claimed: &BTreeSet<PathPrefix>) -> 
                     check_pair(analysis, protected, other)?;
                 }
             }
-        }
-    }
-    Ok(())
-}
-
-/// Compares a rule with the earlier ones that cover all its paths. A rule for fewer paths is a deliberate exception.
-fn check_earlier_rules(analysis: &Analysis<'_>, position: usize) -> Result<(), Limit> {
-    let rule = &analysis.gate.rules[position];
-    let condition = &rule.condition;
-    // Clients can avoid any other condition anyway.
-    let is_binding =
-        *condition == ContentCondition { methods: condition.methods.clone(), ..path_conditions(condition) };
-    if !is_binding || analysis.rules[position].is_closed() && rule.refusal().is_none() {
-        return Ok(());
-    }
-    let path = analysis.rules[position].path.as_str();
-    let protected = Entrance::new(analysis, path, Some(position))?;
-    for (at, earlier) in analysis.gate.rules[..position].iter().map(|rule| &rule.condition).enumerate() {
-        analysis.spend(if earlier.path_regex.is_some() { path.len() } else { 1 })?;
-        let covers = earlier.covers_path(path)
-            && (earlier.path.is_none() && earlier.path_regex.is_none() || condition.path.is_some());
-        if !covers || !overlap(&earlier.methods, &condition.methods) {
-            continue;
-        }
-        let other = Entrance::new(analysis, path, Some(at))?;
-        if other.reaches_backend(analysis) {
-            let layer = &analysis.rules[at];
-            analysis.report(layer, policy_losses(analysis, &protected, &other)?, || Wording {
-                location: layer.table.location,
-                message: format!(
-                    "this rule takes requests for `{path}` from rule {}, but lacks",
-                    position + 1
-                ),
-                remedy: format!("move it below that rule, or move the policies to a route for `{path}`"),
-            })?;
         }
     }
     Ok(())
@@ -118,27 +80,36 @@ fn report(
     });
     let layers = other.layers(analysis, Protection::None);
     losses.retain(|loss| !layers.iter().any(|layer| is_lifted(&layer.table, loss.policy())));
-    analysis.report(of_other, losses, || {
-        let open = PathPrefix::new(other.path.trim_end_matches('*')).unwrap_or_default();
-        // A route would also close the paths that a rule rewrites to.
-        let (table, exception) = match (protected.is_rewritten_by_rule, open.matches(&protected.path)) {
-            (true, _) => ("routing rule", String::new()),
-            (false, true) => ("route", format!(" and `respond = false` for `{}`", of_protected.prefix().as_path())),
-            (false, false) => ("route", String::new()),
-        };
-        Wording {
-            location: if of_other.is_tenant() { of_protected } else { of_other }.table.location,
-            message: format!("`{}` reaches the same backend path as `{}`, but without", other.path, protected.path),
-            remedy: format!(
-                "write `respond.status = 404` in a {table} for `{}`{exception}, or give both paths these policies",
-                open.as_path()
-            ),
-        }
+    analysis.report(of_other, losses, || Wording {
+        location: if of_other.is_tenant() { of_protected } else { of_other }.table.location,
+        message: format!(
+            "`{}` reaches the same backend path as `{}`, but without",
+            other.path, protected.path
+        ),
+        remedy: format!("{}, or give both paths these policies", how_to_close(analysis, protected, other)),
     })
 }
 
+fn how_to_close(analysis: &Analysis<'_>, protected: &Entrance, other: &Entrance) -> String {
+    let open = PathPrefix::new(other.path.trim_end_matches('*')).unwrap_or_default();
+    let path = open.as_path();
+    if let Some((at, _)) = entrances::unclosed_spellings(analysis).find(|(_, spelling)| spelling == path) {
+        format!("respond with 403 in rule {}, which then covers other spellings too", at + 1)
+    } else if protected.is_rewritten_by_rule {
+        // A route would also close the paths that a rule rewrites to.
+        format!("write `respond.status = 403` in a routing rule for `{path}`")
+    } else if open.matches(&protected.path) {
+        format!(
+            "write `respond.status = 404` in a route for `{path}` and `respond = false` for `{}` and every other open route",
+            protected.route(analysis).prefix().as_path()
+        )
+    } else {
+        format!("write `respond.status = 404` in a route for `{path}`")
+    }
+}
+
 /// Returns what a layer of `protected` enforces, and no layer of `other` does.
-fn policy_losses(
+pub(super) fn policy_losses(
     analysis: &Analysis<'_>,
     protected: &Entrance,
     other: &Entrance,
@@ -206,6 +177,6 @@ fn residency_loss(
 }
 
 /// An empty list stands for all items.
-fn overlap<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+pub(super) fn overlap<T: PartialEq>(one: &[T], other: &[T]) -> bool {
     one.is_empty() || other.is_empty() || one.iter().any(|item| other.contains(item))
 }

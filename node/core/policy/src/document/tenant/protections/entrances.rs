@@ -40,6 +40,7 @@ pub(super) fn by_target(
     rewrites.insert((String::new(), String::new()));
     let named = named_paths(analysis, claimed);
     let mut paths: BTreeSet<_> = named.iter().map(String::as_str).flat_map(with_child).collect();
+    paths.extend(unclosed_spellings(analysis).map(|(_, spelling)| spelling));
     let mut targets = BTreeSet::new();
     for path in &paths {
         targets.extend(Entrance::all(analysis, path)?.into_iter().map(|entrance| entrance.target));
@@ -70,6 +71,15 @@ pub(super) fn by_target(
         }
     }
     Ok(groups.into_values().collect())
+}
+
+/// Returns the content rules whose error, such as 404, closes only their own spelling of a path, each with another one.
+pub(super) fn unclosed_spellings(analysis: &Analysis<'_>) -> impl Iterator<Item = (usize, String)> {
+    analysis.gate.rules.iter().zip(&analysis.rules).enumerate().filter_map(|(at, (rule, layer))| {
+        let is_error = rule.tables.respond.as_ref()?.table.status.is_client_error();
+        let spelling = layer.path.to_ascii_uppercase();
+        (is_error && rule.refusal().is_none() && spelling != layer.path).then_some((at, spelling))
+    })
 }
 
 /// Returns each prefix that is rewritten, with its replacement.
@@ -147,7 +157,7 @@ impl Entrance {
     }
 
     /// Returns one entrance for each content rule that a request for `path` can select, and one if it can select none.
-    fn all(analysis: &Analysis<'_>, path: &str) -> Result<Vec<Self>, Limit> {
+    pub(super) fn all(analysis: &Analysis<'_>, path: &str) -> Result<Vec<Self>, Limit> {
         analysis.spend(analysis.rules.len() + analysis.body.regexes.len() * path.len())?;
         let body = analysis.body;
         let mut found = Vec::new();

@@ -95,7 +95,7 @@ fn regular_expression_that_treats_both_paths_alike_is_not_avoided() {
         let rule = format!("content = [{{ path_regex = '{regex}', {KEY}, pool = 'default' }}]");
         assert_warns(&(routes(&[("/old", "rewrite = '/new'")]) + &rule), expected);
     }
-    let closing = "content = [{ path_regex = '^/new', respond.status = 404 }]";
+    let closing = "content = [{ path_regex = '^/new', respond.status = 403 }]";
     assert_warns(&(routes(&[("/old", "rewrite = '/new', waf = true")]) + closing), "");
 }
 
@@ -176,6 +176,48 @@ fn earlier_rule_for_the_same_paths_is_a_warning() {
     assert_warns(&rules("cookie = { name = 'a', value = '1' }"), "takes requests for `/admin` from rule 2");
     assert_warns(&rules("methods = ['GET'], lifts = ['access']"), "");
     assert_warns(&rules("path_prefix = '/admin/logo'"), "");
+}
+
+#[test]
+fn prefix_before_a_refusal_that_cuts_across_it_is_a_warning() {
+    for (refused, expected) in [
+        ("path_regex = '/[.]env'", "takes requests for `/api/.env` from rule 2"),
+        ("header = { name = 'user-agent', regex = 'bot' }", "takes requests for `/api` from rule 2"),
+        ("path_regex = '^/admin'", ""),
+        ("path_regex = '^/a'", ""),
+    ] {
+        let (open, closed) =
+            ("{ path_prefix = '/api', pool = 'default' }", format!("{{ {refused}, respond.status = 403 }}"));
+        assert_warns(&format!("content = [{open}, {closed}]"), expected);
+        assert_warns(&format!("content = [{closed}, {open}]"), "");
+    }
+}
+
+#[test]
+fn rule_that_restricts_get_but_not_head_is_a_warning() {
+    let rule = |methods: &str| {
+        format!("content = [{{ path = '/a', methods = [{methods}], {KEY}, pool = 'default' }}]")
+    };
+    assert_warns(&rule("'GET'"), "`HEAD /a` misses this rule, and so lacks `access`");
+    assert_warns(&rule("'GET', 'HEAD'"), "");
+}
+
+#[test]
+fn target_of_a_rule_is_closed_only_by_a_refusal() {
+    let with = |closing: &str| {
+        routes(&[("/v1", KEY)])
+            + &format!("content = [{{ path_prefix = '/v1', rewrite = '/api', pool = 'default' }}, {closing}]")
+    };
+    assert_warns(&with(""), "`respond.status = 403` in a routing rule for `/api`");
+    assert_warns(&with("{ path_prefix = '/api', respond.status = 404 }"), "respond with 403 in rule 2");
+    assert_warns(&with("{ path_prefix = '/api', respond.status = 403 }"), "");
+}
+
+#[test]
+fn version_that_stays_closed_with_the_other_paths_is_a_warning() {
+    let tables =
+        [("/", "respond.status = 404"), ("/v1", "rewrite = '/', respond = false"), ("/v2", "rewrite = '/'")];
+    assert_warns(&routes(&tables), "`/v2` inherits the 404 of `/`");
 }
 
 #[test]
