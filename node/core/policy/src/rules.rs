@@ -184,7 +184,16 @@ pub type Inherited<T> = Arc<Written<T>>;
 pub struct Written<T> {
     /// The prefix of its route; empty for a table of the tenant.
     pub path_prefix: PathPrefix,
+    /// Tells the route `/`, whose prefix is empty too, from the tenant.
+    pub(crate) is_in_route: bool,
     pub table: T,
+}
+
+impl<T> Written<T> {
+    /// Returns the prefix of its route; `None` for a table of the tenant or of a content rule.
+    fn route(&self) -> Option<&PathPrefix> {
+        self.is_in_route.then_some(&self.path_prefix)
+    }
 }
 
 /// The position of a route in [`Gate::routes`]; the position after the last one stands for [`Gate::general`].

@@ -92,7 +92,7 @@ impl RoutePolicy for Access {
                 explanation.add(
                     Phase::Authorize,
                     Self::KEY,
-                    &access.path_prefix,
+                    access.route(),
                     verdict(rule.passes(request)),
                     detail,
                 );
@@ -106,7 +106,7 @@ impl RoutePolicy for Access {
             let is_open = gate.passes_access(routes, request.method, AccessRule::is_anyone);
             let consequence = if is_open { "; the request is anonymous" } else { "" };
             let detail = format!("an application can call only APIs whose `scope` it has{consequence}");
-            let prefix = &gate.route(routes.exact).path_prefix;
+            let prefix = gate.routes.get(routes.exact.position()).map(|route| &route.path_prefix);
             explanation.add(Phase::Authorize, "application", prefix, verdict(is_open), detail);
         }
     }

@@ -97,11 +97,11 @@ impl RoutePolicy for Cache {
         let method = explanation.request.method;
         if !matches!(*method, Method::GET | Method::HEAD) {
             let detail = format!("{method} bypasses the cache");
-            return explanation.add(Phase::Cache, Self::KEY, &written.path_prefix, "passes", detail);
+            return explanation.add(Phase::Cache, Self::KEY, written.route(), "passes", detail);
         }
         if written.table.excludes(explanation.gate.privacy(explanation.routes)) {
             let detail = "bypassed, because `headers.response` makes the response private".to_owned();
-            return explanation.add(Phase::Cache, Self::KEY, &written.path_prefix, "passes", detail);
+            return explanation.add(Phase::Cache, Self::KEY, written.route(), "passes", detail);
         }
         let is_identified =
             explanation.request.consumer.is_some() || explanation.gate.ask(explanation.routes).is_some();

@@ -2,7 +2,6 @@
 
 use graticule_node_http::headers::{Headers, KnownName};
 use graticule_node_http::path;
-use graticule_node_http::path_prefix::PathPrefix;
 use http::Method;
 
 use super::explanation::{APPLIES, Explanation, Phase};
@@ -311,7 +310,7 @@ pub(super) fn explain(explanation: &mut Explanation<'_>) {
             let restricts = phase <= Phase::Ask && (phase != Phase::Answer || rule.refusal().is_some());
             if is_selected || restricts {
                 let detail = format!("{title}: {}", stage.detail);
-                explanation.add(phase, stage.name, &PathPrefix::default(), stage.result, detail);
+                explanation.add(phase, stage.name, None, stage.result, detail);
             }
         }
         if is_selected && let Some(rewrite) = &rule.rewrite {
@@ -322,7 +321,7 @@ pub(super) fn explain(explanation: &mut Explanation<'_>) {
             let host = rewrite.host.as_ref().map(|host| format!("the host {host}"));
             let received: Vec<_> = target.map(|target| target.to_string()).into_iter().chain(host).collect();
             let detail = format!("{title}: the backend receives {}", received.join(" and "));
-            explanation.add(Phase::Prepare, "rewrite", &PathPrefix::default(), APPLIES, detail);
+            explanation.add(Phase::Prepare, "rewrite", None, APPLIES, detail);
         }
     }
 }

@@ -91,20 +91,20 @@ impl<'a> Explanation<'a> {
         detail: impl FnOnce(&T) -> String,
     ) {
         if let Some(written) = written {
-            self.add(phase, name, &written.path_prefix, APPLIES, detail(&written.table));
+            self.add(phase, name, written.route(), APPLIES, detail(&written.table));
         }
     }
 
-    /// Adds the stage of a table that is written in the route with `prefix`.
+    /// Adds the stage of a table that is written in the route with `prefix`, or outside routes.
     pub(super) fn add(
         &mut self,
         phase: Phase,
         name: &'static str,
-        prefix: &PathPrefix,
+        prefix: Option<&PathPrefix>,
         result: &'static str,
         detail: String,
     ) {
-        let route = Some(prefix.as_str().to_owned()).filter(|prefix| !prefix.is_empty());
+        let route = prefix.map(|prefix| prefix.as_path().to_owned());
         let entry = (phase, Stage { name, route, result, detail });
         // Routes share the tables that they inherit.
         if !self.stages.contains(&entry) {

@@ -121,7 +121,7 @@ impl RoutePolicy for Fields {
                         Some((unless, Some(obstacle))) => (APPLIES, format!(" unless {unless}: {obstacle}")),
                     };
                     let detail = format!("{}: {rule}{reason}", direction.name());
-                    explanation.add(phase, Self::KEY, &written.path_prefix, result, detail);
+                    explanation.add(phase, Self::KEY, written.route(), result, detail);
                 }
             }
         }

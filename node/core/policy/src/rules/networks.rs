@@ -78,7 +78,7 @@ impl RoutePolicy for Networks {
             explanation.add(
                 Phase::Screen,
                 "network",
-                &networks.path_prefix,
+                networks.route(),
                 verdict(checked.is_ok()),
                 describe(checked, client),
             );

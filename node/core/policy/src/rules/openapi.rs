@@ -109,7 +109,7 @@ impl RoutePolicy for OpenApi {
                 request.method.as_str(),
                 request.target.path(),
             );
-            explanation.add(Phase::Validate, Self::KEY, &written.path_prefix, result, detail);
+            explanation.add(Phase::Validate, Self::KEY, written.route(), result, detail);
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use graticule_node_http::headers::Headers;
-use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::shortened;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::parsed;
@@ -27,7 +26,7 @@ pub(crate) fn response(host: &str, url: RequestUrl<'_>) -> OwnResponse {
 pub(super) fn explain(explanation: &mut Explanation<'_>) {
     if let Some(host) = &explanation.gate.redirect_host {
         let detail = format!("other hosts are redirected to {host}");
-        explanation.add(Phase::Answer, KEY.name, &PathPrefix::default(), APPLIES, detail);
+        explanation.add(Phase::Answer, KEY.name, None, APPLIES, detail);
     }
 }
 

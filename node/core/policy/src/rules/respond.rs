@@ -10,10 +10,11 @@ use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{count, duration, mismatch, text};
 use http::StatusCode;
 
-use super::explanation::{Explanation, Phase, verdict};
+use super::explanation::{Explanation, Hypothesis, Phase, verdict};
 use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{
     GateReader, NetworkList, OwnResponse, PLAIN_TEXT, Page, RequestUrl, read_page, read_redirect,
+    redirect_target,
 };
 use super::url_rewrite::{Relocation, read_relocation};
 use super::{Gate, GateRoute, GateRouteIndex, GateRule, MatchedRoutes, RuleIndex, Written, networks};
@@ -79,8 +80,8 @@ impl RoutePolicy for Respond {
             if let Some(respond) = &route.respond
                 && (index == routes.exact || respond.table.is_restriction())
             {
-                let (result, detail) = describe(&respond.table, explanation.request.client);
-                explanation.add(Phase::Answer, Self::KEY, &respond.path_prefix, result, detail);
+                let (result, detail) = describe(respond, explanation.request);
+                explanation.add(Phase::Answer, Self::KEY, respond.route(), result, detail);
             }
         }
     }
@@ -164,11 +165,15 @@ pub(crate) fn response(written: &Written<Respond>, url: RequestUrl<'_>) -> OwnRe
     response
 }
 
-fn describe(respond: &Respond, client: Option<IpAddr>) -> (&'static str, String) {
+fn describe(written: &Written<Respond>, request: &Hypothesis<'_>) -> (&'static str, String) {
+    let respond = &written.table;
     let status = respond.status.as_u16();
     match &respond.response {
-        _ if !respond.applies_to(client) => (verdict(true), "the client is in `except`".to_owned()),
-        FixedResponse::Redirect(target) => ("responds", format!("status {status}, to {target}")),
+        _ if !respond.applies_to(request.client) => (verdict(true), "the client is in `except`".to_owned()),
+        FixedResponse::Redirect(to) => {
+            let target = redirect_target(request.target, &written.path_prefix, to);
+            ("responds", format!("status {status}, to {target}"))
+        }
         FixedResponse::Relocate(target) => ("responds", format!("status {status}, to {target}")),
         FixedResponse::Page(_) | FixedResponse::Empty => ("responds", format!("status {status}")),
     }

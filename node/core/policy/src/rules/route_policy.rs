@@ -108,6 +108,7 @@ pub(crate) struct Comparison<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Section<'s> {
     pub(crate) prefix: &'s PathPrefix,
+    pub(crate) is_route: bool,
     pub(crate) table: &'s Table<'s>,
     pub(crate) reader: &'s GateReader<'s>,
     pub(crate) consumers: &'s Consumers,
@@ -139,7 +140,7 @@ impl<'s> Section<'s> {
     }
 
     pub(super) fn written<T>(self, table: T) -> Inherited<T> {
-        Arc::new(Written { path_prefix: self.prefix.clone(), table })
+        Arc::new(Written { path_prefix: self.prefix.clone(), is_in_route: self.is_route, table })
     }
 }
 

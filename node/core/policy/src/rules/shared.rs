@@ -20,7 +20,9 @@ pub use file_reader::DescriptionUse;
 pub(crate) use header_names::has_name;
 pub use network_list::NetworkList;
 pub use own_response::{OwnResponse, Page, RequestUrl};
-pub(crate) use own_response::{PLAIN_TEXT, accepts_html, read_page, read_redirect, remove_body_headers};
+pub(crate) use own_response::{
+    PLAIN_TEXT, accepts_html, read_page, read_redirect, redirect_target, remove_body_headers,
+};
 pub(crate) use prefix::replace_prefix;
 pub(crate) use reader::{GateReader, TenantParts, canonical_text, is_feed, is_file};
 pub use whereabouts::Whereabouts;

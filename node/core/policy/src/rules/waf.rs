@@ -90,7 +90,7 @@ impl RoutePolicy for Waf {
     fn explain(explanation: &mut Explanation<'_>) {
         let Explanation { gate, routes, .. } = *explanation;
         if let Some((waf, written)) = gate.waf(routes).zip(gate.firewalls(routes).next()) {
-            explanation.add(Phase::Firewall, Self::KEY, &written.path_prefix, APPLIES, waf.describe());
+            explanation.add(Phase::Firewall, Self::KEY, written.route(), APPLIES, waf.describe());
         }
     }
 }

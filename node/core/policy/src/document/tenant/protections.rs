@@ -240,7 +240,8 @@ fn gate_of(body: &TenantBody) -> &Gate {
 
 /// Lets a route inherit the tenant's own `limits`, which are not part of its gate.
 fn with_limits(route: &GateRoute, body: &TenantBody) -> GateRoute {
-    let of_tenant = || Arc::new(Written { path_prefix: PathPrefix::default(), table: body.limits });
+    let of_tenant =
+        || Arc::new(Written { path_prefix: PathPrefix::default(), is_in_route: false, table: body.limits });
     GateRoute { limits: Some(route.limits.clone().unwrap_or_else(of_tenant)), ..route.clone() }
 }
 

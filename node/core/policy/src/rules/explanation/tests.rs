@@ -59,6 +59,18 @@ fn stages_have_the_documented_order_also_after_a_refusal() {
 }
 
 #[test]
+fn root_route_is_not_the_tenant() {
+    let gate = gate("compression = true\nroute = [{ path_prefix = '/', respond.status = 404 }]");
+    assert_eq!(verdicts(&gate, "/a", ""), ["respond / responds", "compression - applies"]);
+}
+
+#[test]
+fn redirect_shows_what_it_keeps_of_the_target() {
+    let gate = gate("route = [{ path_prefix = '/old', respond.redirect = 'https://b.example' }]");
+    assert_eq!(stages(&gate, "/old/a?b", "")[0].detail, "status 307, to https://b.example/a?b");
+}
+
+#[test]
 fn stage_names_the_route_in_which_its_table_is_written() {
     let gate = gate(
         "compression = true

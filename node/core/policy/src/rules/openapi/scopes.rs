@@ -36,7 +36,8 @@ pub(super) fn add_to_access(section: Section<'_>, route: &mut GateRoute) {
         (method.clone(), if is_for_preflights { AccessRule::Anyone } else { with_scopes(rule, &scopes) })
     });
     let table = Access { by_method: by_method.collect(), otherwise: with_scopes(otherwise, &scopes) };
-    route.access = Some(Arc::new(Written { path_prefix: section.prefix.clone(), table }));
+    route.access =
+        Some(Arc::new(Written { path_prefix: section.prefix.clone(), is_in_route: section.is_route, table }));
     route.unscoped_access = Some(UnscopedAccess(unscoped));
 }
 

@@ -32,9 +32,7 @@ pub struct RequestUrl<'a> {
 impl RequestUrl<'_> {
     /// Returns the absolute URL in which `to` replaces `prefix`.
     pub(crate) fn redirected(self, prefix: &PathPrefix, to: &str) -> String {
-        // A target with a query or fragment is complete.
-        let location =
-            if to.contains(['?', '#']) { to.to_owned() } else { replace_prefix(self.target, prefix, to) };
+        let location = redirect_target(self.target, prefix, to);
         if location.starts_with('/') {
             format!("{}://{}{location}", self.scheme(), self.authority)
         } else {
@@ -45,6 +43,11 @@ impl RequestUrl<'_> {
     pub(crate) fn scheme(self) -> &'static str {
         if self.is_secure { "https" } else { "http" }
     }
+}
+
+/// Returns the path or URL in which `to` replaces `prefix`. With a query or fragment, `to` is complete.
+pub(crate) fn redirect_target(target: &PathAndQuery, prefix: &PathPrefix, to: &str) -> String {
+    if to.contains(['?', '#']) { to.to_owned() } else { replace_prefix(target, prefix, to) }
 }
 
 /// A body with its type.

@@ -46,7 +46,7 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
         } else if key != "rewrite"
             && let Some(policy) = POLICIES.iter().find(|policy| policy.key.name == key)
         {
-            (policy.read)(Section { prefix, table, reader, consumers }, &mut tables);
+            (policy.read)(Section { prefix, is_route: false, table, reader, consumers }, &mut tables);
         }
     }
     let rewrite = table.entry("rewrite").filter(|entry| entry.node.as_boolean() != Some(false));

@@ -21,7 +21,7 @@ pub(super) fn read(
     let mut general = GateRoute::default();
     for policy in tenant_policies() {
         (policy.read)(
-            Section { prefix: &PathPrefix::default(), table: tenant, reader, consumers },
+            Section { prefix: &PathPrefix::default(), is_route: false, table: tenant, reader, consumers },
             &mut general,
         );
     }
@@ -35,7 +35,7 @@ pub(super) fn read(
         let parent = parent.unwrap_or(&general);
         let mut route = GateRoute { path_prefix: prefix.clone(), ..parent.clone() };
         for policy in POLICIES {
-            (policy.read)(Section { prefix, table, reader, consumers }, &mut route);
+            (policy.read)(Section { prefix, is_route: true, table, reader, consumers }, &mut route);
         }
         replaced.withhold(table, Some(parent), &mut route);
         routes.push(route);
