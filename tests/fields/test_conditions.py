@@ -74,6 +74,15 @@ class Conditions(FieldsCase):
         self.assertEqual(self.update(path, tag, self.american).status, 412)
         self.assertEqual(self.update(path, self.tag(account.path), self.american).status, 204)
 
+    def test_failed_update_drops_the_cached_version(self) -> None:
+        for node in self.serving, self.american:
+            account = Account(self.backend)
+            path = f"/cached{account.path}"
+            for status in 412, 204:
+                tag = self.send("shop", path, node).headers["etag"]
+                account.values["note"] = "second"
+                self.assertEqual(self.update(path, tag, node).status, status)
+
     def test_backend_notices_a_write_after_the_read_of_the_node(self) -> None:
         account = Account(self.backend)
         tag = self.tag(account.path)

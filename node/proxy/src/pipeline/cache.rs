@@ -27,6 +27,8 @@ mod request;
 mod sliced;
 mod source;
 
+pub(super) use request::invalidate;
+
 /// The phase that follows the cache at the edge. A fetch calls it in a task of its own.
 pub(super) trait Forwarder:
     AsyncFn(&mut EdgeRequest, &mut Routed, Caching) -> EdgeResult + Copy + 'static

@@ -250,7 +250,12 @@ impl Exchange<'_> {
             let current = Box::pin(self.current(read.clone(), record)).await;
             match current.map_err(|failure| Failure::not_sent(failure.reason))? {
                 Current::Tagged(tags) if !tags.translate(&mut head.headers) => {
-                    return Ok(empty_response(StatusCode::PRECONDITION_FAILED));
+                    let response = empty_response(StatusCode::PRECONDITION_FAILED);
+                    let FieldStage { gateway, snapshot, tenant, next, .. } = *self.stage;
+                    if let (Next::Cache { .. }, Some(tenant)) = (next, snapshot.policy.tenant(tenant)) {
+                        cache::invalidate(gateway, tenant, head, &response);
+                    }
+                    return Ok(response);
                 }
                 Current::Redirected => conditions::make_unsatisfiable(&mut head.headers),
                 Current::Unknown(response) => return Ok(*response),

@@ -108,6 +108,10 @@ pub fn invalidated_urls(
     status: StatusCode,
     response: &Headers,
 ) -> Vec<Mark> {
+    if status == StatusCode::PRECONDITION_FAILED {
+        // The client may have its outdated tag from this cache, and would get it again.
+        return Vec::from_iter(Mark::of_target(Some(gate), authority, target));
+    }
     if !status.is_success() && !status.is_redirection() {
         return Vec::new();
     }

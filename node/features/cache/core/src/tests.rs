@@ -306,6 +306,7 @@ fn unsafe_request_invalidates_the_urls_of_its_own_host() {
         assert_eq!(urls(StatusCode::CREATED, response), [named, own], "{response}");
     }
     assert_eq!(urls(StatusCode::FOUND, "location: //b.example/x/z"), [own]);
+    assert_eq!(urls(StatusCode::PRECONDITION_FAILED, "location: z"), [own]);
     assert_eq!(urls(StatusCode::FORBIDDEN, "location: z"), []);
 }
 

@@ -86,8 +86,8 @@ pub(super) fn reduced(settings: &Cache, head: &UpstreamRequest) -> UpstreamReque
     head
 }
 
-/// Removes what a request has changed from this node's cache, if its method is unsafe.
-pub(super) fn invalidate<B>(
+/// Removes what a request has changed or found outdated from this node's cache, if its method is unsafe.
+pub(in crate::pipeline) fn invalidate<B>(
     gateway: &Gateway,
     tenant: &Tenant,
     head: &UpstreamRequest,
