@@ -60,6 +60,15 @@ class Serve(Case):
         self.type("kill $!; wait $!")
         self.assertNotRegex((directory / "work/serve.log").read_text(), "ZZ|last usable|WARN.*(documents|certificate)")
 
+    def test_why_says_that_the_app_is_down(self):
+        directory = self.directory / "down"
+        directory.mkdir()
+        self.shell = self.enterContext(contextlib.closing(tutorial.Shell(directory, ["bash"])))
+        self.type("graticule serve --host localhost --backend 127.0.0.1:3002 2> serve.log &")
+        self.type("curl -sS -i 'http://localhost:8080/[1-6]'", "...502...")
+        self.type("graticule why app --admin 127.0.0.1:9901", "...all are failing or ejected...")
+        self.type("kill $!; wait $!")
+
     def type(self, commands, expected="..."):
         if error := tutorial.run(self.shell, tutorial.Step(0, commands.rstrip() + "\n", expected)):
             self.fail(error)

@@ -96,7 +96,7 @@ fn judge(snapshot: &Snapshot, results: &BTreeMap<SocketAddr, bool>) -> PoolSurve
     survey
 }
 
-fn is_in_use(member: &Member) -> bool {
+pub(super) fn is_in_use(member: &Member) -> bool {
     matches!(member.condition, Condition::Usable | Condition::Standby | Condition::Unchecked)
 }
 

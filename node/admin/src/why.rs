@@ -131,14 +131,9 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     gate.locate_cache(decided.rationale.record_here, split.shares().len() > 1);
     gate.stages.extend(why_primary::stage(&snapshot, document, decided.rationale.primary));
     if let Decision::Local { pool, .. } = decided.decision
-        && snapshot.pools.pool(tenant, pool).is_some_and(|pool| !pool.has_usable_backend())
+        && let Some(pool) = snapshot.pools.pool(tenant, pool)
     {
-        gate.stages.push(WhyStage {
-            stage: "wait_for_backends".to_owned(),
-            route: None,
-            result: "applies".to_owned(),
-            detail: "the pool has no usable backend, so the request waits for one".to_owned(),
-        });
+        gate.stages.extend(why_pool::outage(pool));
     }
     if let (Decision::Local { .. } | Decision::Relay { .. }, Some(region)) =
         (decided.decision, decided.rationale.chosen())

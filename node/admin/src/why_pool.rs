@@ -4,6 +4,27 @@ use graticule_node_api::WhyStage;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{BackendAuthorities, Pool, Tenant, TrafficSplit};
 use graticule_node_reader::value_readers::shown_duration;
+use graticule_node_routing::pool::{Member, PoolState};
+
+use super::backend_probes::is_in_use;
+
+/// Returns a stage if the chosen pool of this node has no backend that works.
+pub(super) fn outage(pool: &PoolState) -> Option<WhyStage> {
+    let works = |member: &Member| is_in_use(member) && member.lasting_fault().is_none();
+    let (stage, detail) = if !pool.has_usable_backend() {
+        ("wait_for_backends", "the pool has no usable backend, so the request waits for one")
+    } else if pool.members().iter().any(works) {
+        return None;
+    } else {
+        ("backends", "all are failing or ejected, so the request will probably fail; see `graticule status`")
+    };
+    Some(WhyStage {
+        stage: stage.to_owned(),
+        route: None,
+        result: "applies".to_owned(),
+        detail: detail.to_owned(),
+    })
+}
 
 /// Returns the stages of the pools that may get a request in `region`.
 pub(super) fn stages(tenant: &Tenant, region: RegionIndex, split: &TrafficSplit) -> Vec<WhyStage> {
