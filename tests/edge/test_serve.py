@@ -58,6 +58,7 @@ class Serve(Case):
         self.type("curl -sS --cacert graticule/self-signed/localhost.pem https://localhost:8443/", "Hello")
         self.type("graticule status --admin 127.0.0.1:9901 --fail-on-problems")
         self.type("kill $!; wait $!")
+        self.type("cat serve.log", "...open http://localhost:8080/ or https://localhost:8443/...")
         self.assertNotRegex((directory / "work/serve.log").read_text(), "ZZ|last usable|WARN.*(documents|certificate)")
 
     def test_why_says_that_the_app_is_down(self):

@@ -73,6 +73,7 @@ pub(super) fn run(options: ServeOptions, wiring: Wiring) -> Result<(), Failure> 
         print_error(format_args!(
             "the files are in {directory}; for HTTPS, trust the certificates in {directory}/{SELF_SIGNED}"
         ));
+        options.print_local_urls(&config);
     }
     let set = email.into_iter().chain(options.set).collect();
     (wiring.run_node)(NodeOptions { config, set, until_input_closes: false })
@@ -97,6 +98,20 @@ impl ServeOptions {
             _ => return Ok(()),
         };
         Err(Failure::Failed(format!("{shown} was written for {kind}; name another directory with --dir")))
+    }
+
+    /// Prints the URLs with the ports of the file, which may have been edited. The node reports invalid settings.
+    fn print_local_urls(&self, config: &Path) {
+        let (Ok(text), Ok(overrides)) = (fs::read_to_string(config), run::overrides(&self.set)) else {
+            return;
+        };
+        let (Some(parsed), _) = NodeConfig::parse(&Source::new("", text), &overrides) else { return };
+        for host in &self.host {
+            let https = parsed.ingress.https.as_ref();
+            let https = https
+                .map_or_else(String::new, |(address, _)| format!(" or https://{host}:{}/", address.port()));
+            print_error(format_args!("open http://{host}:{}/{https}", parsed.ingress.http.port()));
+        }
     }
 
     /// Creates the certificates that are missing. The others stay, because clients may trust them.
