@@ -128,6 +128,6 @@ mod tests {
         let required: Vec<_> =
             parameters.iter().filter(|parameter| parameter["required"] == true).map(|p| &p["name"]).collect();
         assert_eq!(required, ["tenant"]);
-        assert_eq!(parameters.len(), 9);
+        assert_eq!(parameters.len(), 10);
     }
 }
