@@ -126,7 +126,7 @@ fn starter_configuration_is_valid_and_states_the_defaults() {
     let (config, found) = parse_with(&text, &[]);
     // The only setting without a usable default.
     assert_snapshot!(found, @r"
-    node.toml:50:13: warning: `192.0.2.7` is an address for examples, which no other node can reach
+    node.toml:51:13: warning: `192.0.2.7` is an address for examples, which no other node can reach
       help: write the address that they reach this node at
     ");
     assert_eq!(parse_with(&text, &[("mesh.advertise", "10.0.0.7:7400")]).1, "");
