@@ -96,7 +96,10 @@ impl Slot {
             format!("{:?} {}", loaded.policy, fields.unwrap_or_default().0)
         };
         let is_digest = |word: &str| word.len() == 64 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-        Some(text.split([' ', ',', '(', ')']).filter(|word| !is_digest(word)).map(str::to_owned).collect())
+        let text = text.replace("Text { line: ", "@").replace(" column: ", " @");
+        let words =
+            text.split([' ', ',', '(', ')']).filter(|word| !is_digest(word) && !word.starts_with('@'));
+        Some(words.map(str::to_owned).collect())
     }
 
     fn documents(&self) -> Result<LoadedDocuments, Vec<Diagnostic>> {
