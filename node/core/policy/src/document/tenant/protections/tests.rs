@@ -90,7 +90,7 @@ fn rewrite_around_a_regular_expression_is_a_warning() {
 #[test]
 fn regular_expression_that_treats_both_paths_alike_is_not_avoided() {
     for (regex, expected) in
-        [("^/admin/", ""), ("[.]pdf$", ""), ("^/(old|new)/", ""), ("^/new/.*[.]pdf$", "`access`")]
+        [("^/admin/", ""), ("[.]pdf$", ""), ("^/(old|new)(/|$)", ""), ("^/new/.*[.]pdf$", "`access`")]
     {
         let rule = format!("content = [{{ path_regex = '{regex}', {KEY}, pool = 'default' }}]");
         assert_warns(&(routes(&[("/old", "rewrite = '/new'")]) + &rule), expected);
