@@ -15,7 +15,7 @@ from harness import TIMEOUT_S, eventually, run, self_signed
 from provider import failure, message_events, text_block
 
 REFERENCE = Path(__file__).parents[2] / "docs/reference/clouds.md"
-PROJECT = "/v1/projects/p/locations/europe-west1"
+PROJECT = "/v1/projects/p/locations/europe-west3"
 CLAUDE = "eu.anthropic.claude-sonnet-4-5-20250929-v1:0"
 PROFILE = "arn:aws:bedrock:eu-central-1:123456789012:application-inference-profile/a1b2"
 BETA = {"anthropic-beta": "interleaved-thinking-2025-05-14"}
@@ -193,7 +193,7 @@ class Clouds(ScriptedCase):
         keys = {"aws_access_key": "platform", "aws_secret_key": secret_of("platform"), "aws_region": REGION}
         bedrock = self.enterContext(anthropic.AnthropicBedrock(base_url=url, **keys))
         vertex = self.enterContext(
-            anthropic.AnthropicVertex(base_url=f"{url}/v1", project_id="p", region="europe-west1", access_token="platform")
+            anthropic.AnthropicVertex(base_url=f"{url}/v1", project_id="p", region="europe-west3", access_token="platform")
         )
         options = {"messages": HELLO, "max_tokens": 8, "extra_headers": BETA}
         for alias, model, client, version in [
