@@ -10,6 +10,7 @@ use axum::routing::{MethodRouter, get, post};
 use futures_util::future::LocalBoxFuture;
 use graticule_node_api::Route;
 use graticule_node_cache_purge::Purger;
+use graticule_node_config::config::RedactedSettings;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::members::MemberStore;
@@ -38,6 +39,7 @@ mod budget_states;
 mod budgets;
 mod connection_slots;
 mod cordon;
+mod debug;
 mod demand;
 mod disconnect;
 mod domains;
@@ -114,6 +116,7 @@ pub struct AdminState {
     /// The address of the HTTP/3 listener, if there is one.
     pub http3: Option<SocketAddr>,
     pub documents: DocumentDirectory,
+    pub settings: Arc<RedactedSettings>,
     /// Renders the metrics for Prometheus.
     pub metrics: MetricsPage,
     pub problem_metrics: Arc<ProblemMetrics>,
@@ -269,6 +272,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::HistorySnapshot => get(history::snapshots::save),
         Route::HistorySnapshots => get(history::snapshots::list),
         Route::HistoryRestore => post(history::snapshots::restore),
+        Route::DebugReport => get(debug::get),
         Route::Metrics => get(handlers::metrics),
         Route::OpenApi => get(handlers::openapi),
     }

@@ -215,6 +215,7 @@ fn admin_state(shared: Arc<NodeState>, peers: Peers, store: Arc<MemberStore>) ->
         https: Some("127.0.0.1:8443".parse().unwrap()),
         http3: None,
         documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
+        settings: Arc::default(),
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
         problem_metrics: Arc::default(),
         data: no_data(),

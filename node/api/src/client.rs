@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::acme_accounts::{AcmeAccountQuery, AcmeAccounts};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 use crate::confirmation::NO_WAIT;
+use crate::debug::{DebugQuery, DebugReport};
 use crate::disconnect::{DisconnectQuery, Disconnected};
 use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
@@ -409,6 +410,16 @@ pub fn change_voters(query: &VoterQuery) -> Call<Committed> {
 /// Halts the rollout of a change.
 pub fn halt_change(query: &HaltQuery) -> Call<Committed> {
     Call::new(format!("/v1/history/halt?{}", encode(query))).posting()
+}
+
+/// Gets the settings and metrics of a node, without secrets.
+pub fn debug_report(query: &DebugQuery) -> Call<DebugReport> {
+    Call::new(format!("/v1/debug?{}", encode(query)))
+}
+
+/// Gets the called node's metrics. Only errors are JSON, so do not [read](Call::read) a successful response.
+pub fn metrics() -> Call<()> {
+    Call::new("/metrics")
 }
 
 /// Encodes a query string. Every field must be a string.

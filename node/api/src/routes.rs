@@ -7,6 +7,7 @@ use schemars::{JsonSchema, Schema};
 
 use crate::acme_accounts::{AcmeAccountQuery, AcmeAccounts};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::debug::{DebugQuery, DebugReport};
 use crate::disconnect::{DisconnectQuery, Disconnected};
 use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
@@ -191,6 +192,8 @@ routes! {
         response: Json<Vec<RegionSnapshots>>;
     HistoryRestore: "/v1/history/restore", "Restores a snapshot in a fleet without history",
         body: NewRestore, response: Json<Committed>;
+    DebugReport: "/v1/debug", "The settings and metrics of any node without secrets, for a bug report",
+        query: DebugQuery, response: Json<DebugReport>;
     Metrics: "/metrics", "The node's metrics, in Prometheus's text format",
         response: Text;
     OpenApi: "/openapi.json", "This description",

@@ -35,5 +35,5 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Change documents", &["check", "schema", "openapi", "plan", "apply", "verify", "history"]),
     ("Manage tenants", &["tenant", "consumer", "domains", "purge", "waf"]),
     ("Maintain nodes", &["cordon", "uncordon", "drain", "undrain", "forget", "voter", "snapshot"]),
-    ("Get help", &["completions", "help"]),
+    ("Get help", &["debug", "completions", "help"]),
 ];

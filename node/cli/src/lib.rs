@@ -23,6 +23,7 @@ pub mod client;
 mod confirmation;
 mod consumer;
 mod cordon;
+mod debug;
 mod demo;
 mod domains;
 mod drain;
@@ -127,6 +128,8 @@ enum Command {
     Evidence(evidence::EvidenceCommand),
     /// Show how a node delivers events, or send a test event
     Webhooks(webhooks::WebhooksOptions),
+    /// Write an archive for a bug report, without secrets or requests; exit 1 if it lacks something
+    Debug(debug::DebugOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
     Drain(drain::DrainOptions),
     /// Cancel a shutdown while the node is still running
@@ -257,6 +260,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Usage(options) => usage::run(options),
         Command::Evidence(command) => evidence::run(&command),
         Command::Webhooks(options) => webhooks::run(options),
+        Command::Debug(options) => debug::run(&options),
         Command::Drain(options) => drain::drain(&options),
         Command::Undrain(options) => drain::undrain(&options),
         Command::Cordon(options) => cordon::cordon(&options),

@@ -34,6 +34,7 @@ mod metrics;
 mod otlp;
 mod overrides;
 mod process_limits;
+mod redacted;
 mod setting_locations;
 mod usage;
 mod waf;
@@ -56,6 +57,7 @@ pub use mesh::{HostAndPort, HostAndPortError, MeshConfig};
 pub use metrics::MetricsConfig;
 pub use otlp::{HeaderError, OtlpConfig, OtlpProtocol, OtlpTable, OtlpTarget, Signal, parse_header_lines};
 pub use process_limits::WorkerLimits;
+pub use redacted::RedactedSettings;
 pub use setting_locations::SettingLocations;
 pub use usage::UsageConfig;
 pub use waf::WafConfig;
@@ -126,6 +128,8 @@ settings! {
         worker_limits: WorkerLimits = combined(|_| WorkerLimits::default()) => "";
         /// Where each setting was written, for diagnostics.
         places: SettingLocations = combined(SettingLocations::of) => "";
+        /// What a bug report shows of the settings.
+        redacted: RedactedSettings = combined(RedactedSettings::of) => "";
     }
 }
 

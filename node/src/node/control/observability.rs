@@ -81,6 +81,7 @@ pub(super) fn admin_state(
         https: setup.addresses.https,
         http3: if config.ingress.http3 { setup.addresses.https } else { None },
         documents: admin::DocumentDirectory { path: config.documents.clone(), disk: Arc::clone(&world.disk) },
+        settings: Arc::new(config.redacted.clone()),
         problem_metrics: Arc::clone(&metrics.problems),
         data: setup.resources.data.clone(),
         starts: Arc::clone(&setup.starts),
