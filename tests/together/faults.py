@@ -100,12 +100,7 @@ async def turn_dial(node: Node, percent: int) -> None:
 async def drop_packets(fleet, fault, journal, duration_s):
     """Nodes get around a cut of one link through the third region. Only a region that is cut off is isolated."""
     region, *named = fault.regions
-    near, far = REGIONS[region].node, "{ " + ", ".join(REGIONS[other].node for other in named or REGIONS.keys() - {region}) + " }"
-    rules = f"ip saddr {near} ip daddr {far} drop;"
-    if fault.kind != "cut one direction":
-        rules += f" ip saddr {far} ip daddr {near} drop;"
-    table = f"table ip faults {{ chain input {{ type filter hook input priority 0; {rules} }}; }}"
-    await asyncio.to_thread(run, "nft", table)
+    await start_dropping(fault)
     fault.dropping_since = now()
     await asyncio.sleep(duration_s)
     if fault.kind == "forget":
@@ -114,9 +109,23 @@ async def drop_packets(fleet, fault, journal, duration_s):
     while named and not detoured(journal, fault) and now() < deadline:
         await asyncio.sleep(0.5)
     fault.dropping_until = now()
-    await asyncio.to_thread(run, "nft", "delete table ip faults")
+    await stop_dropping()
     if fault.kind == "forget":
         await until_listed(fleet, region, "alive")
+
+
+async def start_dropping(fault: Fault) -> None:
+    region, *named = fault.regions
+    near, far = REGIONS[region].node, "{ " + ", ".join(REGIONS[other].node for other in named or REGIONS.keys() - {region}) + " }"
+    rules = f"ip saddr {near} ip daddr {far} drop;"
+    if fault.kind != "cut one direction":
+        rules += f" ip saddr {far} ip daddr {near} drop;"
+    table = f"table ip faults {{ chain input {{ type filter hook input priority 0; {rules} }}; }}"
+    await asyncio.to_thread(run, "nft", table)
+
+
+async def stop_dropping() -> None:
+    await asyncio.to_thread(run, "nft", "delete table ip faults")
 
 
 async def forget(fleet: Fleet, region: str) -> None:

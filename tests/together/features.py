@@ -22,6 +22,8 @@ class Request:
     body: Callable | None = None
     # The backend adds these to its response.
     response_headers: dict = field(default_factory=dict)
+    # The backend sends the body so long after the head.
+    body_delay_s: float = 0
     # Whether clients also send it without a key.
     is_open: bool = False
     # Whether all consumers of the tenant may get the same response.

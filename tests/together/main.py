@@ -52,15 +52,18 @@ class Run:
         self.tasks = Tasks()
         await self.tasks.watch(self.story())
 
-    async def story(self):
-        journal, nodes = self.journal, self.fleet.nodes
+    async def start_fleet(self, tenants):
         for region in REGIONS:
-            await Servers(region, journal, self.tasks).start()
-        await asyncio.to_thread(self.fleet.start)
-        self.roots = dict.fromkeys(SERVICE_PORTS, self.fleet.roots())
+            await Servers(region, self.journal, self.tasks).start()
+        await asyncio.to_thread(self.fleet.start, tenants)
+        self.roots = dict.fromkeys(tenants, self.fleet.roots())
         for protocol in "http/1.1", "h2":
             self.tls[protocol] = ssl.create_default_context(cadata=self.fleet.roots())
             self.tls[protocol].set_alpn_protocols([protocol])
+
+    async def story(self):
+        journal, nodes = self.journal, self.fleet.nodes
+        await self.start_fleet(SERVICE_PORTS)
         for node in nodes:
             await until_ready(node)
             self.tasks.start(watch_documents(node, journal))
@@ -98,11 +101,15 @@ def main():
     parser.add_argument("--ids", type=int, default=len(SERVICE_PORTS), help="fewer ids of tenants make a lighter run")
     parser.add_argument("--rate", type=float, default=3, help="requests of each tenant in a second")
     options = parser.parse_args()
+    print(f"seed {options.seed}: {options.seconds:.0f} s of faults")
+    return 0 if judge(perform_run(Run, options).journal, options.seed) else 1
+
+
+def perform_run(kind: type[Run], options: argparse.Namespace) -> Run:
     addresses = run("ip", "-oneline", "address").splitlines()
     assert {line.split()[1] for line in addresses} == {"lo"}, "run this test with .ci/together"
-    print(f"seed {options.seed}: {options.seconds:.0f} s of faults")
     with tempfile.TemporaryDirectory() as directory:
-        trial = Run(options, Path(directory))
+        trial = kind(options, Path(directory))
         try:
             asyncio.run(trial.perform())
         except Exception as error:
@@ -112,7 +119,7 @@ def main():
             raise
         finally:
             trial.fleet.close()
-    return 0 if judge(trial.journal, options.seed) else 1
+    return trial
 
 
 if __name__ == "__main__":

@@ -51,13 +51,13 @@ class Fleet(BaseFleet["Node"]):
     def command(self, *words) -> str:
         return run("graticule", *words, "--admin", ",".join(node.admin_address for node in self))
 
-    def start(self):
+    def start(self, tenants):
         self.s3.start()
         for region in REGIONS:
             self.s3.create_bucket(bucket_of(region))
         self.name_server.start()
         self.pebble.start()
-        for tenant, region in zip(SERVICE_PORTS, itertools.cycle(REGIONS.values())):
+        for tenant, region in zip(tenants, itertools.cycle(REGIONS.values())):
             self.name_server.add(acme_host(tenant), region.node)
         self.start_history()
 

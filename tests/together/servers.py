@@ -55,6 +55,10 @@ class Servers:
         elif exchange.request.kind == "stream":
             call.begin_stream(headers)
             await self.converse(exchange, call.reader, call.writer, lambda text: wire.chunk(f"data: {text}\n\n"))
+        elif exchange.request.body_delay_s:
+            call.begin_stream(headers)
+            await asyncio.sleep(exchange.request.body_delay_s)
+            call.writer.write(wire.chunk(f"{exchange.marker}\n") + wire.chunk(""))
         elif exchange.request is PERSON:
             hidden = {member: str(Hidden(member, self.region, exchange.marker.serial)) for member in ("card", "email")}
             call.respond(200, headers, json.dumps({"marker": str(exchange.marker), **hidden, "note": "lorem ipsum " * 100}))
