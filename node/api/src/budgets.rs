@@ -98,6 +98,10 @@ pub struct QuotaUsage {
     pub began_s: u64,
     /// When the next period begins, in seconds since 1970; for `lifetime`, in the year 10000.
     pub resets_s: u64,
+    /// When nothing will be left at the mean rate of this period so far, in seconds since 1970. Missing if the quota
+    /// lasts until it resets, is used up or is for a `lifetime`, and in the first hundredth of a period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runs_out_s: Option<u64>,
     /// False if more may be used, because the leader or a node has not answered.
     pub complete: bool,
     /// `tokens` or `cost`; missing if it counts requests. Integers of cost are billionths.

@@ -128,15 +128,16 @@ fn quotas(usage: &[QuotaUsage]) -> String {
             format!("{limit}/{}", usage.period),
             format!("{}{used}", if usage.complete { "" } else { "at least " }),
             remaining,
-            resets(usage),
+            minute(Some(usage.resets_s)),
+            minute(usage.runs_out_s),
         ]
     };
     let rows: Vec<_> = usage.iter().map(row).collect();
-    table(&["QUOTA", "CONSUMER", "LIMIT", "USED", "REMAINING", "RESETS UTC"], &rows)
+    table(&["QUOTA", "CONSUMER", "LIMIT", "USED", "REMAINING", "RESETS UTC", "RUNS OUT UTC"], &rows)
 }
 
-fn resets(usage: &QuotaUsage) -> String {
-    let time = UtcDateTime::from_unix_timestamp(usage.resets_s.cast_signed()).ok();
+fn minute(time_s: Option<u64>) -> String {
+    let time = time_s.and_then(|time_s| UtcDateTime::from_unix_timestamp(time_s.cast_signed()).ok());
     or_dash(time.map(|time| format!("{} {:02}:{:02}", time.date(), time.hour(), time.minute())))
 }
 
@@ -184,11 +185,12 @@ acme/exports  eu-1  -       0.0       0.0     0          local";
             used: 4,
             remaining: 6,
             resets_s: 1_798_761_600,
+            runs_out_s: Some(1_798_675_200),
             ..QuotaUsage::default()
         };
         let expected = "\
-QUOTA         CONSUMER  LIMIT     USED        REMAINING  RESETS UTC
-acme/monthly  -         10/month  at least 4  6          2027-01-01 00:00";
+QUOTA         CONSUMER  LIMIT     USED        REMAINING  RESETS UTC        RUNS OUT UTC
+acme/monthly  -         10/month  at least 4  6          2027-01-01 00:00  2026-12-31 00:00";
         assert_eq!(quotas(&[usage]), expected);
     }
 

@@ -151,6 +151,7 @@ async fn inquire(
                 remaining,
                 began_s: window.start_s,
                 resets_s: window.end_s,
+                runs_out_s: window.runs_out_s(amount, remaining, now_s),
                 complete: used.is_complete,
                 unit: unit_shown(*unit),
                 cost,

@@ -141,6 +141,17 @@ fn month_start(month: u64) -> u64 {
 }
 
 impl Window {
+    /// Returns when `remaining` is gone if it is spent at the mean rate since the start, and if that is before the end.
+    /// A lifetime has no known start, and the first hundredth of a window says too little.
+    pub fn runs_out_s(self, used: u64, remaining: u64, now_s: u64) -> Option<u64> {
+        let elapsed_s = now_s.checked_sub(self.start_s)?;
+        if remaining == 0 || self.end_s > TIME_S_MAX || elapsed_s <= self.length_s() / 100 {
+            return None;
+        }
+        let left_s = (u128::from(remaining) * u128::from(elapsed_s)).checked_div(used.into())?;
+        u64::try_from(left_s + u128::from(now_s)).ok().filter(|at_s| *at_s < self.end_s)
+    }
+
     pub fn length_s(self) -> u64 {
         self.end_s.saturating_sub(self.start_s)
     }
@@ -171,6 +182,18 @@ const TIME_S_MAX: u64 = 253_402_300_799;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quota_runs_out_at_its_mean_rate_unless_it_resets_before() {
+        let window = Window { start_s: 1_000, end_s: 2_000 };
+        assert_eq!(window.runs_out_s(40, 60, 1_200), Some(1_500));
+        for (used, remaining, now_s) in
+            [(20, 80, 1_200), (0, 9, 1_200), (9, 0, 1_200), (9, 1, 1_010), (9, 1, 0), (1, u64::MAX, 1_200)]
+        {
+            assert_eq!(window.runs_out_s(used, remaining, now_s), None, "{used} {remaining} {now_s}");
+        }
+        assert_eq!(Window { start_s: 0, end_s: TIME_S_MAX + 1 }.runs_out_s(9, 1, TIME_S_MAX / 2), None);
+    }
 
     /// Returns the start of a day by adding up years and months.
     fn date(year: u64, month: usize, day: u64) -> u64 {

@@ -246,6 +246,9 @@ impl Quota {
             },
             renewal: if quota.period == "lifetime" {
                 "Never resets".to_owned()
+            } else if let Some(runs_out_s) = quota.runs_out_s {
+                let [resets, runs_out] = [quota.resets_s, runs_out_s].map(format::minute);
+                format!("Resets {resets}. At this rate, it runs out {runs_out}")
             } else {
                 format!("Resets {}", format::minute(quota.resets_s))
             },
