@@ -12,6 +12,7 @@ mod measurement;
 mod scheduler;
 
 pub use flow::HELD_BACK_MEMORY;
+pub use measurement::ObservedCapacity;
 pub use scheduler::{
     Arrival, Capacity, Ending, HeldBack, Scheduler, SharingStatus, Ticket, Verdict, WAITING_MAX,
 };
@@ -24,6 +25,12 @@ impl Capacity {
             Some(requests_max) => Self::Fixed(requests_max),
         }
     }
+}
+
+/// Returns how many requests the document lets each node send to a pool at once, if it says so.
+pub fn declared_capacity(pool: &Pool, is_shared: bool) -> Option<u32> {
+    let is_learnt = is_shared && matches!(Capacity::of(pool), Capacity::Adaptive(_));
+    if is_learnt { None } else { pool.limits.requests_max }
 }
 
 /// Returns how many requests a shared pool may have until the ends of their responses. Its [`Capacity`] ends at their

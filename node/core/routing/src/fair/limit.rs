@@ -14,7 +14,7 @@ use std::time::Duration;
 use graticule_node_shared::Moment;
 
 use super::baseline::{Baseline, Delay, Sample};
-use super::measurement::{DELAY_SECONDS_MIN, INFLATION_CLEAR, Measurement};
+use super::measurement::{DELAY_SECONDS_MIN, INFLATION_CLEAR, Measurement, ObservedCapacity};
 
 /// The concurrency limit of one pool at one node. `K` identifies a tenant.
 #[derive(Debug)]
@@ -43,6 +43,7 @@ pub(super) struct AdaptiveLimit<K> {
     latest_concurrency: f64,
     /// Since when every round has held requests back although no queue is known.
     full_since: Option<Moment>,
+    pub(super) observed: Option<ObservedCapacity>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -120,6 +121,7 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             usual_concurrency: 0.0,
             latest_concurrency: 0.0,
             full_since: None,
+            observed: None,
         }
     }
 
@@ -446,6 +448,9 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             congestion.rounds = 0;
         } else if has_held_back && is_evident && !is_delayed {
             congestion.rounds = congestion.rounds.saturating_add(1);
+            if congestion.rounds >= CONFIRMING_ROUNDS {
+                self.observed = Some(measured.observed());
+            }
         }
         if measured.delay.seconds > 2.0 * measured.delay.standard_error {
             congestion.at = measured.at;
@@ -484,6 +489,9 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
         self.limit = self.limit.max(1.0);
         let has_room = congestion.rounds_without_queue >= ROUNDS_WITHOUT_QUEUE_MAX
             && measured.concurrency > congestion.capacity * 2.0 + 8.0;
+        if has_room {
+            self.observed = None;
+        }
         self.state = if has_room { OPEN } else { State::Congested(congestion) };
     }
 

@@ -17,7 +17,19 @@ pub(super) struct Measurement<K> {
     pub(super) at: Moment,
 }
 
+/// How many of this node's requests the backends served at once when they were last known to be full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ObservedCapacity {
+    pub requests: u32,
+    pub at: Moment,
+}
+
 impl<K: Ord> Measurement<K> {
+    #[expect(clippy::cast_sign_loss, reason = "the capacity is positive")]
+    pub(super) fn observed(&self) -> ObservedCapacity {
+        ObservedCapacity { requests: self.capacity().round() as u32, at: self.at }
+    }
+
     /// Returns the delay in seconds, less an allowance for chance, which would otherwise leave the backends idle.
     fn likely_delay(&self) -> f64 {
         (self.delay.seconds - self.delay.standard_error / 2.0).max(0.0)

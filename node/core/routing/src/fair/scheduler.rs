@@ -14,6 +14,7 @@ use graticule_node_shared::Moment;
 
 use super::flow::Flow;
 use super::limit::{AdaptiveLimit, Start};
+use super::measurement::ObservedCapacity;
 
 /// The queues of one shared pool at one node. `K` identifies a tenant, and `W` is what the caller keeps with a waiting
 /// request. Its size depends on the requests in flight, not on the number of tenants.
@@ -93,6 +94,7 @@ pub enum Ending {
 pub struct SharingStatus<K> {
     pub limit: u32,
     pub is_adaptive: bool,
+    pub observed: Option<ObservedCapacity>,
     /// Requests that count towards the limit.
     pub in_flight: u32,
     pub waiting: u32,
@@ -310,6 +312,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         SharingStatus {
             limit: self.limit(),
             is_adaptive: matches!(self.capacity, Capacity::Adaptive(_)),
+            observed: self.adaptive.observed,
             in_flight: self.totals.load,
             waiting: self.totals.waiting as u32,
             delayed: self.delayed,

@@ -27,6 +27,8 @@ pub struct PoolState {
     usable: WeightedMembers,
     /// The sum of the weights of all usable members.
     weights: u32,
+    /// When that sum has last changed.
+    resized_at: Moment,
     table: Option<Maglev>,
     /// Whether a key keeps its member however busy that is.
     is_sticky: bool,
@@ -198,6 +200,7 @@ impl PoolState {
             balance: pool.balance.clone(),
             usable: WeightedMembers::new(usable().map(|(at, member)| (at, member.weight))),
             weights: usable().map(|(_, member)| member.weight).sum(),
+            resized_at: now,
             table: table.flatten(),
             is_sticky: pool.affinity_cookie.is_some(),
             warming: usable().filter_map(|(at, m)| Some((at, m.since.filter(warming)?))).collect(),
@@ -213,6 +216,15 @@ impl PoolState {
 
     pub(super) fn with_sources(self, sources: Box<[Arc<SourceStatus>]>) -> Self {
         Self { sources, ..self }
+    }
+
+    pub(super) fn following(self, before: &Self) -> Self {
+        if self.weights == before.weights { Self { resized_at: before.resized_at, ..self } } else { self }
+    }
+
+    /// Returns when the number or the weight of its usable backends has last changed.
+    pub fn resized_at(&self) -> Moment {
+        self.resized_at
     }
 
     /// Returns the DNS names and services that its backends come from.

@@ -75,6 +75,8 @@ pub(super) struct Report {
     pub(super) tenants: Vec<TenantReport>,
     /// The share of the servers' time in which they were busy.
     pub(super) busy: f64,
+    /// The sum of the capacities that the nodes have observed.
+    pub(super) observed: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -134,7 +136,11 @@ impl Model {
             waiting: BTreeMap::new(),
             backend_queue: VecDeque::new(),
             serving: 0,
-            report: Report { tenants: vec![TenantReport::default(); self.tenants.len()], busy: 0.0 },
+            report: Report {
+                tenants: vec![TenantReport::default(); self.tenants.len()],
+                busy: 0.0,
+                observed: 0,
+            },
         };
         for (tenant, load) in self.tenants.iter().enumerate() {
             let clients = match load.pace {
@@ -150,6 +156,7 @@ impl Model {
         for node in &run.nodes {
             let status = node.status(moment(run.now));
             assert_eq!((status.in_flight, status.waiting), (0, 0), "every place is returned");
+            run.report.observed += status.observed.map_or(0, |observed| observed.requests);
         }
         run.report
     }

@@ -47,6 +47,13 @@ fn flood_at_most_doubles_the_p99_of_a_neighbour() {
 }
 
 #[test]
+fn capacity_is_observed_only_in_an_overload() {
+    let observed = flood(1).run(0).observed;
+    assert!((5..=11).contains(&observed), "{observed} of 8 servers");
+    assert_eq!(Model { tenants: vec![QUIET], ..flood(1) }.run(0).observed, 0);
+}
+
+#[test]
 fn several_nodes_share_the_capacity() {
     assert_protected(&flood(3), 2.0);
 }

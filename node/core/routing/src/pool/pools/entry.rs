@@ -71,7 +71,8 @@ impl Entry {
             }
         };
         let members = planned.members.iter().map(member).collect();
-        let state = Arc::new(PoolState::new(&pool, Vec::new(), false, Arc::clone(&counts), now));
+        let empty = || Arc::new(PoolState::new(&pool, Vec::new(), false, Arc::clone(&counts), now));
+        let state = before.map_or_else(empty, |before| Arc::clone(&before.state));
         let mut entry = Self { id, pool, counts, members, sources: planned.sources.clone(), state };
         if entry.pool.ejection.is_none() {
             entry.members.iter_mut().for_each(|member| member.ejection = Ejection::default());
@@ -212,7 +213,9 @@ impl Entry {
             .is_some_and(|rule| may_panic && left < all && ejection::is_panic(all, left, rule.panic_percent));
         let counts = Arc::clone(&self.counts);
         self.state = Arc::new(
-            PoolState::new(&self.pool, members, panic, counts, now).with_sources(self.sources.clone()),
+            PoolState::new(&self.pool, members, panic, counts, now)
+                .with_sources(self.sources.clone())
+                .following(&self.state),
         );
     }
 }
