@@ -25,7 +25,7 @@ use crate::budget::Budgets;
 use crate::placement::{Placement, Placements};
 use crate::pool::{Availability, PoolStates, SessionPlace};
 use crate::request_counters::RequestCounters;
-use crate::spill::Weights;
+use crate::spill::{RegionalPool, Weights};
 
 mod decision;
 mod location;
@@ -42,6 +42,7 @@ pub use decision::{Decision, ExplainedDecision};
 pub use primary::{PrimaryUse, cookie_after_write};
 pub use rationale::{Candidate, Rationale, Verdict};
 pub use request::{ClientTransport, RelayedRequest, Request};
+pub use routing::ServedRequest;
 
 /// Decides where `request` goes.
 ///
@@ -304,6 +305,14 @@ pub fn awaited_until(
         .filter_map(|candidate| snapshot.mesh.region(candidate.region))
         .flat_map(|region| &region.peers);
     peers.filter(|peer| !peer.exceptions.contains(&tenant_lookup)).filter_map(awaited).max()
+}
+
+/// Returns where such a request goes if this region is lost; `None` if it is refused. A request for a primary moves
+/// like any other, as it does once a failover is ordered.
+pub fn successor(snapshot: &Snapshot, served: &ServedRequest<'_>) -> Option<RegionalPool> {
+    let rules = snapshot.policy.tenant(served.tenant)?.residency_for(served.content.path);
+    let permission = residency::permission(rules, served.country).ok()?;
+    routing::choose_after_loss(snapshot, served, &permission)
 }
 
 /// Decides whether this node serves a request that another node has relayed to it. It never relays it

@@ -4,6 +4,7 @@ pub mod budget;
 pub mod collector;
 pub mod confirmations;
 pub mod decide;
+pub mod demand;
 pub mod fair;
 pub mod forecast;
 pub mod health_monitor;

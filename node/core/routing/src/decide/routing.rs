@@ -8,9 +8,12 @@ use graticule_node_policy::policy::{Permission, SpillScope, Tenant, TenantIndex,
 use super::{Availability, Candidate, Request, Snapshot, Verdict};
 
 mod dial;
+mod loss;
 pub(super) mod primary;
 mod spill;
 
+pub use loss::ServedRequest;
+pub(super) use loss::choose_after_loss;
 pub(super) use spill::destination;
 
 pub(super) struct RoutingInput<'a> {

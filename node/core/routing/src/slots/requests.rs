@@ -120,6 +120,12 @@ impl<T> Requests<T> {
         (0..self.slots.len() as u32).map(RequestId)
     }
 
+    /// Returns the pool in which a request holds a slot, and the worker's own state of the request.
+    pub fn at_pool(&self, id: RequestId) -> Option<(NonZeroU64, &T)> {
+        let request = self.slots.get(id.0 as usize)?.as_ref()?;
+        Some((request.pool?, &request.own))
+    }
+
     /// Returns whether no request is in flight.
     #[inline]
     pub fn is_empty(&self) -> bool {
