@@ -37,6 +37,7 @@ mod acme_accounts;
 mod backend_probes;
 mod budget_states;
 mod budgets;
+mod capacity;
 mod connection_slots;
 mod cordon;
 mod debug;
@@ -229,6 +230,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Document => get(tenant_text::get),
         Route::Pools => get(handlers::pools),
         Route::Demand => get(demand::get),
+        Route::Capacity => get(capacity::get),
         Route::Tunnels => get(handlers::tunnels),
         Route::Reloads => get(handlers::reloads),
         Route::Why => get(handlers::why),

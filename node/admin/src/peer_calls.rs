@@ -7,12 +7,15 @@ use graticule_node_control::{
     current_rules, disks, history_position, history_use, key_uses, missing_endpoints, placements, snapshots,
 };
 
-use super::{AdminState, cordon, debug, demand, disconnect, drain, forget, lists, survey, waf_blocks, why};
+use super::{
+    AdminState, capacity, cordon, debug, demand, disconnect, drain, forget, lists, survey, waf_blocks, why,
+};
 
 /// Returns the router with every call that other nodes can make, whichever features are enabled.
 pub fn call_router(state: &Arc<AdminState>) -> CallRouter {
     let AdminState { shared, peers, history, .. } = &**state;
     let mut router = CallRouter::new(peers.clone(), state.access.tokens.clone());
+    capacity::add_calls(&mut router, state);
     cordon::add_calls(&mut router, state);
     debug::add_calls(&mut router, state);
     demand::add_calls(&mut router, state);

@@ -7,10 +7,11 @@ use serde::de::DeserializeOwned;
 
 use crate::acme_accounts::{AcmeAccountQuery, AcmeAccounts};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::capacity::{Capacity, CapacityQuery};
 use crate::confirmation::NO_WAIT;
 use crate::debug::{DebugQuery, DebugReport};
 use crate::disconnect::{DisconnectQuery, Disconnected};
-use crate::discovery::{Demand, DemandQuery};
+use crate::discovery::{Demand, DemandParameters, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DialQuery, DrainQuery, Drained};
 use crate::evidence::{CheckpointQuery, DailyCheckpoint, EvidenceDocument, EvidenceQuery};
@@ -212,6 +213,16 @@ pub fn quotas(query: &QuotaQuery) -> Call<Vec<QuotaUsage>> {
 /// Returns the demand for a pool in the called node's region.
 pub fn demand(query: &DemandQuery) -> Call<Demand> {
     Call::new(format!("/v1/demand?{}", encode(query)))
+}
+
+/// Like [`demand`], with all parameters.
+pub fn demand_with(parameters: &DemandParameters) -> Call<Demand> {
+    Call::new(format!("/v1/demand?{}", encode(parameters)))
+}
+
+/// Returns whether the pools of each region could carry the demand after the loss of another.
+pub fn capacity(query: &CapacityQuery) -> Call<Capacity> {
+    Call::new(format!("/v1/capacity?{}", encode(query)))
 }
 
 /// Sets what is used of a quota to 0.

@@ -20,7 +20,7 @@ pub struct PoolSource {
     pub last_error: Option<String>,
 }
 
-/// The query of `GET /v1/demand`.
+/// The parameters of `GET /v1/demand` that name a pool.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DemandQuery {
@@ -32,8 +32,23 @@ pub struct DemandQuery {
     pub pool: Option<String>,
 }
 
+/// The query of `GET /v1/demand`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DemandParameters {
+    /// The tenant's id. Without it, `pool` names a shared pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// The name of the pool. By default it is the tenant's pool without a name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// Whether the nodes of all other regions are asked too, for `failover` and `capacity`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<bool>,
+}
+
 /// The response to `GET /v1/demand`: the requests for a pool at all nodes of the called node's region.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Demand {
     /// The tenant's id, or `(shared)` for a pool that tenants share.
     pub tenant: String,
@@ -49,8 +64,34 @@ pub struct Demand {
     pub waiting: u32,
     /// The number of nodes that are counted.
     pub nodes: u32,
-    /// The live nodes of the region that are not counted, because they did not respond.
+    /// The live nodes that are not counted, because they did not respond.
     pub unanswered: Vec<String>,
+    /// The demand to prepare for in the next 10 to 15 minutes; at least `demand`. Releases up to 0.4.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected: Option<u32>,
+    /// How good forecasts have been; missing during the first day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<DemandForecast>,
+    /// With `failover=true`, the demand after the loss of the region that would add most; at least `demand`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<u32>,
+    /// That region, if any would add demand.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_from: Option<String>,
+    /// If `failover` is above 0, how many requests the pool takes at once, where that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<u32>,
+}
+
+/// The past error of the forecasts for a pool, as a mean over the nodes of a region.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct DemandForecast {
+    /// The number of nodes whose forecast is in use, because it beats the baseline. Others expect their present demand.
+    pub nodes: u32,
+    /// The mean absolute error of about two days, in percent of the mean demand.
+    pub error_percent: u32,
+    /// The same for expecting that the demand stays as it is.
+    pub baseline_error_percent: u32,
 }
 
 impl PoolSource {

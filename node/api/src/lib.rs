@@ -7,6 +7,7 @@
 
 mod acme_accounts;
 mod budgets;
+mod capacity;
 pub mod client;
 mod confirmation;
 mod debug;
@@ -43,11 +44,12 @@ mod why;
 
 pub use acme_accounts::{AcmeAccount, AcmeAccountQuery, AcmeAccounts};
 pub use budgets::{Budget, BudgetQuery, QuotaCost, QuotaQuery, QuotaResetQuery, QuotaUsage};
+pub use capacity::{Capacity, CapacityQuery, PoolCapacity};
 pub use client::{Call, ClientError, Method};
 pub use confirmation::{NO_WAIT, REQUIRE_ALL, UnconfirmedNode, UnconfirmedProblem};
 pub use debug::{DebugQuery, DebugReport};
 pub use disconnect::{DisconnectQuery, Disconnected, UnconfirmedDisconnect};
-pub use discovery::{Demand, DemandQuery, PoolSource};
+pub use discovery::{Demand, DemandForecast, DemandParameters, DemandQuery, PoolSource};
 pub use dns::{DnsCandidate, DnsRecord, WhyDns, Zone};
 pub use domains::{
     Domain, DomainActor, DomainCause, DomainError, DomainQuery, DomainRecord, Domains, RenewQuery,

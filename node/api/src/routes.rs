@@ -7,9 +7,10 @@ use schemars::{JsonSchema, Schema};
 
 use crate::acme_accounts::{AcmeAccountQuery, AcmeAccounts};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::capacity::{Capacity, CapacityQuery};
 use crate::debug::{DebugQuery, DebugReport};
 use crate::disconnect::{DisconnectQuery, Disconnected};
-use crate::discovery::{Demand, DemandQuery};
+use crate::discovery::{Demand, DemandParameters};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DialQuery, DrainQuery, Drained};
 use crate::evidence::{CheckpointQuery, DailyCheckpoint, EvidenceDocument, EvidenceQuery};
@@ -99,7 +100,9 @@ routes! {
     Pools: "/v1/pools", "The pools of this node's region",
         response: Json<Vec<Pool>>;
     Demand: "/v1/demand", "The requests for a pool at all nodes of this region, for autoscalers",
-        query: DemandQuery, response: Json<Demand>;
+        query: DemandParameters, response: Json<Demand>;
+    Capacity: "/v1/capacity", "Whether the pools of each region could carry the demand after the loss of another",
+        query: CapacityQuery, response: Json<Capacity>;
     Tunnels: "/v1/tunnels", "The peers that this node keeps control tunnels to",
         response: Json<Vec<Tunnel>>;
     Reloads: "/v1/reloads", "Whether the node uses the current version of its files, and why not",

@@ -3,6 +3,7 @@
 pub mod archive_keeper;
 pub mod cordons;
 pub mod current_rules;
+pub mod demand;
 pub mod destination;
 pub mod disks;
 pub mod documents;

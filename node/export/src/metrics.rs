@@ -123,7 +123,7 @@ impl Metrics {
         graticule_node_discovery::metrics::write(
             &self.sources.shared,
             &snapshot,
-            self.sources.clock.now(),
+            &*self.sources.clock,
             &mut page,
         );
         self.mesh(&snapshot, &mut page);

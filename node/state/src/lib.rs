@@ -9,10 +9,11 @@ use graticule_node_cache::ResponseCache;
 use graticule_node_http::frame_meter::FloodCounts;
 use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
 use graticule_node_models::ModelState;
-use graticule_node_policy::policy::{Policy, Pool, PoolName, TenantId};
+use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::demand::LocalPool;
 use graticule_node_routing::fair;
-use graticule_node_routing::pool::{PoolEventCounts, PoolState};
+use graticule_node_routing::pool::PoolEventCounts;
 use graticule_node_shared::{Drain, Moment, RejectionCounts};
 use graticule_node_waf::Firewall;
 use tokio::sync::watch;
@@ -35,6 +36,7 @@ mod key_uses;
 mod lease_control;
 mod liveness;
 mod log_sender;
+mod outlook;
 mod password_checks;
 mod peer_reports;
 mod portal_queue;
@@ -64,6 +66,7 @@ pub use key_uses::{KeyHours, KeyUse, KeyUseTable, KeyUses};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use log_sender::LogSender;
+pub use outlook::DemandOutlook;
 pub use password_checks::{PasswordChecks, PasswordResults};
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
 pub use portal_queue::{PortalQueue, PortalRequest, PortalResponder, PortalResponse};
@@ -83,6 +86,7 @@ pub struct NodeState {
     pub health: HealthReports,
     /// How much of its capacity the node uses.
     pub capacity: Capacity,
+    pub outlook: DemandOutlook,
     /// Whether the node is draining.
     pub drain: Drain,
     /// While it drains, when it ends at the latest.
@@ -199,6 +203,7 @@ impl NodeState {
             peers,
             health: HealthReports::default(),
             capacity: Capacity::new(workers),
+            outlook: DemandOutlook::default(),
             drain: Drain::default(),
             drain_deadline: ArcSwapOption::empty(),
             needs_neighbours: watch::Sender::new(false),
@@ -279,13 +284,15 @@ impl NodeState {
         }
     }
 
-    /// Returns the requests that wait for a pool, and the recent peak of those and the ones in flight. `shared` has the
-    /// name and settings of a shared pool.
-    pub fn demand(&self, pool: &PoolState, shared: Option<(&PoolName, &Pool)>, now: Moment) -> (u32, u32) {
-        let queued = shared.map_or(0, |(name, pool)| {
-            self.capacity.fair_queues.status(name, fair::Capacity::of(pool), now).waiting
-        });
-        let counts = pool.counts();
+    /// Returns the state of a pool's queue, if tenants share it.
+    pub fn sharing(&self, pool: &LocalPool<'_>, now: Moment) -> Option<fair::SharingStatus<TenantId>> {
+        Some(self.capacity.fair_queues.status(pool.shared_name()?, fair::Capacity::of(pool.settings), now))
+    }
+
+    /// Returns the requests that wait for a pool, and the recent peak of those and the ones in flight.
+    pub fn demand(&self, pool: &LocalPool<'_>, now: Moment) -> (u32, u32) {
+        let queued = self.sharing(pool, now).map_or(0, |status| status.waiting);
+        let counts = pool.state.counts();
         // Requests record the demand when they begin, which may be long ago.
         counts.record_demand(queued + counts.demand.refused(now), now);
         (counts.all_waiting() + queued, counts.demand.peak(now))

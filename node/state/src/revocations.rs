@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use graticule_node_base::Revocation;
 use graticule_node_policy::policy::{ConsumerName, TenantId};
+use graticule_node_routing::demand::FailoverSample;
 use tokio::sync::{mpsc, oneshot};
 
 #[derive(Debug, Default)]
@@ -27,6 +28,7 @@ pub enum ReviewTask {
     /// It revokes them, and counts those of its own clients.
     Disconnect(Disconnection),
     CountWrites(TenantId),
+    SampleFailover(mpsc::Sender<Vec<FailoverSample>>),
 }
 
 /// A task for one worker.
@@ -67,6 +69,13 @@ impl Revocations {
     /// snapshot and marking a write are one step, which comes before or after the count.
     pub async fn writes_in_flight(&self, tenant: &TenantId) -> u64 {
         self.order(ReviewTask::CountWrites(tenant.clone())).await
+    }
+
+    /// Returns each worker's samples of its requests at pools.
+    pub async fn sample_failover(&self) -> Vec<Vec<FailoverSample>> {
+        let (sender, mut receiver) = mpsc::channel(self.workers().len().max(1));
+        self.order(ReviewTask::SampleFailover(sender)).await;
+        std::iter::from_fn(|| receiver.try_recv().ok()).collect()
     }
 
     /// Returns the sum of the workers' counts.

@@ -48,6 +48,7 @@ fn sample(kind: StoreKind) -> (&'static str, Marker) {
         | K::Accounts
         | K::Symptoms
         | K::KeyUses
+        | K::Demand
         | K::Purges => (kind.path(), Marker::Text),
         K::Feeds => ("feeds/drop", Marker::Text),
         K::Certificates => ("acme/certificates/acme.portal.localhost.pem", Marker::Text),
@@ -295,6 +296,7 @@ fn node_in_a_forbidden_region_deletes_also_what_it_cannot_read() {
                 StoreKind::Calls,
                 StoreKind::Buckets,
                 StoreKind::KeyUses,
+                StoreKind::Demand,
             ] {
                 until(kind.path(), async || {
                     !machine.files().values().any(|contents| *contents == unreadable[&kind])
@@ -388,6 +390,9 @@ async fn prepare() -> Machine {
     fs::write(machine.path("dials"), "graticule-cordons 1\n").unwrap();
     fs::write(machine.path("placements"), "graticule-placements 1\nacme first 1 2 eu - open\n").unwrap();
     fs::write(machine.path("disks"), r#"{"format":1,"disks":{},"losses":[]}"#).unwrap();
+    let model = "A".repeat(12_390) + "==";
+    let series = format!(r#"{{"tenant":"acme","pool":"default","used_day":99999,"model":"{model}"}}"#);
+    fs::write(machine.path("demand"), format!(r#"{{"format":1,"pools":[{series}]}}"#)).unwrap();
     for kind in StoreKind::ALL {
         assert!(machine.path(sample(*kind).0).is_file(), "there is no sample of {kind:?}");
     }

@@ -3,42 +3,83 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use graticule_node_policy::policy::{PoolName, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::pool::{PoolId, SourceState, SourceStatus};
+use graticule_node_routing::demand::{Accuracy, FailoverTarget, LocalPool};
+use graticule_node_routing::pool::{SourceState, SourceStatus};
+use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
-pub fn write(node: &NodeState, snapshot: &Snapshot, now: Moment, page: &mut Exposition) {
-    let shared = snapshot.pools.shared(&snapshot.policy.fleet, snapshot.here.region);
-    let shared = shared.map(|(name, settings, pool)| (PoolId::SHARED, Some(name), pool, Some(settings)));
-    let own = (0..).map(TenantIndex).zip(&snapshot.policy.tenants).flat_map(|(at, tenant)| {
-        tenant.pool_indexes().filter_map(move |index| {
-            Some((
-                tenant.id.as_str(),
-                tenant.pool_name(index),
-                &**snapshot.pools.of(at)?.own_pool(index)?,
-                None,
-            ))
-        })
-    });
-    let help = "Peak of the requests in flight and waiting in the last 30 s, for pools with services.";
-    page.family("graticule_pool_demand", Kind::Gauge, help);
+/// The figures of a pool with a service.
+struct PoolDemand<'s> {
+    pool: LocalPool<'s>,
+    demand: u32,
+    expected: u32,
+    accuracy: Option<Accuracy>,
+}
+
+pub fn write(node: &NodeState, snapshot: &Snapshot, clock: &dyn Clock, page: &mut Exposition) {
+    let now = clock.now();
+    let now_s = node.time.now_s(clock);
     let mut sources = BTreeMap::new();
-    let mut series = 0;
-    for (owner, name, pool, shared_settings) in shared.chain(own) {
-        sources.extend(pool.sources().iter().map(|status| (&status.host, &**status)));
-        if series < DEMAND_SERIES_MAX && pool.sources().iter().any(|status| status.host.service().is_some()) {
-            series += 1;
-            let (_, demand) = node.demand(pool, name.zip(shared_settings), now);
-            page.sample(
-                &[("tenant", owner), ("pool", name.map_or("default", PoolName::as_str))],
-                demand.into(),
-            );
+    let mut pools = Vec::new();
+    for pool in LocalPool::all(snapshot) {
+        let own = pool.state.sources();
+        sources.extend(own.iter().map(|status| (&status.host, &**status)));
+        if pools.len() < DEMAND_SERIES_MAX && own.iter().any(|status| status.host.service().is_some()) {
+            let (_, demand) = node.demand(&pool, now);
+            let (expected, accuracy) = node.outlook.follow(&pool.key(), demand, now_s);
+            pools.push(PoolDemand { pool, demand, expected, accuracy });
         }
     }
+    write_demand(&pools, page);
+    if snapshot.policy.fleet.regions.len() > 1 && pools.iter().any(|pool| pool.demand > 0) {
+        node.outlook.want_samples(now);
+    }
+    write_failover(node, snapshot, &pools, page);
     write_sources(sources.into_values().collect(), now, page);
+}
+
+fn write_demand(pools: &[PoolDemand<'_>], page: &mut Exposition) {
+    let help = "Peak of the requests in flight and waiting in the last 30 s, for pools with services.";
+    page.family("graticule_pool_demand", Kind::Gauge, help);
+    for PoolDemand { pool, demand, .. } in pools {
+        page.sample(&[("tenant", pool.owner()), ("pool", pool.name())], f64::from(*demand));
+    }
+    let help = "Demand to prepare for in the next 10 to 15 minutes; at least the present demand.";
+    page.family("graticule_pool_expected_demand", Kind::Gauge, help);
+    for PoolDemand { pool, expected, .. } in pools {
+        page.sample(&[("tenant", pool.owner()), ("pool", pool.name())], f64::from(*expected));
+    }
+    let help = "Past error of the forecast, and of expecting no change, as a share of the demand.";
+    page.family("graticule_pool_forecast_error_ratio", Kind::Gauge, help);
+    for PoolDemand { pool, accuracy, .. } in pools {
+        let Some(accuracy) = accuracy else { continue };
+        for (method, error) in [("forecast", accuracy.error), ("baseline", accuracy.baseline_error)] {
+            page.sample(&[("tenant", pool.owner()), ("pool", pool.name()), ("method", method)], error.into());
+        }
+    }
+}
+
+fn write_failover(node: &NodeState, snapshot: &Snapshot, pools: &[PoolDemand<'_>], page: &mut Exposition) {
+    let help = "Demand that a pool of another region gets from this node if this region is lost.";
+    page.family("graticule_pool_failover_demand", Kind::Gauge, help);
+    let shares = node.outlook.shares.load_full();
+    let mut moves = BTreeMap::<FailoverTarget, f32>::new();
+    for (target, part) in pools.iter().flat_map(|own| shares.divide(snapshot, &own.pool, own.demand)) {
+        *moves.entry(target).or_default() += part;
+    }
+    let here = snapshot.policy.fleet.region(snapshot.here.region).map_or("", |region| region.name.as_str());
+    for (FailoverTarget { region, pool }, part) in moves.into_iter().take(DEMAND_SERIES_MAX) {
+        let labels = [
+            ("tenant", pool.owner()),
+            ("pool", pool.document_name()),
+            ("from", here),
+            ("to", region.as_str()),
+        ];
+        page.sample(&labels, part.into());
+    }
 }
 
 fn write_sources(mut sources: Vec<&SourceStatus>, now: Moment, page: &mut Exposition) {

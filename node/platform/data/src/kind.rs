@@ -45,6 +45,7 @@ stores! {
     Symptoms: "symptoms", "the symptoms of problems", File, Mixed, Anywhere, Delete;
     Webhooks: "webhooks", "the events of webhooks", Folder, Mixed, Anywhere, Use;
     KeyUses: "key-uses", "the last uses of keys", File, Mixed, Serving, Use;
+    Demand: "demand", "the series of demand", File, Mixed, Serving, Use;
     Purges: "purges", "missed purges", File, Mixed, Anywhere, Use;
     Placements: "placements", "the placements of tenants", File, Mixed, Anywhere, Use;
     Quotas: "quotas.redb", "the counts of quotas", File, Records, Anywhere, Delete;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::Revocation;
+use graticule_node_routing::demand::FailoverSample;
 use graticule_node_routing::placement::Placements;
 use graticule_node_state::{Disconnection, ReviewOrder, ReviewTask};
 use tokio::sync::mpsc;
@@ -54,7 +55,33 @@ impl Reviewer {
                 self.review().await;
                 self.gateway.slots.count(|terms| terms.is_write_of(&tenant)) as u64
             }
+            ReviewTask::SampleFailover(samples) => {
+                // The caller may have given up.
+                drop(samples.try_send(self.sample_failover().await));
+                0
+            }
         }
+    }
+
+    /// Samples the requests at pools, each with the same chance.
+    async fn sample_failover(&self) -> Vec<FailoverSample> {
+        let Gateway { slots, world, random, .. } = &*self.gateway;
+        let ids: Vec<_> = slots.ids().filter(|id| slots.read_at_pool(*id, |_, _| ()).is_some()).collect();
+        let step = ids.len().div_ceil(SAMPLES_MAX).max(1);
+        let snapshot = self.gateway.snapshot();
+        let mut samples = Vec::new();
+        let mut started = world.clock.now();
+        for id in ids.into_iter().skip(random.next_u32() as usize % step).step_by(step) {
+            let sample = slots.read_at_pool(id, |terms, pool| {
+                terms.failover_sample(&snapshot, pool, step, random.next_u32())
+            });
+            samples.extend(sample.flatten());
+            if world.clock.now().since(started) >= TURN_MAX {
+                tokio::task::yield_now().await;
+                started = world.clock.now();
+            }
+        }
+        samples
     }
 
     async fn review(&mut self) {
@@ -138,3 +165,4 @@ const TURN_MAX: Duration = Duration::from_millis(1);
 const TURN_REQUESTS_MAX: usize = 8_192;
 /// The requests that one turn ends. Their tasks have work to do, too.
 const TURN_ENDS_MAX: usize = 128;
+const SAMPLES_MAX: usize = 64;

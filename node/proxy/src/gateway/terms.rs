@@ -21,6 +21,7 @@ use super::snapshots::ActivePolicy;
 use crate::ingress::TlsInfo;
 use crate::message::UpstreamRequest;
 
+mod failover;
 mod primary;
 
 pub(crate) use primary::PrimaryTerms;

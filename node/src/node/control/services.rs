@@ -7,6 +7,7 @@ use graticule_node_cache_purge::Purger;
 use graticule_node_calls::fleet::{FleetCalls, start_handover};
 use graticule_node_control::archive_keeper::ArchiveKeeper;
 use graticule_node_control::current_rules::RuleConfirmer;
+use graticule_node_control::demand::DemandKeeper;
 use graticule_node_control::disks::{Disks, DisksSetup, Figures};
 use graticule_node_control::key_uses::KeyUseKeeper;
 use graticule_node_control::mirror;
@@ -115,6 +116,13 @@ impl Services {
             background: Arc::clone(&self.background),
         };
         tasks.extend([key_uses.start(), endpoints.start()]);
+        let demand = DemandKeeper {
+            shared: Arc::clone(shared),
+            clock: Arc::clone(&world.clock),
+            background: Arc::clone(&self.background),
+            data: data.clone(),
+        };
+        tasks.extend(demand.start());
         tasks.push(supervise("stores", data.clone(), async |data| data.run().await));
         let reviewed = data.clone();
         tasks.push(supervise("unreadable files", Arc::clone(shared), async move |shared| {

@@ -9,6 +9,7 @@
 //! A task that has not finished [`GRACE`] after the revocation is aborted, because its client or backend may not read.
 
 use std::future::Future;
+use std::num::NonZeroU64;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -140,6 +141,17 @@ impl Slots {
         let mut requests = self.requests.borrow_mut();
         ids.filter(|id| requests.get_mut(*id).and_then(|flow| flow.terms.as_ref()).is_some_and(&matches))
             .count()
+    }
+
+    /// Reads the terms of a request that is at a pool, with the key of that pool. `read` must not use the slots.
+    pub(in crate::gateway) fn read_at_pool<T>(
+        &self,
+        id: RequestId,
+        read: impl FnOnce(&Terms, NonZeroU64) -> T,
+    ) -> Option<T> {
+        let requests = self.requests.borrow();
+        let (pool, flow) = requests.at_pool(id)?;
+        Some(read(flow.terms.as_ref()?, pool))
     }
 
     /// Reviews a request, and takes the next step to end it if it is no longer permitted. Returns whether that has woken its
