@@ -56,6 +56,7 @@ def coverage(journal):
 
     places = Counter(place for _, place, kind, _ in journal.sightings if kind is Marker)
     goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span", "exported log")}
+    goals["series of demand on a disk"] = len(journal.demand_series), 1
     goals["event by webhook"] = len(journal.event_ids), 1
     least, most = usage_bounds(journal, PossibleRules(journal.timelines, REGIONS))
     goals["consumer whose usage is known exactly"] = sum(least[account] == count > 0 for account, count in most.items()), 3

@@ -19,6 +19,8 @@ CRASH_LOSS_S = 2
 ARCHIVE_GRACE_S = 20
 # A forgotten node is listed as alive before it has the entries of the history that it has missed.
 CATCH_UP_S = 30
+# A thread with a low priority deletes them.
+SERIES_GRACE_S = 20
 UPLOADS = "data/acme/uploads/"
 
 
@@ -342,6 +344,16 @@ def erased_lives_leave_no_calls_or_names(journal, _):
             yield life.tenant, f"{place} was on the disk of {region} at {seen:.2f}, after the erasure of life {life.number}"
 
 
+def series_of_demand_follow_the_rules(journal, possible):
+    for (region, life), seen in journal.demand_series.items():
+        since = seen - SERIES_GRACE_S
+        rules = possible.at(region, life.tenant, since, seen)
+        is_permitted = any(one.life == life.number and not one.is_removed and region in one.regions for one in rules)
+        is_erased = seen > life.erased_everywhere and not was_forgotten(journal, region, life.erased_everywhere)
+        if is_erased or not (is_permitted or journal.was_down(region, since, seen)):
+            yield life.tenant, f"{region} had a series of demand of life {life.number} at {seen:.2f}"
+
+
 def archives_follow_the_rules(journal, possible):
     """Only data that is deleted with its class may have a marker. Any fault can delay that deletion, but not a confirmed one."""
     for region, place, kind, text in journal.sightings:
@@ -427,6 +439,7 @@ INVARIANTS = (
     pages_show_only_their_team,
     names_stay_in_their_store,
     erased_lives_leave_no_calls_or_names,
+    series_of_demand_follow_the_rules,
     archives_follow_the_rules,
     violations_in_evidence_have_happened,
     violations_are_in_the_evidence,

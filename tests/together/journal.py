@@ -245,6 +245,8 @@ class Journal:
     visits: list = field(default_factory=list)
     # When a file with calls or names was last seen, by region, life and place.
     portal_files: dict = field(default_factory=dict)
+    # When a series of demand was last seen on a disk, by region and life.
+    demand_series: dict = field(default_factory=dict)
     quota_readings: list = field(default_factory=list)
     event_ids: set = field(default_factory=set)
     usage_records: list = field(default_factory=list)

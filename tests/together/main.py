@@ -18,7 +18,7 @@ from goals import gaps
 from harness import run, tail
 from journal import Journal, now
 from nodes import Fleet
-from observers import Disk, search_memory, watch_documents
+from observers import Disk, read_demand, search_memory, watch_documents
 from places import REGIONS, SERVICE_PORTS
 from plans import Deck, draw_plans
 from report import judge
@@ -67,6 +67,7 @@ class Run:
         for node in nodes:
             await until_ready(node)
             self.tasks.start(watch_documents(node, journal))
+            self.tasks.start(read_demand(node))
             self.tasks.start(Disk(node, journal).watch())
             self.tasks.start(Bucket(self.fleet.s3, node.region, journal).watch())
         await claim_as_stranger(self.fleet)

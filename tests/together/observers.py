@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import json
 
 from harness.pebble import certificate_file
@@ -20,6 +21,14 @@ async def watch_documents(node, journal):
             for tenant, timeline in journal.timelines.items():
                 timeline.observe(node.region, now(), versions.get(tenant))
         await asyncio.sleep(0.2)
+
+
+async def read_demand(node) -> None:
+    """Does what autoscalers do, so that the node keeps series and samples its requests."""
+    for tenant in itertools.cycle(SERVICE_PORTS):
+        status, body = await node.call_async("GET", f"/v1/demand?tenant={tenant}&failover=true")
+        assert status != 200 or min(body["expected"], body["failover"]) >= body["demand"], body
+        await asyncio.sleep(1)
 
 
 def search_memory(node, journal) -> None:
@@ -58,6 +67,8 @@ class Disk:
         began = now()
         for tenant in await asyncio.to_thread(self.tenants_with_keys):
             self.journal.key_sightings.append(KeySighting(self.node.region, tenant, began))
+        for life in await asyncio.to_thread(self.lives_with_series):
+            self.journal.demand_series[self.node.region, life] = began
         found = await asyncio.to_thread(self.read)
         note_findings(self.journal, self.node.region, found, began)
         for place, *_ in found:
@@ -65,6 +76,13 @@ class Disk:
                 for life in self.journal.lives:
                     if life.name and life.name in place:
                         self.journal.portal_files[self.node.region, life, place] = began
+
+    def lives_with_series(self) -> list:
+        pools = []
+        with contextlib.suppress(FileNotFoundError):
+            pools = json.loads((self.node.home / "data/demand").read_text() or "{}").get("pools", [])
+        owners = {(pool["tenant"], pool["life"] or "first") for pool in pools}
+        return [life for life in self.journal.lives if (life.tenant, life.name) in owners]
 
     def tenants_with_keys(self):
         tenants = []

@@ -344,6 +344,16 @@ class Invariants(unittest.TestCase):
             self.journal.sightings = {(region, place, Name, Name(1, "alice")): 5}
             self.expect(*([] if is_permitted else ["names_stay_in_their_store"]))
 
+    def test_series_of_demand_ends_with_a_move_or_an_erasure(self) -> None:
+        self.change(MOVED)
+        self.journal.demand_series = {("eu", self.life): 50, ("us", self.life): 25}
+        self.expect()
+        self.journal.demand_series["us", self.life] = 50
+        self.expect("series_of_demand_follow_the_rules")
+        del self.journal.demand_series["us", self.life]
+        self.life.erased_everywhere = 49
+        self.expect("series_of_demand_follow_the_rules")
+
     def test_only_a_forgotten_node_may_have_calls_after_an_erasure(self) -> None:
         self.life.erased_everywhere = 20
         self.journal.portal_files["us", self.life, f"{CALLS}shop"] = 19
