@@ -11,6 +11,7 @@ spec:
     - type: External
       external:
         metric:
+          # Use graticule_pool_expected_demand to scale 10 to 15 minutes ahead.
           name: graticule_pool_demand
           selector:
             matchLabels: { tenant: shop, pool: default }

@@ -14,6 +14,7 @@ spec:
     - type: metrics-api
       metadata:
         url: http://graticule-eu-central-admin.shop.svc:9901/v1/demand?tenant=shop
+        # Use `expected` to scale 10 to 15 minutes ahead.
         valueLocation: demand
         targetValue: "20"
         authMode: bearer

@@ -4,3 +4,6 @@ rules:
     - seriesQuery: graticule_pool_demand
       resources: { namespaced: false }
       metricsQuery: sum by (tenant, pool) (<<.Series>>{<<.LabelMatchers>>})
+    - seriesQuery: graticule_pool_expected_demand
+      resources: { namespaced: false }
+      metricsQuery: sum by (tenant, pool) (<<.Series>>{<<.LabelMatchers>>})
