@@ -31,8 +31,8 @@ pub struct FleetPlan {
     pub collector: Option<CollectorPlan>,
     /// The table `[detours]` of the fleet document. It replaces that of an operator's documents.
     pub detours: Option<DetourPlan>,
-    /// The number of voters of the history that the nodes get their documents from, each in another
-    /// region; 0 if documents are files.
+    /// The number of voters of the history that the nodes get their documents from, in the regions
+    /// in turn; 0 if documents are files.
     pub history_voters: u8,
     /// The issuers of tokens.
     pub issuers: Vec<IssuerPlan>,
@@ -83,6 +83,8 @@ pub struct RegionPlan {
     pub labels: Vec<String>,
     /// Number of nodes, 1 to [`RegionPlan::NODES_MAX`].
     pub nodes: u8,
+    /// How many of its nodes may be voters at first.
+    pub voters_max: u8,
     /// Number of backends, 1 to [`RegionPlan::BACKENDS_MAX`].
     pub backends: u8,
     /// The response time of its backends.
@@ -141,6 +143,7 @@ impl RegionPlan {
             coordinates,
             labels: Vec::new(),
             nodes: 1,
+            voters_max: FleetPlan::VOTERS_MAX,
             backends: 1,
             backend_latency: Duration::ZERO,
             backend_concurrency: None,
@@ -155,6 +158,8 @@ impl RegionPlan {
 impl FleetPlan {
     /// Default maximum of requests in flight on each node, equal to the product's default.
     pub const REQUESTS_IN_FLIGHT_MAX: u32 = 10_000;
+    /// Maximum number of voters, equal to that of the product.
+    pub const VOTERS_MAX: u8 = 7;
 
     /// Returns the region that the collector is near to, if there is one.
     pub(crate) fn collector_region(&self) -> Option<&RegionPlan> {
@@ -196,10 +201,14 @@ impl FleetPlan {
         regions.filter_map(|region| region.node_names().next())
     }
 
-    /// Returns the nodes that vote about the history of documents.
+    /// Returns the nodes that vote about the history of documents: the first of each region, then the second, and so on.
     pub(crate) fn voters(&self) -> impl Iterator<Item = String> {
-        let regions = self.regions.iter().take(self.history_voters.into());
-        regions.filter_map(|region| region.node_names().next())
+        let candidates = (1..=Self::VOTERS_MAX).flat_map(move |number| {
+            let regions =
+                self.regions.iter().filter(move |region| number <= region.nodes.min(region.voters_max));
+            regions.map(move |region| format!("{}-{number}", region.name))
+        });
+        candidates.take(self.history_voters.into())
     }
 
     /// Returns a tenant by ID.
@@ -217,7 +226,9 @@ impl FleetPlan {
             .enumerate()
             .map(|(at, (number, name))| (number, at, name))
             .collect();
-        numbered.sort_unstable();
+        // The others get their first documents from the node that begins the history.
+        let founder = self.voters().next();
+        numbered.sort_unstable_by_key(|(number, at, name)| (founder.as_ref() != Some(name), *number, *at));
         numbered.truncate(SEEDS_MAX);
         numbered.sort_unstable_by_key(|(_, at, _)| *at);
         numbered.iter().map(|(.., name)| dns_name(name)).collect()
@@ -273,14 +284,14 @@ pub(crate) enum Role {
     Client,
 }
 
-/// Returns the address of a host in the region with this number.
-pub(crate) fn address(region: u8, role: Role) -> IpAddr {
+/// Returns the address of a host in the region with this number, from 1 to 256. The last has the network 0.
+pub(crate) fn address(region: usize, role: Role) -> IpAddr {
     let host = match role {
         Role::Node(number) => number,
         Role::Backend(number) => RegionPlan::NODES_MAX + number,
         Role::Client => 252,
     };
-    Ipv4Addr::new(10, 0, region, host).into()
+    Ipv4Addr::new(10, 0, region as u8, host).into()
 }
 
 /// Returns where the provider of models with this number listens.
@@ -342,7 +353,7 @@ mod tests {
         let nodes = (1..=RegionPlan::NODES_MAX).map(Role::Node);
         let roles = nodes.chain((1..=RegionPlan::BACKENDS_MAX).map(Role::Backend)).chain([Role::Client]);
         let addresses: BTreeSet<_> =
-            roles.flat_map(|role| [1, 64].map(|region| address(region, role))).collect();
+            roles.flat_map(|role| [1, 256].map(|region| address(region, role))).collect();
         assert_eq!(addresses.len(), 2 * (200 + 40 + 1));
     }
 
@@ -362,6 +373,14 @@ mod tests {
         };
         assert_eq!(voters(1), ["eu-1"]);
         assert_eq!(voters(2), ["eu-1", "us-1"]);
+        assert_eq!(voters(3), ["eu-1", "us-1", "eu-2"]);
+    }
+
+    #[test]
+    fn region_can_be_without_voters() {
+        let ap = "regions.ap = { country = 'SG', latitude = 1.3, longitude = 103.8, voters_max = 0 }";
+        let fleet = scenario(&["fleet.history.voters = 3", ap]).fleet;
+        assert_eq!(fleet.voters().collect::<Vec<_>>(), ["eu-1", "us-1", "eu-2"]);
     }
 
     #[test]

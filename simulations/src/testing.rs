@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io::IoSliceMut;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,8 +14,10 @@ use graticule_node_runtime::world::{IncomingConnection, Listener, Stream};
 use quinn::AsyncUdpSocket;
 use quinn::udp::{RecvMeta, Transmit};
 
+use crate::imported::Directory;
+use crate::plan::HOME;
 use crate::scenario::Scenario;
-use crate::{Host, Simulation};
+use crate::{Host, MemoryDisk, Simulation};
 
 /// A scenario with the nodes `eu-1`, `eu-2` and `us-1`. The round trip between its regions is about 65 ms.
 const SAMPLE: [&str; 9] = [
@@ -57,6 +60,15 @@ pub(crate) fn assert_error(changes: &[&str], expected: &str) {
         scenario.is_none() && errors.len() == 1 && errors[0].contains(expected),
         "{changes:?}: {errors:?}"
     );
+}
+
+/// Reads an operator's documents from their paths and texts.
+pub(crate) fn read_documents<'t>(files: impl IntoIterator<Item = (&'t str, &'t str)>) -> Directory {
+    let disk = MemoryDisk::default();
+    for (path, text) in files {
+        disk.put(format!("{HOME}/{path}"), text);
+    }
+    Directory::read(Path::new(HOME), Arc::new(disk)).unwrap()
 }
 
 pub(crate) const fn ms(milliseconds: u64) -> Duration {

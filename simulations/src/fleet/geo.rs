@@ -13,9 +13,9 @@ use crate::scenario::GeoFault;
 ///
 /// Country `n` has the network 20.n.0.0/16 or, from 256 on, those after it; none is a special-purpose
 /// network.
-pub(crate) fn address(country: Option<Country>, region: u8) -> IpAddr {
+pub(crate) fn address(country: Option<Country>, region: usize) -> IpAddr {
     let [_, _, high, low] = country.map_or(COUNTRIES, |country| country.index() as u32).to_be_bytes();
-    Ipv4Addr::new(NETWORKS + high, low, region, 1).into()
+    Ipv4Addr::new(NETWORKS + high, low, region as u8, 1).into()
 }
 
 /// Returns the database of every node, which maps each of these networks to its country.

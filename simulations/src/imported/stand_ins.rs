@@ -137,6 +137,7 @@ impl Rewriter<'_> {
         });
         for (_, provider) in named(&mut fleet, "providers") {
             provider.retain(|key, _| !["key", "key_header", "ca", "response_timeout"].contains(&key));
+            provider.retain(|key, _| !["cloud", "region", "api_version", "token_url"].contains(&key));
             set(provider, "url", format!("http://{}/v1", provider_address(STAND_IN_PROVIDER)));
         }
         for (_, by_region) in named(&mut fleet, "pools") {
@@ -171,6 +172,9 @@ impl Rewriter<'_> {
             {
                 sizes.remove("budgets");
             }
+        }
+        if let Some(values) = table(&mut tenant, "values") {
+            values.remove("networks");
         }
         for matched in listed(&mut tenant, "match") {
             if let Some(port) =
@@ -236,6 +240,9 @@ impl Rewriter<'_> {
     }
 
     fn consumer(self, name: &str, consumer: &mut Table) {
+        if self.limits == Limits::Lifted {
+            consumer.remove("models");
+        }
         if consumer.contains_key("keys") {
             let [valid, expired] =
                 [Presented::Valid, Presented::Expired].map(|state| digest(&api_key(self.owner, name, state)));
@@ -292,7 +299,7 @@ impl Rewriter<'_> {
 }
 
 /// Returns simulated backends with the same weights. A DNS name stands for all backends of the region.
-fn backends(written: &[Value], number: u8, region: &RegionPlan) -> Vec<Value> {
+fn backends(written: &[Value], number: usize, region: &RegionPlan) -> Vec<Value> {
     let is_name = |backend| {
         let host = backend_address(backend).rsplit("://").next().unwrap_or_default();
         !host.starts_with('[') && host.contains(char::is_alphabetic)
@@ -367,6 +374,7 @@ mod tests {
 
     use super::*;
     use crate::imported::Flows;
+    use crate::testing::read_documents;
 
     const FLEET: &str = "
         version = 1
@@ -381,27 +389,39 @@ mod tests {
         pools = 'first'
         primary = { region = 'de', cells = ['second'], requests = 'all', read_after_write = '9s' }";
 
-    fn read<'t>(files: impl IntoIterator<Item = (&'t str, &'t str)>) -> Directory {
-        let disk = MemoryDisk::default();
-        for (path, text) in files {
-            disk.put(format!("{HOME}/{path}"), text);
-        }
-        Directory::read(Path::new(HOME), Arc::new(disk)).unwrap()
+    fn rewritten(directory: &Directory) -> Directory {
+        let made = stand_ins(directory, &directory.regions(), &[0].into(), &[], Limits::Lifted).unwrap();
+        read_documents(made.documents.iter().map(|(path, text)| (path.as_str(), text.as_str())))
+    }
+
+    #[test]
+    fn provider_in_a_cloud_and_networks_among_values_keep_no_client_out() {
+        let fleet = format!(
+            "{FLEET}
+            [providers.vertex]
+            api = 'openai'
+            cloud = 'vertex'
+            url = 'https://europe-west3-aiplatform.googleapis.com/v1/projects/a/locations/europe-west3'
+            countries = ['country:DE']"
+        );
+        let plan = format!("{PLAN}\nadjustable.networks_max = 1");
+        let tenant = "version = 1\nid = 'shop'\nplan = 'pro'\nvalues.networks = ['203.0.113.0/24']";
+        let files = [("fleet.toml", &*fleet), ("plans/pro.toml", &*plan), ("tenants/shop.toml", tenant)];
+        let simulated = rewritten(&read_documents(files));
+        assert!(simulated.policy().fleet.providers[0].cloud.is_none());
+        assert!(simulated.tenant(0).gate.as_ref().is_none_or(|gate| gate.general.networks.is_empty()));
     }
 
     #[test]
     fn primary_of_a_plan_keeps_its_settings_in_the_shared_cell_that_it_has_moved_to() {
         let tenant = "version = 1\nid = 'shop'\nplan = 'pro'";
         let mut directory =
-            read([("fleet.toml", FLEET), ("plans/pro.toml", PLAN), ("tenants/shop.toml", tenant)]);
+            read_documents([("fleet.toml", FLEET), ("plans/pro.toml", PLAN), ("tenants/shop.toml", tenant)]);
         let region = directory.policy().fleet.region_by_name(&"ie".parse().unwrap());
         let moved = Primary { region, pool: "second".parse().ok(), ..*directory.primary(0).unwrap() };
         directory.moved.insert(0, moved.clone());
         assert_eq!(directory.region_names(Flows::of(&directory, 0).flows[0].class.outlook.pools), ["ie"]);
 
-        let rewritten =
-            stand_ins(&directory, &directory.regions(), &[0].into(), &[], Limits::Lifted).unwrap();
-        let simulated = read(rewritten.documents.iter().map(|(path, text)| (path.as_str(), text.as_str())));
-        assert_eq!(simulated.primary(0), Some(&moved));
+        assert_eq!(rewritten(&directory).primary(0), Some(&moved));
     }
 }

@@ -52,7 +52,7 @@ impl Driver for Live {
     fn client(&self, edge: &str, country: Option<Country>) -> io::Result<Client> {
         let node = &self.fleet.node(edge)?.local;
         let region = self.fleet.plan.regions.iter().position(|region| region.name == node.region);
-        let forwarded_for = geo::address(country, region.map_or(0, |region| region as u8 + 1));
+        let forwarded_for = geo::address(country, region.map_or(0, |region| region + 1));
         Ok(Client { tls: None, world: World::system(), to: node.http, forwarded_for: Some(forwarded_for) })
     }
 

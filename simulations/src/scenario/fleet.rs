@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use graticule_geo::{Coordinates, Country, Label};
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_base::RegionSet;
+use graticule_node_policy::document::FleetDocument;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::table_reader::name;
 use graticule_node_reader::toml_tree::Entry;
@@ -63,8 +65,8 @@ written! {
 written! {
     /// The replicated history of the fleet's documents.
     pub(super) struct HistorySettings {
-        /// Number of voters: the first nodes of the first regions.
-        pub(super) voters: u8 = integer(1..=VOTERS_MAX).or("3"),
+        /// Number of voters: one node of each region in turn.
+        pub(super) voters: u8 = integer(1..=FleetPlan::VOTERS_MAX.into()).or("3"),
     }
 }
 
@@ -81,6 +83,8 @@ written! {
         labels: Vec<String> = labels().optional(),
         /// Number of nodes, named NAME-1 and so on.
         nodes: u8 = integer(1..=RegionPlan::NODES_MAX.into()).or("1"),
+        /// How many of its nodes may be voters at first.
+        voters_max: u8 = integer(0..=FleetPlan::VOTERS_MAX.into()).or("7"),
         /// Number of backends.
         backends: u8 = integer(1..=RegionPlan::BACKENDS_MAX.into()).or("1"),
         /// Response time of the backends.
@@ -189,6 +193,7 @@ fn region(context: &Context<'_>, entry: &Entry, written: Option<Region>) -> Opti
         longitude,
         labels,
         nodes,
+        voters_max,
         backends,
         backend_latency,
         backend_concurrency,
@@ -201,6 +206,7 @@ fn region(context: &Context<'_>, entry: &Entry, written: Option<Region>) -> Opti
         coordinates,
         labels,
         nodes,
+        voters_max,
         backends,
         backend_latency,
         backend_concurrency,
@@ -262,10 +268,8 @@ pub(super) fn tenant(
 /// Maximum number of nodes in all regions together; equal to the maximum of `graticule-sim scale`.
 const NODES_MAX: usize = 2_000;
 /// Maximum number of regions. Each has its own network, numbered by one byte of its addresses.
-const REGIONS_MAX: usize = 64;
-const LABELS_MAX: usize = 16;
-/// Maximum number of voters, equal to that of the product.
-const VOTERS_MAX: i64 = 7;
+const REGIONS_MAX: usize = RegionSet::REGIONS_MAX;
+const LABELS_MAX: usize = FleetDocument::LABELS_MAX;
 
 #[cfg(test)]
 mod tests {
@@ -296,11 +300,11 @@ mod tests {
     }
 
     #[test]
-    fn fleet_has_at_most_64_regions() {
-        let more: Vec<_> = (0..63).map(|number| region(&format!("r{number}"), "nodes = 1")).collect();
+    fn fleet_has_at_most_256_regions() {
+        let more: Vec<_> = (0..255).map(|number| region(&format!("r{number}"), "nodes = 1")).collect();
         let more: Vec<_> = more.iter().map(String::as_str).collect();
-        assert!(is_valid(&more[..62]));
-        assert_error(&more, "expected 1 to 64 regions");
+        assert!(is_valid(&more[..254]));
+        assert_error(&more, "expected 1 to 256 regions");
     }
 
     #[test]

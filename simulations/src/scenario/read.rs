@@ -194,14 +194,18 @@ impl FleetKeys {
     }
 }
 
-/// Reports a history with more voters than regions.
+/// Reports a history with more voters than nodes that may vote.
 fn check_voters(context: &Context<'_>) {
     let voters = context.fleet.history_voters;
-    let regions = context.names("regions").count();
-    if usize::from(voters) > regions {
-        let message = format!("{voters} voters need as many regions, and there are {regions}");
+    let nodes = context.fleet.voters().count();
+    if usize::from(voters) > nodes && context.broken.is_empty() {
+        let message = format!("{voters} voters need as many nodes that may vote, and there are {nodes}");
         let location = context.location(&["fleet", "history"]);
-        context.diagnostics.error_with(location, message, "lower `voters`, or add regions");
+        context.diagnostics.error_with(
+            location,
+            message,
+            "lower `voters`, or raise `nodes` or `voters_max` of a region",
+        );
     }
 }
 
@@ -285,8 +289,12 @@ mod tests {
     }
 
     #[test]
-    fn history_has_three_voters_by_default_and_needs_a_region_for_each() {
-        assert_error(&["fleet.history = {}"], "3 voters need as many regions, and there are 2");
+    fn history_has_three_voters_by_default_and_needs_a_node_for_each() {
+        assert_eq!(scenario(&["fleet.history = {}"]).fleet.history_voters, 3);
+        assert_error(
+            &["fleet.history.voters = 4"],
+            "4 voters need as many nodes that may vote, and there are 3",
+        );
         assert_eq!(scenario(&["fleet.history = { voters = 2 }"]).fleet.history_voters, 2);
     }
 
