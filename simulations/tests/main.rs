@@ -6,6 +6,7 @@ mod cli;
 mod clients;
 mod collector;
 mod console;
+mod cordons;
 mod dns;
 mod evidence;
 mod fair;

@@ -138,7 +138,9 @@ impl Machine {
     pub fn is_ready(&self) -> bool {
         let running = self.running.borrow();
         running.as_ref().is_some_and(|Running { shared, .. }| {
-            !shared.drain.is_draining() && !*shared.readiness.joining.borrow()
+            !shared.drain.is_draining()
+                && !*shared.readiness.joining.borrow()
+                && !shared.snapshot().is_cordoned_here()
         })
     }
 

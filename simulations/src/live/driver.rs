@@ -156,6 +156,10 @@ impl Driver for Live {
         Ok(stays)
     }
 
+    async fn change_cordons(&self, node: &str, call: &client::Call<Vec<api::Drained>>) -> io::Result<()> {
+        self.fleet.node(node)?.local.call(call).await.map(drop)
+    }
+
     async fn left(&self, node: &str) {
         let Ok(live) = self.fleet.node(node) else { return };
         while live.local.is_running() && live.local.ended().is_ok_and(|ended| ended.is_none()) {

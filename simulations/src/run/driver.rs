@@ -99,6 +99,10 @@ pub(crate) trait Driver {
     /// requests.
     async fn undrain(&self, node: &str) -> io::Result<bool>;
 
+    /// Has a node set or lift a cordon or a dial.
+    async fn change_cordons(&self, node: &str, call: &api::client::Call<Vec<api::Drained>>)
+    -> io::Result<()>;
+
     /// Waits until a draining node has ended, for whatever reason.
     async fn left(&self, node: &str);
 

@@ -16,6 +16,7 @@ use crate::fleet::TenantPlan;
 use crate::fleet::issuer::Issuer;
 use crate::scenario::{Fault, IssuerFault, Occurrence};
 
+mod cordons;
 mod layers;
 mod processes;
 mod replacements;
@@ -86,6 +87,10 @@ impl ActiveFault {
             Fault::Crash { nodes, disk } => nodes.iter().try_for_each(|node| self.crash(node, *disk)),
             Fault::Stall { nodes } => self.stall(nodes, true),
             Fault::Drain { nodes } => self.leave(nodes).await,
+            Fault::Cordon { nodes } => self.cordon(nodes).await,
+            Fault::Dial { region, tenant, percent } => {
+                self.turn_dial(region, tenant.as_deref(), *percent).await
+            }
             Fault::Upgrade { .. } => self.upgrade(fault).await,
             // `play` has run these commands.
             Fault::Publish { .. } | Fault::Hold { .. } | Fault::Move { .. } | Fault::Failover { .. } => {
@@ -122,6 +127,8 @@ impl ActiveFault {
             Fault::Crash { nodes, .. } => self.start_all(nodes).await,
             Fault::Stall { nodes } => self.stall(nodes, false),
             Fault::Drain { nodes } => self.cancel_drains(nodes).await,
+            Fault::Cordon { nodes } => self.uncordon(nodes).await,
+            Fault::Dial { region, tenant, .. } => self.restore_dial(region, tenant.as_deref()).await,
             Fault::Upgrade { .. }
             | Fault::Publish { .. }
             | Fault::Hold { .. }

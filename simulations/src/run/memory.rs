@@ -173,6 +173,14 @@ impl Driver for Memory {
         Ok(self.fleet.machine(node)?.undrain().is_ok())
     }
 
+    async fn change_cordons(
+        &self,
+        node: &str,
+        call: &api::client::Call<Vec<api::Drained>>,
+    ) -> io::Result<()> {
+        self.fleet.call(node, call).await.map(drop)
+    }
+
     async fn left(&self, node: &str) {
         if let Ok(machine) = self.fleet.machine(node) {
             machine.left().await;

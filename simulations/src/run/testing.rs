@@ -278,6 +278,15 @@ impl Driver for Rc<FakeFleet> {
         Ok(true)
     }
 
+    async fn change_cordons(
+        &self,
+        node: &str,
+        call: &api::client::Call<Vec<api::Drained>>,
+    ) -> io::Result<()> {
+        self.note(&format!("{node} {}", call.path()));
+        Ok(())
+    }
+
     async fn left(&self, _node: &str) {
         std::future::pending::<()>().await;
     }

@@ -241,6 +241,9 @@ pub(super) fn parts_of(fault: &Fault) -> Vec<Component> {
         | Fault::Hold { .. }
         | Fault::Move { .. }
         | Fault::Failover { .. }
+        // A cordoned node still serves what no other can.
+        | Fault::Cordon { .. }
+        | Fault::Dial { .. }
         // A rotation is part of normal operation.
         | Fault::Issuer { .. }
         // Each node is affected when it uses the new document.

@@ -33,6 +33,20 @@ written! {
             /// The affected nodes.
             nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
         },
+        /// Nodes get only the traffic that no other can take, as after `graticule cordon`, until the fault ends.
+        Cordon as "cordon" {
+            /// The affected nodes.
+            nodes: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
+        },
+        /// A part of a region's requests goes elsewhere, as after `graticule cordon --percent`, until the fault ends.
+        Dial as "dial" {
+            /// The region whose requests move.
+            region: String = name_in("regions", "region").required("\"eu-central\""),
+            /// Moves only requests of this tenant; all requests if absent.
+            tenant: Option<String> = name_in("tenants", "tenant").optional(),
+            /// The percentage that moves.
+            percent: u8 = integer(1..=100).or("100"),
+        },
         /// Nodes drain, stop and restart, one after the other.
         Upgrade as "upgrade" {
             /// The affected nodes, in this order.
@@ -190,6 +204,7 @@ impl Fault {
             Self::Crash { nodes, .. }
             | Self::Stall { nodes }
             | Self::Drain { nodes }
+            | Self::Cordon { nodes }
             | Self::Upgrade { nodes, .. }
             | Self::Clock { nodes, .. }
             | Self::Names { nodes, .. }
@@ -198,6 +213,7 @@ impl Fault {
             Self::Cut { from, to } | Self::Link { from, to, .. } => from.iter().chain(to).cloned().collect(),
             Self::Partition { groups } => groups.concat(),
             Self::Backends { .. }
+            | Self::Dial { .. }
             | Self::Hold { .. }
             | Self::Move { .. }
             | Self::Failover { .. }

@@ -63,6 +63,10 @@ pub(super) struct Replaced {
     pub(super) geo: Layers<String, GeoFault>,
     /// The nodes' tenant documents, by node and tenant.
     pub(super) documents: Layers<(String, String), Rules>,
+    /// The cordoned nodes.
+    pub(super) cordons: Layers<String, ()>,
+    /// The percentages of dials, by region and tenant.
+    pub(super) dials: Layers<(String, Option<String>), u8>,
     published: Cell<u64>,
 }
 

@@ -61,6 +61,30 @@ fn node_that_is_down_can_neither_stall_nor_drain() {
 }
 
 #[test]
+fn overlapping_cordons_end_with_the_last_one_through_a_running_node() {
+    let calls = calls(&[
+        "kind = 'cordon', at = '1s', for = '3s', nodes = ['us-1']",
+        "kind = 'cordon', at = '2s', for = '3s', nodes = ['us-1']",
+        "kind = 'crash', at = '3s', nodes = ['eu-1']",
+    ]);
+    assert_eq!(
+        calls[1..],
+        ["2s eu-1 /v1/cordon?node=us-1", "3s crash eu-1", "5s eu-2 /v1/uncordon?node=us-1"]
+    );
+}
+
+#[test]
+fn end_of_a_dial_restores_the_older_one() {
+    let calls = calls(&[
+        "kind = 'dial', at = '1s', for = '3s', region = 'us', percent = 25",
+        "kind = 'dial', at = '2s', for = '1s', region = 'us'",
+    ]);
+    let expected = [(1, 25), (2, 100), (3, 25), (4, 0)]
+        .map(|(at, percent)| format!("{at}s eu-1 /v1/dial?region=us&percent={percent}&over_s=0"));
+    assert_eq!(calls, expected);
+}
+
+#[test]
 fn crash_ends_a_stall() {
     let calls = calls(&[
         "kind = 'stall', at = '1s', for = '9s', nodes = ['us-1']",

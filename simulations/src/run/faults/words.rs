@@ -12,6 +12,10 @@ pub(super) fn words(fault: &Fault) -> String {
         Fault::Crash { nodes, disk: DiskFate::Lost } => format!("crash of {}, with the disk", list(nodes)),
         Fault::Stall { nodes } => format!("stall of {}", list(nodes)),
         Fault::Drain { nodes } => format!("drain of {}", list(nodes)),
+        Fault::Cordon { nodes } => format!("cordon of {}", list(nodes)),
+        Fault::Dial { region, tenant, percent } => {
+            format!("cordon of {region} for {percent} % of {}", tenant.as_deref().unwrap_or("all tenants"))
+        }
         Fault::Upgrade { nodes, .. } => format!("upgrade of {}, one by one", list(nodes)),
         Fault::Cut { from, to } => format!("packets from {} to {} dropped", list(from), list(to)),
         Fault::Partition { groups } => {
