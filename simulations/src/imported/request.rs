@@ -6,8 +6,8 @@ use std::time::Duration;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::headers::{Headers, X_FORWARDED_PROTO};
 use graticule_node_policy::policy::{
-    AccessRule, BudgetLimit, ClaimCondition, ClaimName, Consumer, Consumers, Content, ContentCondition,
-    Credential, CredentialMatch, HostPattern, Mode, PoolIndex, PrimaryRequests, Recognition, Tenant,
+    AccessRule, BudgetLimit, ClaimCondition, ClaimName, ClientCountry, Consumer, Consumers, Content,
+    ContentCondition, Credential, CredentialMatch, HostPattern, Mode, PoolIndex, Recognition, Tenant,
     TenantIndex, TenantMatch, TokenKeys, TrafficSplit,
 };
 use graticule_node_routing::decide::PrimaryUse;
@@ -148,23 +148,24 @@ impl TenantRequest {
         let headers = self.forwarded_headers();
         let content =
             Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
-        if tenant.split_for(&content).without_backends().is_some() {
-            return None;
+        if tenant.mode != Mode::Http {
+            return Some(PrimaryUse::Write);
         }
-        match tenant.primary_by_rule(&content) {
-            Some(is_write) => is_write.then_some(PrimaryUse::Write),
-            None if tenant.mode != Mode::Http || !self.method.is_safe() => Some(PrimaryUse::Write),
-            None => (primary.requests == PrimaryRequests::All).then_some(PrimaryUse::Read),
-        }
+        PrimaryUse::in_placement(tenant, &content, ClientCountry::NotAsked, &self.split(directory), || {
+            primary.region
+        })
     }
 
-    fn split(&self, directory: &Directory, content: &Content<'_>) -> TrafficSplit {
+    /// Returns its pools, with the tenant's current cell.
+    pub(super) fn split(&self, directory: &Directory) -> TrafficSplit {
+        let headers = &self.forwarded_headers();
+        let content = Content { method: &self.method, path: &self.path, query: &self.query, headers };
         let cell = directory.cell(self.tenant).unwrap_or(PoolIndex::NONE);
-        directory.tenant(self.tenant).split_for(content).with_default(cell)
+        directory.tenant(self.tenant).split_for(&content).with_default(cell)
     }
 
     fn outlook_of(&self, directory: &Directory, tenant: &Tenant, content: &Content<'_>) -> Outlook {
-        let split = self.split(directory, content);
+        let split = self.split(directory);
         let pools = split.shares().iter().map(|share| tenant.regions_of(share.pool));
         let pools = pools.fold(RegionSet::EMPTY, RegionSet::union);
         let down = |pool| directory.outages.of(tenant, pool);

@@ -42,7 +42,7 @@ pub use decision::{Decision, ExplainedDecision};
 pub use primary::{PrimaryUse, cookie_after_write};
 pub use rationale::{Candidate, Rationale, Verdict};
 pub use request::{ClientTransport, RelayedRequest, Request};
-pub use routing::ServedRequest;
+pub use routing::{ServedRequest, spill_regions};
 
 /// Decides where `request` goes.
 ///

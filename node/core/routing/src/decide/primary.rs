@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use graticule_node_base::{Reason, RegionSet};
+use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_http::headers::{self, Headers, tenant_header};
 use graticule_node_policy::policy::{
     ClientCountry, Content, PoolIndex, Primary, PrimaryRequests, Tenant, TrafficSplit,
@@ -31,9 +31,22 @@ impl PrimaryUse {
         content: &Content<'_>,
         client: ClientCountry,
     ) -> Option<Self> {
+        tenant.primary.as_ref()?;
+        let split = snapshot.in_cell(tenant, tenant.split_for(content));
+        Self::in_placement(tenant, content, client, &split, || snapshot.placement(tenant)?.region)
+    }
+
+    /// Like [`of`](Self::of), without a snapshot. `split` is that of the request in the tenant's current cell.
+    #[inline]
+    pub fn in_placement(
+        tenant: &Tenant,
+        content: &Content<'_>,
+        client: ClientCountry,
+        split: &TrafficSplit,
+        primary_region: impl FnOnce() -> Option<RegionIndex>,
+    ) -> Option<Self> {
         let primary = tenant.primary.as_deref()?;
-        let split = tenant.split_for(content);
-        let regions = regions_with_pool(tenant, &snapshot.in_cell(tenant, split));
+        let regions = regions_with_pool(tenant, split);
         if split.without_backends().is_some() || regions.is_empty() {
             return None;
         }
@@ -44,7 +57,7 @@ impl PrimaryUse {
         // The cookie is for the whole host, of which the primary need not serve every path.
         let has_written = !primary.read_after_write.is_zero()
             && written_epoch(content.headers).is_some()
-            && snapshot.placement(tenant)?.region.is_some_and(|region| {
+            && primary_region().is_some_and(|region| {
                 permitted_regions(tenant, content.path, client).contains(region) && regions.contains(region)
             });
         if has_written {

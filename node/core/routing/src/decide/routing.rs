@@ -15,6 +15,7 @@ mod spill;
 pub use loss::ServedRequest;
 pub(super) use loss::choose_after_loss;
 pub(super) use spill::destination;
+pub use spill::spill_regions;
 
 pub(super) struct RoutingInput<'a> {
     pub(super) snapshot: &'a Snapshot,

@@ -1,7 +1,7 @@
 //! Moves a share of the requests of a degraded region to the next one that may and can serve them.
 
 use graticule_node_base::{RegionIndex, RegionSet};
-use graticule_node_policy::policy::{Mode, SpillScope};
+use graticule_node_policy::policy::{Mode, Permission, SpillScope, Tenant, TrafficSplit};
 
 use super::{RoutingInput, choose_among, is_cordoned};
 use crate::pool::Session;
@@ -12,22 +12,32 @@ use crate::spill::{Destination, Placement, RegionalPool, Weight};
 pub(in crate::decide) fn destination(input: &RoutingInput<'_>, first: RegionIndex) -> Option<Destination> {
     let RoutingInput { document, permission, split, .. } = input;
     let pool = split.shares().first()?.pool;
-    let scope = match document.spill {
-        _ if document.mode != Mode::Http || split.without_backends().is_some() => return None,
-        SpillScope::Off => return None,
-        SpillScope::Tier => *permission.tiers.iter().find(|tier| tier.contains(first))?,
-        SpillScope::Fallback => permission.all,
-    };
-    let scope = scope.intersection(document.regions_of(pool));
-    if scope.len() < 2 {
-        return None;
-    }
+    let scope = spill_regions(document, permission, split, first)?;
     let (region, placement) =
         match weight(input, first).and_then(|weight| relief(input, first, weight, scope)) {
             Some(region) => (region, Placement::SpilledFrom(first)),
             None => (first, Placement::FirstChoice),
         };
     Some(Destination { pool: RegionalPool { region, pool }, placement })
+}
+
+/// Returns the regions among which requests are spilled whose first choice is `first`; `None` if they always stay.
+#[inline]
+pub fn spill_regions(
+    tenant: &Tenant,
+    permission: &Permission,
+    split: &TrafficSplit,
+    first: RegionIndex,
+) -> Option<RegionSet> {
+    let pool = split.shares().first()?.pool;
+    let scope = match tenant.spill {
+        _ if tenant.mode != Mode::Http || split.without_backends().is_some() => return None,
+        SpillScope::Off => return None,
+        SpillScope::Tier => *permission.tiers.iter().find(|tier| tier.contains(first))?,
+        SpillScope::Fallback => permission.all,
+    };
+    let scope = scope.intersection(tenant.regions_of(pool));
+    (scope.len() >= 2).then_some(scope)
 }
 
 #[inline]
