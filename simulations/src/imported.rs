@@ -28,7 +28,7 @@ pub(crate) use call::{Call, Presented};
 pub(crate) use flows::{Flow, FlowClass, Flows};
 pub(crate) use prompts::{PromptBody, aim_at_model};
 pub(crate) use request::{Caller, TenantRequest};
-pub(crate) use stand_ins::{Limits, stand_ins, validate};
+pub(crate) use stand_ins::{Limits, UNCONFIRMED_MAX, stand_ins, validate};
 
 /// A directory of valid documents.
 #[derive(Debug)]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::mem::{Discriminant, discriminant};
+use std::time::Duration;
 
 use graticule_geo::Country;
 use graticule_node_base::{RegionIndex, RegionSet};
@@ -14,6 +15,7 @@ use http::Method;
 use super::Directory;
 use super::prompts::{PromptBody, aim_at_model};
 use super::request::{Caller, Outlook, TenantRequest};
+use super::stand_ins::UNCONFIRMED_MAX;
 
 #[derive(Debug, Default)]
 pub(crate) struct Flows {
@@ -44,6 +46,8 @@ pub(crate) struct FlowClass {
     pub(crate) tiers: Vec<RegionSet>,
     /// The regions that may receive it, unless all may.
     pub(crate) receiving: Option<RegionSet>,
+    /// That of its tenant, as it is simulated.
+    pub(crate) unconfirmed_max: Option<Duration>,
     pub(crate) outlook: Outlook,
 }
 
@@ -156,6 +160,7 @@ impl FlowClass {
             is_prompt: request.prompt.is_some(),
             tiers: tiers.filter(|tier| !tier.is_empty()).collect(),
             receiving: Receiving::of(tenant).map(|receiving| receiving.regions_for(clients.country)),
+            unconfirmed_max: tenant.unconfirmed_max.map(|limit| limit.min(UNCONFIRMED_MAX)),
             outlook: Outlook { pools: outlook.pools.intersection(clients.permission.all), ..outlook },
         }
     }

@@ -41,7 +41,7 @@ pub(crate) struct Outlook {
     pub(crate) pools: RegionSet,
     /// Those of them where its backends or its authorizer are down in the real fleet.
     pub(crate) down: RegionSet,
-    /// The regions with its authorizer, if it has one.
+    /// The regions with all its authorizers, if it has any.
     pub(crate) authorizers: Option<RegionSet>,
     /// Its tenant's primary, if no other region may serve it.
     pub(crate) primary: Option<RegionIndex>,
@@ -197,8 +197,9 @@ impl TenantRequest {
             outlook.is_fixed = gate.redirect_host.as_deref().is_some_and(|host| host != self.host)
                 || tables
                     .any(|own| own.respond.as_ref().is_some_and(|respond| respond.table.except.is_empty()));
-            outlook.authorizers = gate.ask(&routes).map(|ask| tenant.regions_of(ask.pool));
             for ask in gate.ask(&routes).into_iter().chain(gate.second_ask(&routes)) {
+                let regions = tenant.regions_of(ask.pool);
+                outlook.authorizers = Some(outlook.authorizers.unwrap_or(regions).intersection(regions));
                 outlook.down = outlook.down.union(down(ask.pool).intersection(pools));
             }
             outlook.deadline = gate.limits(&routes, tenant.limits).request_timeout;

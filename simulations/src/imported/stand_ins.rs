@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_node_control::documents::Documents;
 use graticule_node_policy::policy::{HostPattern, PoolName};
@@ -28,7 +29,7 @@ use crate::plan::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Limits {
     Kept,
-    /// No request exceeds them, but strict budgets and quotas still need the leader.
+    /// No request exceeds them, but strict budgets and quotas still need the leader. Timers are shortened.
     Lifted,
 }
 
@@ -53,10 +54,11 @@ pub(crate) fn stand_ins(
     }
     for &tenant in tenants {
         let id = directory.tenant(tenant).id.as_str();
-        documents.insert(
-            tenant_path(id),
-            Rewriter { owner: Some(id), ..rewriter }.tenant(placed(directory, tenant)?),
-        );
+        let mut document = placed(directory, tenant)?;
+        if limits == Limits::Lifted && directory.tenant(tenant).unconfirmed_max > Some(UNCONFIRMED_MAX) {
+            set(&mut document, "unconfirmed_max", value_readers::shown_duration(UNCONFIRMED_MAX));
+        }
+        documents.insert(tenant_path(id), Rewriter { owner: Some(id), ..rewriter }.tenant(document));
     }
     if documents.values().any(|text| text.contains(DESCRIPTION)) {
         let description =
@@ -360,6 +362,8 @@ fn listed<'t>(outer: &'t mut Table, key: &str) -> impl Iterator<Item = &'t mut T
     outer.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_table_mut)
 }
 
+/// Stands in for every longer `unconfirmed_max`. A lost majority does not return by itself, so they all end alike.
+pub(crate) const UNCONFIRMED_MAX: Duration = Duration::from_secs(10);
 const AUTHORITY: &str = "simulated-authority.pem";
 const DESCRIPTION: &str = "simulated-api.json";
 const KEY_SET: &str = "simulated-keys.json";
@@ -410,6 +414,22 @@ mod tests {
         let simulated = rewritten(&read_documents(files));
         assert!(simulated.policy().fleet.providers[0].cloud.is_none());
         assert!(simulated.tenant(0).gate.as_ref().is_none_or(|gate| gate.general.networks.is_empty()));
+    }
+
+    #[test]
+    fn long_limit_of_a_plan_runs_out_in_a_rehearsal() {
+        for (written, seconds) in [("720h", 10), ("5s", 5)] {
+            let plan = format!("{PLAN}\nunconfirmed_max = '{written}'");
+            let tenant = "version = 1\nid = 'shop'\nplan = 'pro'";
+            let directory = read_documents([
+                ("fleet.toml", FLEET),
+                ("plans/pro.toml", &*plan),
+                ("tenants/shop.toml", tenant),
+            ]);
+            let limit = Some(Duration::from_secs(seconds));
+            assert_eq!(rewritten(&directory).tenant(0).unconfirmed_max, limit);
+            assert_eq!(Flows::of(&directory, 0).flows[0].class.unconfirmed_max, limit);
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@ use super::findings::Detour;
 use super::setting::{Incident, Setting};
 use crate::fleet::client::ask_over;
 use crate::fleet::{Fleet, Machine, calls};
-use crate::imported::{Call, Directory, Flow, Limits, Presented, stand_ins, validate};
+use crate::imported::{Call, Directory, Flow, Limits, Presented, UNCONFIRMED_MAX, stand_ins, validate};
 use crate::judge::Fate;
 use crate::plan::{FleetPlan, RegionPlan};
 use crate::{Simulation, run};
@@ -292,8 +292,8 @@ const REGIONS_MAX: usize = 64;
 /// Each thread has a whole fleet in memory.
 const THREADS_MAX: usize = 8;
 const START_TIME_MAX: Duration = Duration::from_mins(1);
-/// By then, leases have run out and a new leader grants others.
-const FAILOVER_TIME: Duration = Duration::from_secs(15);
+/// By then, leases and confirmations have run out, and a new leader grants others.
+const FAILOVER_TIME: Duration = UNCONFIRMED_MAX.saturating_add(Duration::from_secs(5));
 /// Keeps requests from waiting for each other.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// Later classes find the connections to backends open.
