@@ -2,6 +2,7 @@
 //!
 //! The flows of all tenants are sorted into classes that fare alike. For each incident, a simulated fleet gets one request
 //! of each class in each region, so the time depends on the variety of the tenants and hardly on their number.
+//! Graded health needs far more requests, so the journeys past a degraded region are derived from the usual ones.
 
 use std::collections::HashMap;
 use std::io;
@@ -11,47 +12,63 @@ use crate::imported::{Directory, Flow, FlowClass, Flows};
 
 mod acceptance;
 mod capacity;
+mod coverage;
 mod effects;
 mod findings;
 mod journeys;
 pub(crate) mod page;
+mod pools;
 mod setting;
 pub(crate) mod survey;
 pub(crate) mod table;
 mod trial;
 
-pub(crate) use acceptance::Acceptance;
+pub(crate) use acceptance::{Acceptance, Criteria};
 pub(crate) use findings::{Findings, Verdict};
 pub(crate) use setting::Setting;
 
 use effects::Subject;
-use findings::{IncidentFindings, Unexercised};
+use findings::{IncidentFindings, Outcome, Unexercised};
 use journeys::Journeys;
+use pools::MeasuredPool;
 use setting::Incident;
-use trial::Stage;
+use trial::{Stage, Trial};
 
 /// Runs all incidents. Fails if the documents cannot be simulated.
 pub(crate) fn rehearse(
     directory: &Directory,
     setting: &Setting,
-    acceptances: &[Acceptance],
+    criteria: &Criteria,
 ) -> io::Result<Findings> {
+    evaluate(directory, setting, criteria, |flows, incidents| {
+        trial::run_all(&Arc::new(Stage::new(directory, setting, flows)?), incidents)
+    })
+}
+
+/// `simulate` returns a trial of the flows for each incident.
+fn evaluate(
+    directory: &Directory,
+    setting: &Setting,
+    criteria: &Criteria,
+    simulate: impl FnOnce(&[&Flow], &[Incident]) -> io::Result<Vec<Trial>>,
+) -> io::Result<Findings> {
+    let acceptances = &criteria.acceptances;
     let tenants = &directory.policy().tenants;
     let flows_of =
         |at: usize| if tenants[at].suspended { Flows::default() } else { Flows::of(directory, at) };
     let flows: Vec<_> = (0..tenants.len()).map(flows_of).collect();
     let (mut subjects, representatives) = classify(directory, &flows);
     let incidents = setting.incidents();
-    let stage = Arc::new(Stage::new(directory, setting, &representatives)?);
-    let trials = trial::run_all(&stage, &incidents)?;
-    let journeys = |(incident, trial)| Journeys::new(setting, &representatives, &trials[0], trial, incident);
-    let journeys: Vec<_> = incidents.iter().copied().zip(&trials).map(journeys).collect();
-    let usual = &journeys[0];
+    let simulated = incidents.partition_point(|incident| incident.degraded_region().is_none());
+    let trials = simulate(&representatives, &incidents[..simulated])?;
+    let usual = &Journeys::new(setting, &representatives, &trials[0], &trials[0], Incident::Nothing);
 
     let mut findings = Findings::new(directory, setting);
     findings.classes = representatives.len();
     findings.detours.clone_from(&trials[0].detours);
-    findings.regions = capacity::regions(setting, &subjects, usual, usual, Incident::Nothing);
+    findings.regions = capacity::regions(setting, &subjects, usual, usual);
+    findings.changes_frozen = usual.is_frozen;
+    findings.not_rehearsed = coverage::unrehearsed(directory.policy());
     for subject in &mut subjects {
         subject.obstacle = subject.obstacle.take().or_else(|| subject.usual_failure(setting, usual));
         if let Some(reason) = subject.obstacle.clone() {
@@ -63,18 +80,28 @@ pub(crate) fn rehearse(
             });
         }
     }
-    for ((&incident, during), trial) in incidents.iter().zip(&journeys).zip(&trials).skip(1) {
+    let pools = MeasuredPool::all(setting, &subjects);
+    let pools_in = |during: &Journeys| {
+        pools.iter().flat_map(|pool| pool.compare(setting, usual, during)).collect::<Vec<_>>()
+    };
+    findings.pools = pools_in(usual);
+    for (at, &incident) in incidents.iter().enumerate().skip(1) {
+        let trial = trials.get(at).unwrap_or(&trials[0]);
+        let during = &Journeys::new(setting, &representatives, &trials[0], trial, incident);
         let (effects, unaffected) =
-            effects::Comparison { setting, incident, usual, during, acceptances }.of_all(&subjects);
+            effects::Comparison { setting, incident, usual, during, criteria }.of_all(&subjects);
         findings.incidents.push(IncidentFindings {
             kind: incident.kind(),
             region: incident.region().map(|region| setting.name(region).to_owned()).unwrap_or_default(),
             other_region: incident.other_region().map(|region| setting.name(region).to_owned()),
             detours: trial.detours.clone(),
             title: incident.title(setting),
+            changes_frozen: during.is_frozen,
+            needs_failover: effects.iter().any(|group| group.effect.outcome == Outcome::PrimaryLost),
             effects,
             unaffected,
-            regions: capacity::regions(setting, &subjects, usual, during, incident),
+            regions: capacity::regions(setting, &subjects, usual, during),
+            pools: pools_in(during),
         });
     }
     findings.notes.extend(acceptances.iter().filter_map(|acceptance| acceptance.warning(directory)));
@@ -100,3 +127,6 @@ fn classify<'f>(directory: &'f Directory, flows: &'f [Flows]) -> (Vec<Subject<'f
     }
     (subjects, representatives)
 }
+
+#[cfg(test)]
+mod tests;

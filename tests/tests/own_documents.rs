@@ -87,9 +87,10 @@ fn fleet_with_files_gives_its_documents_and_traffic() {
             () = traffic => unreachable!(),
         };
         assert_eq!(found["without_failover"], json!([]));
-        assert_eq!(items(&found["incidents"]).count(), 4, "there is no leader to lose");
+        assert_eq!(items(&found["incidents"]).count(), 8, "there is no leader to lose");
         assert_eq!(found["regions"][0]["served_per_s"], 10.0, "all clients are in eu-central");
         assert_eq!(found["incidents"][0]["regions"][1]["exceeds_capacity"], true);
+        assert!(items(&found["incidents"]).all(|incident| incident["changes_frozen"] == false));
 
         fs::write(fleet.documents().join("tenants/globe.toml"), "broken").unwrap();
         assert!(sim(&arguments).await.ended_with(2).stderr.contains("not those that it uses"));
@@ -112,10 +113,13 @@ fn rehearsal_fails_while_the_standby_is_down_with_or_without_a_check() {
         fleet.until_able("us-east", "checked", false).await;
 
         let admin = fleet.nodes[0].admin.to_string();
+        run(["cordon", "eu-central", "--percent", "25", "--admin", &admin]).await.succeeded();
         let found: Value = sim(&["rehearse", "--admin", &admin, "--json"]).await.ended_with(1).json();
         assert_eq!(tenants(&found, "eu-central lost", "refused"), BTreeSet::from(["checked", "plain"]));
         assert_eq!(found["incidents"][0]["effects"][0]["cause"], "its backends in us-east are down now");
         assert!(tenants(&found, "us-east lost", "refused").is_empty());
+        assert_eq!(tenants(&found, "eu-central failing", "degraded"), BTreeSet::from(["checked", "plain"]));
+        assert!(items(&found["notes"]).any(|note| text(note).contains("cordoned for 25 %")), "{found}");
     });
 }
 
@@ -160,6 +164,63 @@ fn lost_primary_fails_a_rehearsal_only_without_a_standby() {
         }
         let lost = &found["incidents"][0]["effects"][1];
         assert_eq!((&lost["requests"], &lost["to"]), (&json!("POST /"), &json!(["ie"])));
+    });
+}
+
+#[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
+fn lost_majority_freezes_changes_and_ends_tenants_with_any_unconfirmed_max() {
+    run_test(LIMIT, async {
+        let directory = documents(&[
+            ("bank", "plan = 'pro'\nunconfirmed_max = '5s'"),
+            ("shop", "plan = 'pro'"),
+            ("vault", "plan = 'pro'\nunconfirmed_max = '720h'"),
+        ]);
+        let found: Value =
+            rehearse(&directory, &["--json", "--voters", "us,us,de"]).await.ended_with(1).json();
+        assert_eq!(found["not_exercised"], json!([]));
+        for incident in items(&found["incidents"]) {
+            let title = text(&incident["title"]);
+            let is_frozen = ["us lost", "us cut off"].contains(&title);
+            assert_eq!(incident["changes_frozen"], is_frozen, "{title}");
+            let refused = if is_frozen { BTreeSet::from(["bank", "vault"]) } else { BTreeSet::new() };
+            assert_eq!(tenants(&found, title, "refused"), refused, "{title}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
+fn nodes_under_load_leave_a_degraded_region_as_the_rehearsal_says() {
+    run_test(LIMIT, async {
+        let all = [
+            ("fallback", "plan = 'pro'\nspill = 'fallback'"),
+            ("near", "plan = 'pro'\nresidency.allow = ['any']"),
+            ("off", "plan = 'pro'\nresidency.allow = ['any']\nspill = false"),
+            ("tier", "plan = 'pro'"),
+        ];
+        let directory = documents(&all);
+        // A shared pool that is slow is also full, which moves requests by other rules.
+        let plan = directory.path().join("plans/pro.toml");
+        let own = "{ de.backends = ['10.0.0.1:80'], ie.backends = ['10.0.0.2:80'] }";
+        fs::write(&plan, fs::read_to_string(&plan).unwrap().replace("'app'", own)).unwrap();
+        let found: Value = rehearse(&directory, &["--json", "--no-history"]).await.succeeded().json();
+        for (title, fault) in [("de slow", "latency = '2s'"), ("de failing", "errors = 1")] {
+            let moved = tenants(&found, title, "moved");
+            assert_eq!(moved, BTreeSet::from(["fallback", "near"]), "{title}");
+            let loads = all.map(|(id, _)| {
+                format!("load.{id} = {{ tenant = '{id}', edges = ['de-1'], per_second = 10 }}\n")
+            });
+            let objectives = all.map(|(id, _)| {
+                let region = if moved.contains(id) { "ie" } else { "de" };
+                format!("{{ kind = 'served', tenant = '{id}', by = ['region:{region}'], least = 0.7, from = '50s' }}")
+            });
+            let fault =
+                format!("kind = 'backends', at = '15s', regions = ['de-1'], checks = 'healthy', {fault}");
+            let keys =
+                format!("{}fault = [{{ {fault} }}]\nobjective = [{}]", loads.concat(), objectives.join(", "));
+            scenario_lasting("70s", &directory, &keys).await.succeeded();
+        }
     });
 }
 
@@ -320,8 +381,12 @@ async fn rehearse(directory: &TempDir, options: &[&str]) -> CommandOutput {
 }
 
 async fn scenario(directory: &TempDir, keys: &str) -> CommandOutput {
+    scenario_lasting("5s", directory, keys).await
+}
+
+async fn scenario_lasting(duration: &str, directory: &TempDir, keys: &str) -> CommandOutput {
     let path = directory.path().join("scenario.toml");
-    fs::write(&path, format!("title = 'own'\nduration = '5s'\ndocuments = '.'\n{keys}")).unwrap();
+    fs::write(&path, format!("title = 'own'\nduration = '{duration}'\ndocuments = '.'\n{keys}")).unwrap();
     sim(&["run", path.to_str().unwrap(), "--json"]).await
 }
 

@@ -489,7 +489,7 @@ fn firewall_of_a_plan_changes_no_rehearsal() {
         .await
         .ended_with(1)
         .stdout;
-        let shown: String = shown.split_whitespace().collect();
+        let shown = serde_json::from_str::<serde_json::Value>(&shown).unwrap()["incidents"].to_string();
         assert!(shown.contains(r#"["acme","plain"]"#) && !shown.contains(r#"["acme"]"#), "{shown}");
     });
 }

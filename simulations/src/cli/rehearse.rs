@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::check::finding;
 use crate::imported::Directory;
-use crate::rehearsal::{Acceptance, Setting, Verdict, page, rehearse, survey, table};
+use crate::rehearsal::{Acceptance, Criteria, Setting, Verdict, page, rehearse, survey, table};
 use crate::words::counted;
 use crate::{entropy, report};
 
@@ -35,6 +35,9 @@ pub(super) struct RehearseOptions {
     /// A file with one value of --accept on each line; # begins a comment
     #[arg(long, value_name = "FILE")]
     accept_file: Option<PathBuf>,
+    /// Count requests that stay with a slow or failing region, and fail there, as refused
+    #[arg(long)]
+    require_spill: bool,
     /// Requests per second that the backends of a region, or of each region, can serve
     #[arg(long, value_name = "[REGION=]RATE", value_delimiter = ',', value_parser = capacity)]
     capacity: Vec<(Option<String>, u32)>,
@@ -69,7 +72,7 @@ const ADMIN_HELP: &str = "Take nodes, voters, round trips and traffic from the f
 
 /// Runs the command, and returns its exit status.
 pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
-    let acceptances = options.acceptances()?;
+    let criteria = Criteria { acceptances: options.acceptances()?, requires_spill: options.require_spill };
     // Calls of the admin API build runtimes.
     entropy::reserve().map_err(|error| Failure::with_cause("cannot start a thread", error))?;
     // The result for a directory does not depend on a variable or a context that is set for other commands.
@@ -112,7 +115,7 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
     if !options.json {
         print_error("Simulating the incidents...");
     }
-    let findings = rehearse(&directory, &setting, &acceptances)
+    let findings = rehearse(&directory, &setting, &criteria)
         .map_err(|error| Failure::with_cause("cannot simulate the fleet", error))?;
     if options.json {
         print_json(&findings)?;
@@ -224,7 +227,11 @@ impl RehearseOptions {
             let rate = if setting.has_rates { "" } else { " and --rate" };
             setting
                 .notes
-                .push(format!("The capacity of backends{place} is not checked: add --capacity{rate}."));
+                .push(format!("The capacity in requests/s{place} is unknown: add --capacity{rate}."));
+        }
+        if !setting.has_all_demands {
+            let advice = "it needs --admin of a fleet with traffic, whose nodes all report it";
+            setting.notes.push(format!("The full demand for pools is unknown: {advice}."));
         }
         Ok(())
     }

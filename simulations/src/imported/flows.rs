@@ -8,8 +8,9 @@ use graticule_geo::Country;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_policy::policy::{
-    ClientCountry, ContentCondition, Mode, Permission, Receiving, Residency, Tenant, UnknownLocation,
+    ClientCountry, ContentCondition, Mode, Permission, PoolIndex, Receiving, Residency, UnknownLocation,
 };
+use graticule_node_routing::decide::spill_regions;
 use http::Method;
 
 use super::Directory;
@@ -34,6 +35,8 @@ pub(crate) struct Flow {
     pub(crate) permitted: RegionSet,
     /// The regions in whose countries its clients are.
     pub(crate) local_to: RegionSet,
+    /// The pools that get the requests for which it stands.
+    pub(crate) pools: BTreeSet<PoolIndex>,
     pub(crate) class: FlowClass,
 }
 
@@ -41,9 +44,11 @@ pub(crate) struct Flow {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct FlowClass {
     mode: Discriminant<Mode>,
-    is_prompt: bool,
+    pub(crate) is_prompt: bool,
     /// The permitted regions with a pool, in order of preference. Standbys of a primary are not among them.
     pub(crate) tiers: Vec<RegionSet>,
+    /// For each of the tiers, the regions among which graded health spills it.
+    spill: Vec<RegionSet>,
     /// The regions that may receive it, unless all may.
     pub(crate) receiving: Option<RegionSet>,
     /// That of its tenant, as it is simulated.
@@ -83,11 +88,14 @@ impl Flows {
                     continue;
                 }
                 request.prompt = prompt.map(|prompt| prompt.json);
-                let class = FlowClass::new(tenant, &request, &clients, outlook);
+                let class = FlowClass::new(directory, &request, &clients, outlook);
                 let key = (class.clone(), clients.country == ClientCountry::Unknown);
                 let at = *positions.entry(key).or_insert(found.len());
                 match found.get_mut(at) {
-                    Some(Ok(flow)) => flow.local_to = flow.local_to.union(clients.local_to),
+                    Some(Ok(flow)) => {
+                        flow.local_to = flow.local_to.union(clients.local_to);
+                        flow.pools.extend(request.pools(directory));
+                    }
                     Some(closed) => {
                         if let Ok(flow) = Flow::new(directory, &request, &clients, class) {
                             *closed = Ok(flow);
@@ -128,6 +136,7 @@ impl Flow {
             client: clients.country,
             permitted: clients.permission.all,
             local_to: clients.local_to,
+            pools: request.pools(directory).into_iter().collect(),
             class,
         })
     }
@@ -150,19 +159,34 @@ impl Flow {
 }
 
 impl FlowClass {
-    fn new(tenant: &Tenant, request: &TenantRequest, clients: &Clients, outlook: Outlook) -> Self {
+    fn new(directory: &Directory, request: &TenantRequest, clients: &Clients, outlook: Outlook) -> Self {
+        let tenant = directory.tenant(request.tenant);
         let serving = outlook
             .primary
             .map_or(outlook.pools, |primary| RegionSet::from_iter([primary]).intersection(outlook.pools));
         let tiers = clients.permission.tiers.iter().map(|tier| tier.intersection(serving));
+        let tiers: Vec<_> = tiers.filter(|tier| !tier.is_empty()).collect();
+        let split = request.split(directory);
+        let spill_of =
+            |tier: RegionSet| spill_regions(tenant, &clients.permission, &split, tier.iter().next()?);
         Self {
             mode: discriminant(&tenant.mode),
             is_prompt: request.prompt.is_some(),
-            tiers: tiers.filter(|tier| !tier.is_empty()).collect(),
+            spill: tiers
+                .iter()
+                .map(|tier| spill_of(*tier).unwrap_or_default().intersection(serving))
+                .collect(),
+            tiers,
             receiving: Receiving::of(tenant).map(|receiving| receiving.regions_for(clients.country)),
             unconfirmed_max: tenant.unconfirmed_max.map(|limit| limit.min(UNCONFIRMED_MAX)),
             outlook: Outlook { pools: outlook.pools.intersection(clients.permission.all), ..outlook },
         }
+    }
+
+    /// Returns the regions to which it may be spilled while `region` is degraded.
+    pub(crate) fn spill_from(&self, region: RegionIndex) -> RegionSet {
+        let tier = self.tiers.iter().position(|tier| tier.contains(region));
+        tier.map_or(RegionSet::EMPTY, |tier| self.spill[tier].difference(RegionSet::from_iter([region])))
     }
 }
 

@@ -121,6 +121,10 @@ impl TenantRequest {
         headers
     }
 
+    fn content<'c>(&'c self, headers: &'c Headers) -> Content<'c> {
+        Content { method: &self.method, path: &self.path, query: &self.query, headers }
+    }
+
     /// Returns what it depends on, or `None` if it does not belong to its tenant.
     pub(crate) fn outlook(&self, directory: &Directory) -> Option<Outlook> {
         let tenant = directory.tenant(self.tenant);
@@ -132,8 +136,7 @@ impl TenantRequest {
             let owner = directory.policy().claims.identify(&self.host, &self.path, &headers);
             owner == Some(Recognition::Tenant(TenantIndex(self.tenant as u32)))
         };
-        let content =
-            Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
+        let content = self.content(&headers);
         // A tenant that has only models or rules has nothing for other requests.
         let lacks_default =
             tenant.models.is_some() && tenant.all_pools().next().is_none() || tenant.has_only_rules();
@@ -146,8 +149,7 @@ impl TenantRequest {
         let primary = directory.primary(self.tenant)?;
         let tenant = directory.tenant(self.tenant);
         let headers = self.forwarded_headers();
-        let content =
-            Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
+        let content = self.content(&headers);
         if tenant.mode != Mode::Http {
             return Some(PrimaryUse::Write);
         }
@@ -159,9 +161,19 @@ impl TenantRequest {
     /// Returns its pools, with the tenant's current cell.
     pub(super) fn split(&self, directory: &Directory) -> TrafficSplit {
         let headers = &self.forwarded_headers();
-        let content = Content { method: &self.method, path: &self.path, query: &self.query, headers };
+        let content = self.content(headers);
         let cell = directory.cell(self.tenant).unwrap_or(PoolIndex::NONE);
         directory.tenant(self.tenant).split_for(&content).with_default(cell)
+    }
+
+    /// Returns the pools that get it, including those of its authorizers.
+    pub(super) fn pools(&self, directory: &Directory) -> Vec<PoolIndex> {
+        let mut pools: Vec<_> = self.split(directory).shares().iter().map(|share| share.pool).collect();
+        if let Some(gate) = &directory.tenant(self.tenant).gate {
+            let routes = gate.match_request(&self.content(&self.forwarded_headers()));
+            pools.extend(gate.ask(&routes).into_iter().chain(gate.second_ask(&routes)).map(|ask| ask.pool));
+        }
+        pools
     }
 
     fn outlook_of(&self, directory: &Directory, tenant: &Tenant, content: &Content<'_>) -> Outlook {
@@ -269,12 +281,7 @@ impl TenantRequest {
     fn rules<'d>(&self, directory: &'d Directory) -> Vec<&'d AccessRule> {
         let Some(gate) = &directory.tenant(self.tenant).gate else { return Vec::new() };
         let headers = &self.forwarded_headers();
-        let routes = gate.match_request(&Content {
-            method: &self.method,
-            path: &self.path,
-            query: &self.query,
-            headers,
-        });
+        let routes = gate.match_request(&self.content(headers));
         let rules = routes.rule.iter().chain(&routes.similar_rules).filter_map(|index| gate.rule_at(*index));
         let tables = gate
             .applying(&routes, |depths| depths.access)

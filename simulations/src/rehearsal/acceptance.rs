@@ -1,4 +1,4 @@
-//! The tenants that an operator knows to be without failover.
+//! The results that an operator accepts, such as tenants that are known to be without failover.
 
 use std::str::FromStr;
 
@@ -6,6 +6,14 @@ use graticule_gossip_core::RegionName;
 use graticule_node_policy::policy::{PlanName, Tenant, TenantId};
 
 use crate::imported::Directory;
+
+/// What an operator demands of a fleet.
+#[derive(Debug, Default)]
+pub(crate) struct Criteria {
+    pub(crate) acceptances: Vec<Acceptance>,
+    /// Whether requests that fail in a degraded region count as refused.
+    pub(crate) requires_spill: bool,
+}
 
 /// `TENANT` or `plan:PLAN`, optionally followed by `@REGION`.
 #[derive(Debug, Clone)]

@@ -1,6 +1,5 @@
 //! Adds up the traffic of each region during an incident, and compares it with what the region can take.
 
-use graticule_node_base::RegionIndex;
 use graticule_node_mesh::mesh::LOAD_HARD_LIMIT;
 
 use super::effects::Subject;
@@ -21,10 +20,9 @@ pub(super) fn regions(
     subjects: &[Subject<'_>],
     usual: &Journeys,
     during: &Journeys,
-    incident: Incident,
 ) -> Vec<RegionFindings> {
     let [before, after] = [usual, during].map(|journeys| rates(setting, subjects, journeys));
-    compare(setting, &before, &after, incident)
+    compare(setting, &before, &after, during.incident)
 }
 
 fn compare(setting: &Setting, before: &[Rates], after: &[Rates], incident: Incident) -> Vec<RegionFindings> {
@@ -34,11 +32,7 @@ fn compare(setting: &Setting, before: &[Rates], after: &[Rates], incident: Incid
         setting.sites.iter().filter_map(|site| Some(site.load? * site.workers as f64)).sum();
     let workers_per_request = busy_workers / total(|rates| rates.handled);
     let regions = setting.sites.iter().enumerate().map(|(at, site)| {
-        let nodes = match incident {
-            Incident::RegionLost(region) if region == at => 0,
-            Incident::LeaderLost(region) if region == at => site.nodes.saturating_sub(1),
-            _ => site.nodes,
-        };
+        let nodes = setting.nodes_during(incident, at);
         let load = site.load.filter(|_| nodes > 0).map(|load| {
             let added =
                 (after[at].handled - before[at].handled) * workers_per_request / site.workers.max(1) as f64;
@@ -63,18 +57,15 @@ fn compare(setting: &Setting, before: &[Rates], after: &[Rates], incident: Incid
 fn rates(setting: &Setting, subjects: &[Subject<'_>], journeys: &Journeys) -> Vec<Rates> {
     let mut rates = vec![Rates::default(); setting.sites.len()];
     for (clients, site) in setting.sites.iter().enumerate() {
-        let Some(region) = RegionIndex::new(clients) else { continue };
         for (subject, rate) in subjects.iter().zip(&site.rates) {
-            let local = subject.flows.iter().find(|(_, flow)| flow.local_to.contains(region));
-            let Some((class, flow)) = local.or(subject.flows.first()) else { continue };
-            let journey = &journeys.0[*class][clients];
-            let Some(edge) = journey.edge else { continue };
+            let Some((class, flow)) = subject.flow_near(clients, None) else { continue };
+            let Some(edge) = journeys.by_class[class][clients].edge else { continue };
             rates[edge].handled += rate;
-            if let Some(served) = journey.reply.as_ref().ok().filter(|_| !flow.class.outlook.is_fixed) {
+            if let Some(carrier) = journeys.carrier(setting, class, flow, clients) {
                 let rate = rate * setting.admitted_shares.get(&flow.request.tenant).unwrap_or(&1.0);
-                rates[served.region].served += rate;
-                if served.region != edge {
-                    rates[served.region].handled += rate;
+                rates[carrier].served += rate;
+                if carrier != edge {
+                    rates[carrier].handled += rate;
                 }
             }
         }
@@ -110,6 +101,8 @@ mod tests {
             dead_voters: 0,
             has_rates: true,
             admitted_shares: [].into(),
+            demands: Vec::new(),
+            has_all_demands: false,
             notes: Vec::new(),
         };
         let rates = |rates: [f64; 2]| rates.map(|rate| Rates { served: rate, handled: rate });

@@ -2,11 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use graticule_node_base::{RegionIndex, RegionSet};
-use graticule_node_policy::policy::{ClientCountry, Tenant};
+use graticule_node_policy::policy::{ClientCountry, Mode, PoolIndex, SpillScope, Tenant};
+use graticule_node_reader::value_readers::shown_duration;
 
-use super::acceptance::Acceptance;
+use super::acceptance::Criteria;
 use super::findings::{Effect, Group, Latency, Outcome};
 use super::journeys::{BACKENDS_DOWN, Journeys};
 use super::setting::{Incident, Setting};
@@ -22,10 +24,17 @@ pub(super) struct Subject<'s> {
 }
 
 impl Subject<'_> {
+    /// Returns the plainest flow of the clients near a region, of all flows or of those to a `pool`.
+    pub(super) fn flow_near(&self, clients: usize, pool: Option<PoolIndex>) -> Option<(usize, &Flow)> {
+        let region = RegionIndex::new(clients)?;
+        let flows = self.flows.iter().filter(|(_, flow)| pool.is_none_or(|pool| flow.pools.contains(&pool)));
+        flows.min_by_key(|(_, flow)| !flow.local_to.contains(region)).copied()
+    }
+
     /// Describes the first request that is refused although nothing has failed.
     pub(super) fn usual_failure(&self, setting: &Setting, usual: &Journeys) -> Option<String> {
         self.flows.iter().find_map(|(class, flow)| {
-            let mut journeys = usual.0[*class].iter().enumerate();
+            let mut journeys = usual.by_class[*class].iter().enumerate();
             let (clients, reason) =
                 journeys.find_map(|(clients, journey)| Some((clients, journey.reply.as_ref().err()?)))?;
             let cause =
@@ -44,7 +53,7 @@ pub(super) struct Comparison<'c> {
     pub(super) incident: Incident,
     pub(super) usual: &'c Journeys,
     pub(super) during: &'c Journeys,
-    pub(super) acceptances: &'c [Acceptance],
+    pub(super) criteria: &'c Criteria,
 }
 
 impl Comparison<'_> {
@@ -83,7 +92,7 @@ impl Comparison<'_> {
         let refusals: Vec<_> = subject
             .flows
             .iter()
-            .filter_map(|(class, flow)| Some((self.refusal_of(*class, flow)?, flow)))
+            .filter_map(|(class, flow)| Some((self.refusal_of(subject.tenant, *class, flow)?, flow)))
             .collect();
         let (worst, flow) = refusals.iter().min_by_key(|(effect, _)| effect.outcome)?;
         let is_alike = |(effect, flow): &&(Effect, &&Flow)| {
@@ -93,7 +102,8 @@ impl Comparison<'_> {
         let mut regions = self.incident.region().into_iter().chain(self.incident.other_region());
         let is_accepted = worst.outcome == Outcome::Refused
             && regions.any(|region| {
-                self.acceptances
+                self.criteria
+                    .acceptances
                     .iter()
                     .any(|acceptance| acceptance.covers(subject.tenant, Some(self.setting.name(region))))
             });
@@ -104,9 +114,9 @@ impl Comparison<'_> {
         })
     }
 
-    fn refusal_of(&self, class: usize, flow: &Flow) -> Option<Effect> {
-        let during = &self.during.0[class];
-        let worked = self.usual.0[class].iter().zip(during).filter(|(usual, _)| usual.reply.is_ok());
+    fn refusal_of(&self, tenant: &Tenant, class: usize, flow: &Flow) -> Option<Effect> {
+        let during = &self.during.by_class[class];
+        let worked = self.usual.by_class[class].iter().zip(during).filter(|(usual, _)| usual.reply.is_ok());
         let refused = worked.filter_map(|(_, journey)| {
             Some((
                 journey.edge.is_some_and(|edge| self.incident.isolates(edge)),
@@ -114,13 +124,17 @@ impl Comparison<'_> {
             ))
         });
         let (is_isolated, reason) = refused.min()?;
-        let standbys = self.standbys(flow);
+        let standbys = self.during.standbys(self.setting, &flow.class);
         let (outcome, cause) = if is_isolated && during.iter().any(|journey| journey.reply.is_ok()) {
             (Outcome::RefusedLocally, "only for clients that connect there".to_owned())
         } else if flow.client == ClientCountry::Unknown {
             (Outcome::RefusedLocally, "only its home may serve them".to_owned())
         } else if standbys.is_empty() || reason == "budget-unavailable" {
-            (Outcome::Refused, self.cause(flow, reason))
+            let is_tolerated = self.incident.degraded_region().is_some() && !self.criteria.requires_spill;
+            (
+                if is_tolerated { Outcome::Degraded } else { Outcome::Refused },
+                self.cause(tenant, flow, reason),
+            )
         } else {
             (Outcome::PrimaryLost, "refused until you fail over".to_owned())
         };
@@ -129,42 +143,30 @@ impl Comparison<'_> {
             reason: Some(reason.clone()),
             cause: Some(cause),
             requests: None,
-            to: if outcome == Outcome::PrimaryLost { standbys } else { Vec::new() },
+            after_s: self.expired_limit(tenant, reason).as_ref().map(Duration::as_secs),
+            to: if outcome == Outcome::PrimaryLost { self.names(standbys) } else { Vec::new() },
         })
     }
 
-    /// Returns the region that has failed. Both ends of a cut link go on serving.
-    fn failed(&self) -> Option<RegionIndex> {
-        self.incident.region().filter(|_| self.incident.other_region().is_none()).and_then(RegionIndex::new)
+    /// Returns a tenant's `unconfirmed_max` if that has run out. The connections of services close without a reason.
+    fn expired_limit(&self, tenant: &Tenant, reason: &str) -> Option<Duration> {
+        if self.during.is_frozen || reason == "rules-unconfirmed" { tenant.unconfirmed_max } else { None }
     }
 
-    /// Returns the regions that could serve a flow after a failover, if its primary has failed.
-    fn standbys(&self, flow: &Flow) -> Vec<String> {
-        let outlook = flow.class.outlook;
-        let Some(lost) = self.failed().filter(|failed| outlook.primary == Some(*failed)) else {
-            return Vec::new();
-        };
-        let Setting { sites, voters, dead_voters, .. } = self.setting;
-        let voters_left = voters.iter().filter(|region| **region != lost.position()).count();
-        if outlook.has_strict_budget && 2 * voters_left <= voters.len() + dead_voters {
-            return Vec::new();
-        }
-        let working =
-            outlook.pools.difference(outlook.down).intersection(outlook.authorizers.unwrap_or(outlook.pools));
-        let others = working.iter().filter(|region| *region != lost).map(|region| &sites[region.position()]);
-        others.filter(|site| site.nodes > 0).map(|site| site.plan.name.clone()).collect()
+    fn names(&self, regions: RegionSet) -> Vec<String> {
+        regions.iter().map(|region| self.setting.name(region.position()).to_owned()).collect()
     }
 
     /// Explains a refusal by what the operator could change.
-    fn cause(&self, flow: &Flow, reason: &str) -> String {
-        let failed: RegionSet = self.failed().into_iter().collect();
+    fn cause(&self, tenant: &Tenant, flow: &Flow, reason: &str) -> String {
+        let failed: RegionSet = self.setting.failed_region(self.incident).into_iter().collect();
         let others = flow.permitted.difference(failed);
         let with_pool = others.intersection(flow.class.outlook.pools);
-        let names = |regions: RegionSet| {
-            regions.iter().map(|region| self.setting.name(region.position())).collect::<Vec<_>>().join(", ")
-        };
+        let names = |regions| self.names(regions).join(", ");
+        let expired_limit = self.expired_limit(tenant, reason);
         if let Incident::LeaderLost(region) = self.incident
             && reason != "budget-unavailable"
+            && expired_limit.is_none()
             && self.setting.sites[region].nodes == 1
         {
             format!("the leader is the only node of {}", self.setting.name(region))
@@ -176,11 +178,18 @@ impl Comparison<'_> {
             format!("no pool in {}", names(others))
         } else if with_pool.iter().all(|region| self.setting.sites[region.position()].nodes == 0) {
             format!("no serving node in {}", names(with_pool))
+        } else if let Some(region) = self.incident.degraded_region() {
+            spill_obstacle(tenant, flow, region).to_owned()
         } else if flow.class.receiving.is_some_and(|receiving| receiving.difference(failed).is_empty()) {
             "no other region may receive its requests".to_owned()
+        } else if reason == "budget-unavailable"
+            || self.during.is_frozen && flow.class.outlook.has_strict_budget
+        {
+            "its budget needs a majority of voters".to_owned()
+        } else if let Some(limit) = expired_limit {
+            format!("its unconfirmed_max of {} runs out without a majority of voters", shown_duration(limit))
         } else {
             match reason {
-                "budget-unavailable" => "its budget needs a majority of voters".to_owned(),
                 "deadline-exceeded" => "the next region is too far for its request_timeout".to_owned(),
                 "authorizer-unavailable" => format!("no authorizer in {}", names(with_pool)),
                 "primary-unavailable" => {
@@ -197,7 +206,7 @@ impl Comparison<'_> {
         let mut worst = None;
         for (class, _) in &subject.flows {
             for (clients, (usual, during)) in
-                self.usual.0[*class].iter().zip(&self.during.0[*class]).enumerate()
+                self.usual.by_class[*class].iter().zip(&self.during.by_class[*class]).enumerate()
             {
                 let (Ok(before), Ok(after)) = (&usual.reply, &during.reply) else { continue };
                 let [before_ms, after_ms] = [before, after].map(|served| served.took.as_millis() as u64);
@@ -217,7 +226,23 @@ impl Comparison<'_> {
         }
         let outcome = if to.is_empty() { Outcome::Slower } else { Outcome::Moved };
         let to = to.into_iter().map(|region| self.setting.name(region).to_owned()).collect();
-        worst.is_some().then_some((Effect { outcome, reason: None, cause: None, requests: None, to }, worst))
+        worst.is_some().then_some((
+            Effect { outcome, reason: None, cause: None, requests: None, after_s: None, to },
+            worst,
+        ))
+    }
+}
+
+/// Explains why a flow stays in a degraded region, although another permitted one has a pool.
+fn spill_obstacle(tenant: &Tenant, flow: &Flow, region: RegionIndex) -> &'static str {
+    match tenant.spill {
+        _ if flow.class.outlook.primary.is_some() => "only its primary can serve it",
+        _ if tenant.mode != Mode::Http => "connections are never spilled",
+        SpillScope::Off => "it has spill = false",
+        SpillScope::Tier if flow.class.spill_from(region).is_empty() => {
+            "other tiers need spill = \"fallback\""
+        }
+        SpillScope::Tier | SpillScope::Fallback => "no other region would serve it better",
     }
 }
 

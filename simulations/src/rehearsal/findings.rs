@@ -19,10 +19,15 @@ pub(crate) struct Findings {
     pub(super) without_failover: BTreeSet<String>,
     pub(super) over_capacity: BTreeSet<String>,
     pub(super) not_exercised: Vec<Unexercised>,
+    pub(super) not_rehearsed: Vec<Unrehearsed>,
     pub(super) suspended: Vec<String>,
     pub(super) notes: Vec<String>,
     /// The regions before any failure.
     pub(super) regions: Vec<RegionFindings>,
+    /// The pools with demand before any failure.
+    pub(super) pools: Vec<PoolFindings>,
+    /// Whether the voters lack a majority before any failure.
+    pub(super) changes_frozen: bool,
     /// The detours before any failure.
     pub(super) detours: BTreeSet<Detour>,
     pub(super) incidents: Vec<IncidentFindings>,
@@ -44,6 +49,15 @@ pub(super) struct Unexercised {
     pub(super) accepted: bool,
 }
 
+/// Something that affects availability, and for which the simulator has only an assumption.
+#[derive(Debug, Serialize)]
+pub(super) struct Unrehearsed {
+    pub(super) key: &'static str,
+    pub(super) assumption: &'static str,
+    /// Empty if it concerns the whole fleet.
+    pub(super) tenants: Vec<String>,
+}
+
 #[derive(Debug, Serialize)]
 pub(super) struct IncidentFindings {
     pub(super) kind: &'static str,
@@ -55,6 +69,12 @@ pub(super) struct IncidentFindings {
     pub(super) effects: Vec<Group>,
     pub(super) unaffected: usize,
     pub(super) regions: Vec<RegionFindings>,
+    /// The pools that it leaves less room.
+    pub(super) pools: Vec<PoolFindings>,
+    /// Whether the voters outside of the failed region lack a majority.
+    pub(super) changes_frozen: bool,
+    /// Whether some requests are refused until an operator orders a failover.
+    pub(super) needs_failover: bool,
 }
 
 /// Tunnels between two regions that pass through a node of the region `via`.
@@ -81,6 +101,8 @@ pub(super) struct Effect {
     pub(super) cause: Option<String>,
     /// An example, if only some of the requests are refused.
     pub(super) requests: Option<String>,
+    /// When the refusals begin at the latest, if a timer of the tenant runs out.
+    pub(super) after_s: Option<u64>,
     /// The regions that take over, or the standbys of a lost primary.
     pub(super) to: Vec<String>,
 }
@@ -91,6 +113,8 @@ pub(super) struct Effect {
 pub(super) enum Outcome {
     Refused,
     Accepted,
+    /// Requests stay with a region that fails them.
+    Degraded,
     /// Refused until an operator orders a failover, for which there is a standby.
     PrimaryLost,
     /// Only for clients that cannot reach or may not use any other region.
@@ -121,6 +145,19 @@ pub(super) struct RegionFindings {
     pub(super) exceeds_capacity: bool,
 }
 
+/// A pool in a region. Its figures are concurrent requests.
+#[derive(Debug, Serialize)]
+pub(super) struct PoolFindings {
+    pub(super) tenant: String,
+    pub(super) pool: String,
+    pub(super) region: String,
+    pub(super) usual_demand: f64,
+    pub(super) demand: f64,
+    pub(super) capacity: Option<u32>,
+    /// `None` if that is unknown.
+    pub(super) sufficient: Option<bool>,
+}
+
 impl Findings {
     pub(super) fn new(directory: &Directory, setting: &Setting) -> Self {
         let policy = directory.policy();
@@ -133,6 +170,7 @@ impl Findings {
             without_failover: BTreeSet::new(),
             over_capacity: BTreeSet::new(),
             not_exercised: Vec::new(),
+            not_rehearsed: Vec::new(),
             suspended: policy
                 .tenants
                 .iter()
@@ -141,17 +179,24 @@ impl Findings {
                 .collect(),
             notes: setting.notes.clone(),
             regions: Vec::new(),
+            pools: Vec::new(),
+            changes_frozen: false,
             detours: BTreeSet::new(),
             incidents: Vec::new(),
         }
     }
 
-    /// Derives the verdict from the incidents.
+    /// Derives the verdict and the warnings from the incidents.
     pub(super) fn conclude(&mut self) {
         self.without_failover = self.tenants_with(Outcome::Refused);
         let regions = self.incidents.iter().flat_map(|incident| &incident.regions).chain(&self.regions);
         self.over_capacity =
             regions.filter(|region| region.exceeds_capacity).map(|region| region.region.clone()).collect();
+        let pools = self.incidents.iter().flat_map(|incident| &incident.pools).chain(&self.pools);
+        self.over_capacity
+            .extend(pools.filter(|pool| pool.sufficient == Some(false)).map(|pool| pool.region.clone()));
+        let warnings = self.warnings();
+        self.notes.extend(warnings);
         self.verdict = if !self.without_failover.is_empty() || !self.over_capacity.is_empty() {
             Verdict::Failed
         } else if self.classes == 0 || self.not_exercised.iter().any(|tenant| !tenant.accepted) {
@@ -159,6 +204,31 @@ impl Findings {
         } else {
             Verdict::Passed
         };
+    }
+
+    /// Returns what an operator should know even of a fleet that passes.
+    fn warnings(&self) -> Vec<String> {
+        let titles = |applies: fn(&IncidentFindings) -> bool| {
+            let incidents = self.incidents.iter().filter(|incident| applies(incident));
+            incidents.map(|incident| incident.title.as_str()).collect::<Vec<_>>().join(", ")
+        };
+        let lists = [
+            ("All changes are frozen", titles(|incident| incident.changes_frozen)),
+            ("You have to run `graticule tenant failover`", titles(|incident| incident.needs_failover)),
+            (
+                "Requests stay where they fail",
+                titles(|incident| incident.tenants_with(Outcome::Degraded).next().is_some()),
+            ),
+            (
+                "Pools of unknown capacity get fuller",
+                titles(|incident| incident.pools.iter().any(|pool| pool.sufficient.is_none())),
+            ),
+        ];
+        lists
+            .iter()
+            .filter(|(_, list)| !list.is_empty())
+            .map(|(what, list)| format!("{what} with: {list}."))
+            .collect()
     }
 
     fn tenants_with(&self, outcome: Outcome) -> BTreeSet<String> {
@@ -240,13 +310,21 @@ impl Group {
 }
 
 impl Outcome {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Refused, Self::Accepted, Self::PrimaryLost, Self::RefusedLocally, Self::Moved, Self::Slower];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Refused,
+        Self::Accepted,
+        Self::Degraded,
+        Self::PrimaryLost,
+        Self::RefusedLocally,
+        Self::Moved,
+        Self::Slower,
+    ];
 
     pub(super) fn label(self) -> &'static str {
         match self {
             Self::Refused => "refused",
             Self::Accepted => "refused, accepted",
+            Self::Degraded => "degraded",
             Self::PrimaryLost => "primary lost",
             Self::RefusedLocally => "refused locally",
             Self::Moved => "moved",
@@ -264,6 +342,18 @@ impl RegionFindings {
             (None, _) => format!("{:.0} %", self.share * 100.0),
         };
         served + &self.load.map(|load| format!(", node load {load:.2}")).unwrap_or_default()
+    }
+}
+
+impl PoolFindings {
+    pub(super) fn name(&self) -> String {
+        format!("{}/{}", self.tenant, self.pool)
+    }
+
+    pub(super) fn usage(&self) -> String {
+        let Self { usual_demand, demand, capacity, .. } = self;
+        let capacity = capacity.map_or_else(|| "unknown".to_owned(), |capacity| capacity.to_string());
+        format!("{demand} requests at once, usually {usual_demand}; capacity {capacity}")
     }
 }
 

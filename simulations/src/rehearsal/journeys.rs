@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-use graticule_node_base::RegionIndex;
+use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::setting::{Incident, Setting};
 use super::trial::{Reply, Served, Trial};
-use crate::imported::Flow;
+use crate::imported::{Flow, FlowClass};
 
-/// The journeys during one incident, by class and region of the clients.
-pub(super) struct Journeys(pub(super) Vec<Vec<Journey>>);
+/// The journeys during one incident.
+pub(super) struct Journeys {
+    pub(super) incident: Incident,
+    pub(super) is_frozen: bool,
+    /// By class and region of the clients.
+    pub(super) by_class: Vec<Vec<Journey>>,
+}
 
 pub(super) struct Journey {
     /// The region that the clients connect to.
@@ -45,42 +50,118 @@ impl Journeys {
                     edge: Some(edge),
                     reply: reply
                         .clone()
-                        .and_then(|served| avoid_outages(setting, classes[class], incident, edge, served))
+                        .and_then(|served| {
+                            Arrivals { setting, class: &classes[class].class, incident, edge }.correct(served)
+                        })
                         .map(|served| Served { took: served.took + way(edge), ..served }),
                 },
                 None => Journey { edge: None, reply: Err("no-receiving-node".to_owned()) },
             }
         };
-        Self(
-            (0..classes.len())
-                .map(|class| regions.clone().map(|clients| journey(class, clients)).collect())
-                .collect(),
-        )
+        let by_class =
+            (0..classes.len()).map(|class| regions.clone().map(|clients| journey(class, clients)).collect());
+        Self { incident, is_frozen: trial.is_frozen, by_class: by_class.collect() }
+    }
+
+    /// Returns the regions that could serve a class after a failover, if its primary has failed.
+    pub(super) fn standbys(&self, setting: &Setting, class: &FlowClass) -> RegionSet {
+        let needs_leader = class.outlook.has_strict_budget || class.unconfirmed_max.is_some();
+        match setting.failed_region(self.incident) {
+            _ if needs_leader && self.is_frozen => RegionSet::EMPTY,
+            Some(failed) if class.outlook.primary == Some(failed) => {
+                working_regions(setting, class).difference(RegionSet::from_iter([failed]))
+            }
+            _ => RegionSet::EMPTY,
+        }
+    }
+
+    /// Returns the region whose backends get a flow of some clients. For a lost primary, that is its nearest standby.
+    pub(super) fn carrier(
+        &self,
+        setting: &Setting,
+        class: usize,
+        flow: &Flow,
+        clients: usize,
+    ) -> Option<usize> {
+        match &self.by_class[class][clients].reply {
+            _ if flow.class.outlook.is_fixed => None,
+            Ok(served) => Some(served.region),
+            Err(reason) if reason == BACKEND_ERROR => self.incident.region(),
+            Err(_) => nearest(setting, self.incident.region()?, self.standbys(setting, &flow.class)),
+        }
     }
 }
 
-/// All simulated backends work. A request that they have served where the real ones are down goes on to the nearest region
-/// that its rules prefer, or is refused.
-fn avoid_outages(setting: &Setting, flow: &Flow, incident: Incident, edge: usize, served: Served) -> Reply {
-    let outlook = flow.class.outlook;
-    if outlook.is_fixed || !outlook.down.iter().any(|region| region.position() == served.region) {
-        return Ok(served);
-    }
-    let is_reached = |region: &usize| match incident {
-        Incident::RegionLost(lost) => *region != lost,
-        Incident::RegionCutOff(isolated) => (*region == isolated) == (edge == isolated),
-        Incident::Nothing | Incident::LeaderLost(_) | Incident::LinkCut(..) => true,
-    };
-    let round_trips = &setting.sites[edge].round_trips;
-    let next = flow.class.tiers.iter().find_map(|tier| {
-        let working = tier.difference(outlook.down).intersection(outlook.authorizers.unwrap_or(*tier));
-        let regions =
-            working.iter().map(RegionIndex::position).filter(|region| setting.sites[*region].nodes > 0);
-        regions.filter(is_reached).min_by_key(|region| round_trips[*region])
-    });
-    let region = next.ok_or_else(|| BACKENDS_DOWN.to_owned())?;
-    Ok(Served { region, took: served.took.saturating_sub(round_trips[served.region]) + round_trips[region] })
+/// The requests of a class at one edge.
+struct Arrivals<'r> {
+    setting: &'r Setting,
+    class: &'r FlowClass,
+    incident: Incident,
+    edge: usize,
 }
 
+impl Arrivals<'_> {
+    /// All simulated backends work. Returns what becomes of a request that they have served, if real ones do not.
+    fn correct(&self, mut served: Served) -> Reply {
+        let FlowClass { outlook, is_prompt, .. } = self.class;
+        if outlook.is_fixed {
+            return Ok(served);
+        }
+        if outlook.down.iter().any(|region| region.position() == served.region) {
+            served = self.reroute(served, outlook.pools)?;
+        }
+        match self.incident.degraded_region() {
+            Some(region) if region.position() == served.region && !is_prompt => {
+                self.reroute(served, self.class.spill_from(region)).or_else(|_| self.stay(served))
+            }
+            _ => Ok(served),
+        }
+    }
+
+    /// Sends a request to the nearest of the `candidates` that its rules prefer.
+    fn reroute(&self, served: Served, candidates: RegionSet) -> Reply {
+        let Self { setting, class, incident, edge } = *self;
+        let is_reached = |region: usize| match incident {
+            Incident::RegionCutOff(isolated) => (region == isolated) == (edge == isolated),
+            _ => setting.nodes_during(incident, region) > 0,
+        };
+        let working = working_regions(setting, class).intersection(candidates);
+        let able: RegionSet = working.iter().filter(|region| is_reached(region.position())).collect();
+        let next = class.tiers.iter().find_map(|tier| nearest(setting, edge, tier.intersection(able)));
+        let region = next.ok_or_else(|| BACKENDS_DOWN.to_owned())?;
+        let round_trips = &setting.sites[edge].round_trips;
+        let took = served.took.saturating_sub(round_trips[served.region]) + round_trips[region];
+        self.within_deadline(Served { region, took })
+    }
+
+    /// Leaves a request with the degraded region.
+    fn stay(&self, served: Served) -> Reply {
+        if self.incident == Incident::RegionSlow(served.region) {
+            self.within_deadline(Served { took: served.took + Incident::DELAY, ..served })
+        } else {
+            Err(BACKEND_ERROR.to_owned())
+        }
+    }
+
+    fn within_deadline(&self, served: Served) -> Reply {
+        let is_late = self.class.outlook.deadline.is_some_and(|deadline| served.took >= deadline);
+        if is_late { Err("deadline-exceeded".to_owned()) } else { Ok(served) }
+    }
+}
+
+/// Returns the permitted regions with nodes, working backends and the authorizers of a class.
+fn working_regions(setting: &Setting, class: &FlowClass) -> RegionSet {
+    let outlook = class.outlook;
+    let regions =
+        outlook.pools.difference(outlook.down).intersection(outlook.authorizers.unwrap_or(outlook.pools));
+    regions.iter().filter(|region| setting.sites[region.position()].nodes > 0).collect()
+}
+
+fn nearest(setting: &Setting, from: usize, regions: RegionSet) -> Option<usize> {
+    regions.iter().map(RegionIndex::position).min_by_key(|region| setting.sites[from].round_trips[*region])
+}
+
+/// Stands for the responses of a failing region's backends.
+const BACKEND_ERROR: &str = "backend-error";
 /// The reason of a refusal because of backends that are down in the real fleet.
 pub(super) const BACKENDS_DOWN: &str = "no-healthy-backend";

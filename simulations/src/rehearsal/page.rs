@@ -18,6 +18,8 @@ pub(crate) fn html(findings: &Findings) -> String {
     sections.push(overview(findings));
     sections.extend(detours(findings));
     sections.push(traffic(findings));
+    sections.extend(pools(findings));
+    sections.push(assumptions(findings));
     sections.extend(findings.incidents.iter().filter(|incident| !incident.effects.is_empty()).map(details));
     format!(
         include_str!("page.html"),
@@ -66,18 +68,25 @@ fn overview(findings: &Findings) -> String {
         row.push(incident.unaffected.to_string());
         let slowest = incident.effects.iter().filter_map(|group| group.latency.as_ref()).max();
         row.push(slowest.map_or_else(|| NOTHING.to_owned(), |latency| format!("+{} ms", latency.slower_ms)));
+        row.push(if incident.changes_frozen {
+            badge(Outcome::Degraded, "frozen")
+        } else {
+            NOTHING.to_owned()
+        });
         row
     });
     let headings = [
         "Incident",
         "Refused",
         "Accepted",
+        "Degraded",
         "Primary lost",
         "Refused locally",
         "Moved",
         "Slower",
         "Unaffected",
         "Worst delay",
+        "Changes",
     ];
     section("tenants", "Tenants in each incident", &headings, rows)
 }
@@ -113,6 +122,35 @@ fn traffic(findings: &Findings) -> String {
     let headings: Vec<_> =
         ["Incident"].into_iter().chain(findings.regions.iter().map(|region| &*region.region)).collect();
     section("regions", "Requests that each region serves", &headings, rows)
+}
+
+/// Lists the pools over capacity first, and then those of unknown capacity.
+fn pools(findings: &Findings) -> Option<String> {
+    let usual = findings.pools.iter().map(|pool| ("no failure", pool));
+    let during = findings
+        .incidents
+        .iter()
+        .flat_map(|incident| incident.pools.iter().map(|pool| (&*incident.title, pool)));
+    let mut all: Vec<_> = during.chain(usual).collect();
+    all.sort_by_key(|(_, pool)| (pool.sufficient != Some(false), pool.sufficient));
+    let rows = all.iter().take(POOLS_SHOWN_MAX).map(|(title, pool)| {
+        let result = match pool.sufficient {
+            Some(false) => badge(Outcome::Refused, "over capacity"),
+            Some(true) => badge(Outcome::Moved, "within capacity"),
+            None => badge(Outcome::Degraded, "unknown"),
+        };
+        vec![escaped(title), escaped(&pool.name()), escaped(&pool.region), result, pool.usage()]
+    });
+    let more = (all.len() > POOLS_SHOWN_MAX).then(|| vec!["more in report.json".to_owned()]);
+    let headings = ["Incident", "Pool", "Region", "Result", "Demand"];
+    (!all.is_empty()).then(|| section("pools", "Capacity of pools", &headings, rows.chain(more)))
+}
+
+fn assumptions(findings: &Findings) -> String {
+    let rows = findings.not_rehearsed.iter().map(|unrehearsed| {
+        vec![element("code", unrehearsed.key), names(&unrehearsed.tenants), escaped(unrehearsed.assumption)]
+    });
+    section("assumed", "Not rehearsed", &["Key", "Tenants", "Assumption"], rows)
 }
 
 fn details(incident: &IncidentFindings) -> String {
@@ -155,7 +193,7 @@ fn names(tenants: &[String]) -> String {
 fn badge(outcome: Outcome, text: &str) -> String {
     let tone = match outcome {
         Outcome::Refused => "bad",
-        Outcome::Accepted | Outcome::PrimaryLost | Outcome::RefusedLocally => "warning",
+        Outcome::Accepted | Outcome::Degraded | Outcome::PrimaryLost | Outcome::RefusedLocally => "warning",
         Outcome::Moved | Outcome::Slower => "moved",
     };
     format!("<span class=\"badge {tone}\">{}</span>", escaped(text))
@@ -176,4 +214,5 @@ fn escaped(text: &str) -> String {
 
 const STYLE: &str = include_str!("page.css");
 const NOTHING: &str = "<span class=\"soft\">–</span>";
+const POOLS_SHOWN_MAX: usize = 200;
 const NAMES_SHOWN_MAX: usize = 8;

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use graticule_node_base::RegionIndex;
+
 use crate::Link;
 use crate::imported::Directory;
 use crate::plan::RegionPlan;
@@ -18,6 +20,10 @@ pub(crate) struct Setting {
     pub(crate) has_rates: bool,
     /// The share of their requests that edges admit, for the tenants where that is not all.
     pub(crate) admitted_shares: BTreeMap<usize, f64>,
+    /// Empty unless the fleet was measured.
+    pub(crate) demands: Vec<Demand>,
+    /// Whether `demands` covers all nodes and pools.
+    pub(crate) has_all_demands: bool,
     /// What a reader of the results must know about their basis.
     pub(crate) notes: Vec<String>,
 }
@@ -40,6 +46,17 @@ pub(crate) struct Site {
     pub(crate) capacity_per_s: Option<f64>,
 }
 
+/// The concurrent requests of a pool in a region.
+#[derive(Debug, Clone)]
+pub(crate) struct Demand {
+    /// Tenant and pool are named as in the admin API.
+    pub(crate) tenant: String,
+    pub(crate) pool: String,
+    pub(crate) region: usize,
+    pub(crate) requests: f64,
+    pub(crate) observed_capacity: Option<u32>,
+}
+
 /// A failure, with the region in which it occurs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Incident {
@@ -49,6 +66,10 @@ pub(super) enum Incident {
     LeaderLost(usize),
     /// Nothing passes between these two regions.
     LinkCut(usize, usize),
+    /// Its backends pass their health checks, but respond [`Incident::DELAY`] later.
+    RegionSlow(usize),
+    /// Its backends pass their health checks, but respond with errors.
+    RegionFailing(usize),
 }
 
 impl Setting {
@@ -73,11 +94,13 @@ impl Setting {
             dead_voters: 0,
             has_rates: false,
             admitted_shares: BTreeMap::new(),
+            demands: Vec::new(),
+            has_all_demands: false,
             notes: Vec::new(),
         }
     }
 
-    /// Scales the traffic to a total rate, and the measured loads with it.
+    /// Scales the traffic to a total rate, and the measured loads and demands with it.
     pub(crate) fn scale_to(&mut self, per_second: f64) {
         let total: f64 = self.sites.iter().flat_map(|site| &site.rates).sum();
         let factor = per_second / total.max(f64::EPSILON);
@@ -86,6 +109,13 @@ impl Setting {
             for rate in &mut site.rates {
                 *rate *= factor;
             }
+        }
+        if self.has_rates {
+            for demand in &mut self.demands {
+                demand.requests *= factor;
+            }
+        } else {
+            self.has_all_demands = false;
         }
         self.has_rates = true;
     }
@@ -98,7 +128,26 @@ impl Setting {
         &self.sites[region].plan.name
     }
 
-    /// Returns all incidents, beginning with [`Incident::Nothing`].
+    /// Returns how many nodes of a region serve during an incident.
+    pub(super) fn nodes_during(&self, incident: Incident, region: usize) -> usize {
+        let nodes = self.sites[region].nodes;
+        match incident {
+            Incident::RegionLost(lost) if lost == region => 0,
+            Incident::LeaderLost(leader) if leader == region => nodes.saturating_sub(1),
+            _ => nodes,
+        }
+    }
+
+    /// Returns the region that others cannot use during an incident.
+    pub(super) fn failed_region(&self, incident: Incident) -> Option<RegionIndex> {
+        match incident {
+            Incident::LinkCut(..) => None,
+            Incident::LeaderLost(region) if self.nodes_during(incident, region) > 0 => None,
+            _ => RegionIndex::new(incident.region()?),
+        }
+    }
+
+    /// Returns all incidents, beginning with [`Incident::Nothing`], and ending with those of degraded regions.
     pub(super) fn incidents(&self) -> Vec<Incident> {
         let regions = || (0..self.sites.len()).filter(|region| self.sites[*region].nodes > 0);
         let mut incidents = vec![Incident::Nothing];
@@ -119,17 +168,32 @@ impl Setting {
             }
             incidents.extend(links.into_iter().map(|(one, other)| Incident::LinkCut(one, other)));
         }
+        incidents.extend(regions().map(Incident::RegionSlow));
+        incidents.extend(regions().map(Incident::RegionFailing));
         incidents
     }
 }
 
 impl Incident {
+    pub(super) const DELAY: Duration = Duration::from_secs(2);
+
+    /// Returns the region whose backends serve badly.
+    pub(super) fn degraded_region(self) -> Option<RegionIndex> {
+        if let Self::RegionSlow(region) | Self::RegionFailing(region) = self {
+            RegionIndex::new(region)
+        } else {
+            None
+        }
+    }
+
     pub(super) fn region(self) -> Option<usize> {
         match self {
             Self::Nothing => None,
             Self::RegionLost(region)
             | Self::RegionCutOff(region)
             | Self::LeaderLost(region)
+            | Self::RegionSlow(region)
+            | Self::RegionFailing(region)
             | Self::LinkCut(region, _) => Some(region),
         }
     }
@@ -152,6 +216,8 @@ impl Incident {
             Self::RegionCutOff(_) => "region-cut-off",
             Self::LeaderLost(_) => "leader-lost",
             Self::LinkCut(..) => "link-cut",
+            Self::RegionSlow(_) => "region-slow",
+            Self::RegionFailing(_) => "region-failing",
         }
     }
 
@@ -162,6 +228,8 @@ impl Incident {
             Self::RegionCutOff(region) => format!("{} cut off", setting.name(region)),
             Self::LeaderLost(_) => "leader lost".to_owned(),
             Self::LinkCut(one, other) => format!("{} - {} cut", setting.name(one), setting.name(other)),
+            Self::RegionSlow(region) => format!("{} slow", setting.name(region)),
+            Self::RegionFailing(region) => format!("{} failing", setting.name(region)),
         }
     }
 }

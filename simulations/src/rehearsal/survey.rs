@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use graticule_node_api::history::History;
-use graticule_node_api::{Node, PoolSurvey, Region, Reported, Survey, Tenant, Traffic, client};
+use graticule_node_api::{
+    Capacity, CapacityQuery, Finding, Node, PoolSurvey, Region, Reported, Survey, Tenant, Traffic, client,
+};
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_cli::output::Failure;
 use graticule_node_cli::remote::RemoteAccess;
 use graticule_node_policy::policy::Primary;
 use graticule_node_runtime::world::Disk;
 
-use super::setting::Setting;
+use super::setting::{Demand, Setting};
 use crate::MemoryDisk;
 use crate::imported::{Directory, Outages};
 use crate::words::counted;
@@ -34,7 +36,8 @@ pub(crate) fn documents(access: &RemoteAccess) -> Result<MemoryDisk, Failure> {
 
 /// Measures the fleet that is to run the documents of `directory`, and adds its outages and placements to that.
 pub(crate) fn setting(access: &RemoteAccess, directory: &mut Directory) -> Result<Setting, Failure> {
-    let nodes = access.call(&client::nodes())?;
+    let mut nodes = access.call(&client::nodes())?;
+    nodes.retain(|node| !directory.policy().fleet.revoked.contains(&node.name));
     let history = access.call(&client::history())?;
     let mesh = directory.policy().fleet.mesh.as_str();
     if !history.mesh.is_empty() && history.mesh != mesh {
@@ -54,11 +57,37 @@ pub(crate) fn setting(access: &RemoteAccess, directory: &mut Directory) -> Resul
     add_round_trips(&mut setting, &survey);
     add_traffic(&mut setting, directory, &survey);
     add_loads(&mut setting, &nodes, &survey);
+    if let Some(capacity) = access.call_if_known(&client::capacity(&CapacityQuery::default()))? {
+        add_demands(&mut setting, capacity);
+    }
+    note_cordons(&mut setting, &access.call_if_known(&client::problems())?.unwrap_or_default());
     directory.outages = outages(&mut setting, &access.call(&client::regions())?, &survey);
     if directory.policy().has_primaries && !history.voters.is_empty() {
         add_placements(&mut setting, directory, &access.call(&client::tenants())?);
     }
     Ok(setting)
+}
+
+fn add_demands(setting: &mut Setting, capacity: Capacity) {
+    setting.has_all_demands = capacity.unanswered.is_empty() && !capacity.truncated;
+    for pool in capacity.pools {
+        let Some(region) = setting.find(&pool.region) else { continue };
+        let is_observed = pool.capacity_source.as_deref() == Some("observed");
+        setting.demands.push(Demand {
+            tenant: pool.tenant,
+            pool: pool.pool,
+            region,
+            requests: pool.demand.into(),
+            observed_capacity: if is_observed { pool.capacity } else { None },
+        });
+    }
+}
+
+/// Names the cordons and dials. They refuse nothing, but move requests.
+fn note_cordons(setting: &mut Setting, problems: &[Finding]) {
+    for finding in problems.iter().filter(|finding| finding.kind == "cordoned") {
+        setting.notes.push(format!("Rehearsed as in service, although {}.", finding.summary.escape_debug()));
+    }
 }
 
 /// With a history, the fleet's placements apply whatever the documents say.
@@ -161,14 +190,6 @@ fn add_nodes(setting: &mut Setting, nodes: &[Node], history: &History) {
         all => format!("Live voters: {} of {all}.", setting.voters.len()),
     };
     setting.notes.push(format!("Serving nodes: {}. {voters}", counts.join(", ")));
-    let cordoned: Vec<_> = nodes
-        .iter()
-        .filter(|node| node.cordoned && is_serving(node))
-        .map(|node| node.name.as_str())
-        .collect();
-    if !cordoned.is_empty() {
-        setting.notes.push(format!("Cordoned, but rehearsed as in service: {}.", cordoned.join(", ")));
-    }
     if setting.voters.is_empty() && setting.dead_voters > 0 {
         // A fleet needs a voter to start. One that is outnumbered by dead ones decides as little as none.
         setting.voters.extend(setting.sites.iter().position(|site| site.nodes > 0));

@@ -1,11 +1,11 @@
-//! The results of a rehearsal as one table for a terminal.
+//! The results of a rehearsal as tables for a terminal.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_cli::output::table;
 
-use super::findings::{Detour, Findings, Outcome, RegionFindings};
+use super::findings::{Detour, Findings, Outcome, PoolFindings, RegionFindings, Unrehearsed};
 use crate::words::counted;
 
 pub(crate) fn text(findings: &Findings) -> String {
@@ -20,6 +20,8 @@ pub(crate) fn text(findings: &Findings) -> String {
         findings.omissions().iter().map(|(reason, tenants)| (&**tenants, reason.clone())),
     );
     section.extend(overloads(&findings.regions));
+    section.extend(pools(&findings.pools, Some(false)));
+    section.extend(findings.changes_frozen.then(frozen));
     section.extend(detours(&findings.detours));
     add_section("no failure", section);
     for incident in &findings.incidents {
@@ -30,6 +32,7 @@ pub(crate) fn text(findings: &Findings) -> String {
             section.extend(limited(label, groups.map(|group| (&*group.tenants, group.detail()))));
         }
         section.extend(overloads(&incident.regions));
+        section.extend(pools(&incident.pools, Some(false)));
         if section.is_empty() {
             section.push([
                 "unaffected".to_owned(),
@@ -37,11 +40,15 @@ pub(crate) fn text(findings: &Findings) -> String {
                 String::new(),
             ]);
         }
+        section.extend(pools(&incident.pools, None));
+        section.extend(pools(&incident.pools, Some(true)));
+        section.extend(incident.changes_frozen.then(frozen));
         section.extend(detours(&(&incident.detours - &findings.detours)));
         add_section(&incident.title, section);
     }
     let table = table(&["INCIDENT", "RESULT", "TENANTS", "DETAIL"], &rows);
     let mut lines = vec![findings.scope(), String::new(), table, String::new()];
+    lines.extend([assumptions(&findings.not_rehearsed), String::new()]);
     lines.extend_from_slice(&findings.notes);
     let example = findings
         .incidents
@@ -56,6 +63,37 @@ pub(crate) fn text(findings: &Findings) -> String {
 
 /// Result, tenants and detail.
 type Row = [String; 3];
+
+fn assumptions(unrehearsed: &[Unrehearsed]) -> String {
+    let rows = unrehearsed.iter().map(|Unrehearsed { key, assumption, tenants }| {
+        let tenants = if tenants.is_empty() { String::new() } else { names(tenants) };
+        vec![(*key).to_owned(), tenants, (*assumption).to_owned()]
+    });
+    table(&["NOT REHEARSED", "TENANTS", "ASSUMPTION"], &rows.collect::<Vec<_>>())
+}
+
+fn frozen() -> Row {
+    ["changes frozen".to_owned(), String::new(), "the remaining voters are no majority".to_owned()]
+}
+
+/// Returns the rows of the pools with this result. Only those over capacity have figures.
+fn pools(pools: &[PoolFindings], sufficient: Option<bool>) -> Vec<Row> {
+    let selected: Vec<_> =
+        pools.iter().filter(|pool| pool.sufficient == sufficient).map(|pool| ([pool.name()], pool)).collect();
+    let label = match sufficient {
+        Some(false) => "OVER CAPACITY",
+        Some(true) => "within capacity",
+        None => "capacity unknown",
+    };
+    let detail = |pool: &PoolFindings| {
+        if sufficient == Some(false) {
+            format!("{}: {}", pool.region, pool.usage())
+        } else {
+            format!("in {}", pool.region)
+        }
+    };
+    limited(label, selected.iter().map(|(name, pool)| (name.as_slice(), detail(pool))))
+}
 
 fn detours(detours: &BTreeSet<Detour>) -> impl Iterator<Item = Row> {
     detours.iter().map(|detour| ["detour".to_owned(), String::new(), detour.detail()])

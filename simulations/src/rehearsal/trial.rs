@@ -57,6 +57,8 @@ pub(super) struct Trial {
     /// By class and region of the edge; `None` where no node accepts clients.
     pub(super) replies: Vec<Vec<Option<Reply>>>,
     pub(super) detours: BTreeSet<Detour>,
+    /// Whether the fleet has a history, but no leader outside of the failed region.
+    pub(super) is_frozen: bool,
 }
 
 impl Stage {
@@ -130,7 +132,24 @@ impl Stage {
         while !clients.iter().all(task::Task::has_ended) {
             sleep(PROBE_INTERVAL).await;
         }
-        Ok(Trial { replies: trial.take(), detours: detours(&fleet) })
+        let detours = detours(&fleet);
+        let is_frozen = Box::pin(self.is_frozen(&fleet, incident)).await?;
+        Ok(Trial { replies: trial.take(), detours, is_frozen })
+    }
+
+    async fn is_frozen(&self, fleet: &Fleet, incident: Incident) -> io::Result<bool> {
+        if self.voters.is_empty() {
+            return Ok(false);
+        }
+        for machine in fleet.machines() {
+            if machine.is_running()
+                && incident != Incident::RegionCutOff(self.region_of(machine))
+                && fleet.call(machine.name(), &client::history()).await?.leader.is_some()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn start(&self, simulation: &Simulation) -> io::Result<Fleet> {
@@ -165,7 +184,7 @@ impl Stage {
 
     async fn cause(&self, fleet: &Fleet, incident: Incident) -> io::Result<()> {
         match incident {
-            Incident::Nothing => {}
+            Incident::Nothing | Incident::RegionSlow(_) | Incident::RegionFailing(_) => {}
             Incident::RegionLost(region) => {
                 fleet.machines().filter(|machine| self.region_of(machine) == region).for_each(Machine::crash);
             }
