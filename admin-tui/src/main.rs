@@ -14,7 +14,7 @@ fn main() -> ExitCode {
         Err(error) => {
             // The error may contain text from a server, so control characters are removed.
             let text = error.replace(|letter: char| letter.is_control() && letter != '\n', " ");
-            eprintln!("graticule-tui: {text}");
+            let _ = writeln!(std::io::stderr(), "graticule-tui: {text}");
             ExitCode::FAILURE
         }
     }

@@ -60,7 +60,9 @@ impl Interaction {
             }
             is_outdated = !is_urgent && Instant::now() < redraw;
             if !is_outdated {
-                self.screen.draw(&self.state).map_err(unusable)?;
+                if self.screen.draw(&self.state).map_err(unusable)?.is_break() {
+                    return Ok(());
+                }
                 redraw = Instant::now() + FRAME_INTERVAL;
             }
         }

@@ -29,7 +29,9 @@ pub(super) async fn replay(state: State, player: Player) -> io::Result<()> {
             },
         }
         playback.show_progress();
-        screen.draw(&playback.state)?;
+        if screen.draw(&playback.state)?.is_break() {
+            return Ok(());
+        }
     }
 }
 

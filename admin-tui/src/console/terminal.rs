@@ -1,6 +1,8 @@
 //! The terminal: input events and drawing. Its previous state is restored on drop, and after a panic.
 
-use std::io;
+use std::io::{self, IsTerminal};
+use std::mem::ManuallyDrop;
+use std::ops::ControlFlow;
 
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{
@@ -27,7 +29,10 @@ pub(super) enum Input {
 
 /// The terminal in use.
 pub(super) struct Screen {
-    terminal: DefaultTerminal,
+    /// Its own `drop` prints an error if the terminal is closed, which panics.
+    terminal: ManuallyDrop<DefaultTerminal>,
+    /// Whether standard output was a terminal at the start.
+    was_terminal: bool,
     inputs: mpsc::Receiver<Input>,
 }
 
@@ -35,14 +40,14 @@ impl Screen {
     /// Switches the terminal to the alternate screen, and starts to read input.
     pub(super) fn open() -> io::Result<Self> {
         // Restores the terminal if the console panics.
-        let terminal = ratatui::try_init()?;
+        let terminal = ManuallyDrop::new(ratatui::try_init()?);
         let restore = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             let _ = execute!(io::stdout(), DisableMouseCapture);
             restore(panic);
         }));
         let (sender, inputs) = mpsc::channel(INPUTS_MAX);
-        let screen = Self { terminal, inputs };
+        let screen = Self { terminal, was_terminal: io::stdout().is_terminal(), inputs };
         execute!(io::stdout(), EnableMouseCapture)?;
         let height = screen.terminal.size()?.height;
         std::thread::spawn(move || {
@@ -57,7 +62,7 @@ impl Screen {
     pub(super) async fn next(&mut self) -> Input {
         match self.inputs.recv().await {
             Some(input) => input,
-            // Without a terminal, signals end the console.
+            // Without a terminal, a signal or the next frame ends the console.
             None => std::future::pending().await,
         }
     }
@@ -84,15 +89,20 @@ impl Screen {
         }
     }
 
-    pub(super) fn draw(&mut self, state: &State) -> io::Result<()> {
-        self.terminal.draw(|frame| view::draw(state, frame)).map(drop)
+    /// Draws a frame. Returns `Break` if the terminal was closed, which does not always cause a signal.
+    pub(super) fn draw(&mut self, state: &State) -> io::Result<ControlFlow<()>> {
+        match self.terminal.draw(|frame| view::draw(state, frame)).map(drop) {
+            Err(_) if self.was_terminal && !io::stdout().is_terminal() => Ok(ControlFlow::Break(())),
+            drawn => drawn.map(ControlFlow::Continue),
+        }
     }
 }
 
 impl Drop for Screen {
     fn drop(&mut self) {
         let _ = execute!(io::stdout(), DisableMouseCapture);
-        ratatui::restore();
+        let _ = ratatui::try_restore();
+        let _ = self.terminal.show_cursor();
     }
 }
 
