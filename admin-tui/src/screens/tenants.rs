@@ -1,12 +1,13 @@
 //! Every tenant with its rules.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use graticule_node_api::tenants::PlacementResource;
 use graticule_node_api::{Budget, Finding, List, Tenant};
 
 use super::{Cell, Row, Screen, flag, pools, rate, summary, titles};
-use crate::description::{Description, joined};
+use crate::description::{Description, format_duration, joined};
 use crate::fleet::Fleet;
 use crate::history::Sample;
 use crate::subscriptions::RequestFilter;
@@ -104,6 +105,7 @@ fn rules(description: Description, tenant: &Tenant) -> Description {
             placement.map(|placement| format!("{}, epoch {}", place(placement), placement.epoch)),
         )
         .optional("Writes", placement.map(writes))
+        .optional("Held for", placement.and_then(hold_age))
         .field("Received in", if tenant.receive == "any" { "any region" } else { "its own regions only" })
 }
 
@@ -125,8 +127,15 @@ fn writes(placement: &PlacementResource) -> &str {
 fn primary(placement: &PlacementResource) -> Cell {
     match placement.state.as_str() {
         "open" => Cell::text(place(placement)),
-        state => Cell::text(format!("{} {state}", place(placement))).at(Level::Warning),
+        state => {
+            let age = hold_age(placement).map(|age| format!(" {age}")).unwrap_or_default();
+            Cell::text(format!("{} {state}{age}", place(placement))).at(Level::Warning)
+        }
     }
+}
+
+fn hold_age(placement: &PlacementResource) -> Option<String> {
+    placement.held_for_s.map(Duration::from_secs).map(format_duration)
 }
 
 fn state(tenant: &Tenant) -> &'static str {
@@ -230,6 +239,9 @@ mod tests {
             assert_eq!((cells[0].text.as_str(), cells[0].level, cells[1].text.as_str()), (shown, level, "2"));
         }
         assert!(format!("{:?}", detail(&fleet, &id)).contains("us/b, epoch 2"));
+        let placement = fleet.tenants.items.get_mut(&id).unwrap().placement.as_mut().unwrap();
+        placement.held_for_s = Some(130);
+        assert_eq!(primary(placement).text, "us/b held 2 min");
     }
 
     #[test]

@@ -123,6 +123,7 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
     let names = |regions: graticule_node_base::RegionSet| {
         regions.iter().filter_map(|region| Some(fleet.region(region)?.name.clone())).collect::<Vec<_>>()
     };
+    let hold_starts = state.tenants.placements.hold_starts();
     let tenant = |tenant: &Arc<Tenant>| api::Tenant {
         id: tenant.id.to_string(),
         life: tenant.life.name().map(str::to_owned),
@@ -141,8 +142,7 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
         placement: snapshot
             .placements
             .order_for(&snapshot.policy, tenant)
-            .as_ref()
-            .map(graticule_node_tenant_api::placement_resource),
+            .map(|order| graticule_node_tenant_api::placement_resource(&order, &hold_starts)),
     };
     snapshot.policy.tenants.iter().map(tenant).collect()
 }

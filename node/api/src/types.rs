@@ -178,6 +178,10 @@ pub struct PlacementResource {
     pub epoch: u64,
     /// `open`; `draining` while writes in flight finish; `held`; or `expired` if writes have resumed after a hold ran out.
     pub state: String,
+    /// For how many seconds the called node has seen its writes wait. Missing while they pass, in the first second, and
+    /// in the response to a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_for_s: Option<u64>,
 }
 
 /// An element of `GET /v1/reloads`: files that the called node reloads while it is running.

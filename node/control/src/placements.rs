@@ -3,17 +3,20 @@
 //! They are the latest of what the history, the file and other nodes have. Only forced orders are ahead of the history for
 //! long. Nodes copy those from each other until the leader has recorded them.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_gossip_core::{Announcement, NodeName};
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
 use graticule_node_policy::document::DocumentFormat;
-use graticule_node_policy::policy::{Digest, Policy};
+use graticule_node_policy::policy::{Digest, Policy, TenantId};
 use graticule_node_routing::placement::{MalformedOrder, PlacementOrder, Placements};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 
 use crate::history::HistoryHandle;
 use crate::peer_calls::Peers;
@@ -33,6 +36,23 @@ pub struct PlacementStore {
     /// Held while the next table is computed.
     turn: Mutex<()>,
     backlog: Mutex<Option<(BacklogInputs, Arc<Backlog>)>>,
+    hold_starts: watch::Sender<HoldStarts>,
+}
+
+/// Since when this node has seen the writes of each tenant wait, through all phases and renewals of a hold.
+#[derive(Debug, Clone, Default)]
+pub struct HoldStarts(Arc<BTreeMap<TenantId, Instant>>);
+
+impl HoldStarts {
+    /// Returns `None` unless the order is a hold that the node has noticed.
+    pub fn age(&self, order: &PlacementOrder) -> Option<Duration> {
+        if order.phase.is_held() { self.0.get(&order.tenant).map(Instant::elapsed) } else { None }
+    }
+
+    fn observe<'t>(&mut self, held: impl Iterator<Item = &'t TenantId>, now: Instant) {
+        let starts = held.map(|tenant| (tenant.clone(), self.0.get(tenant).copied().unwrap_or(now)));
+        self.0 = Arc::new(starts.collect());
+    }
 }
 
 /// What the history has yet to record.
@@ -68,8 +88,14 @@ impl PlacementStore {
         if !saved.is_empty() {
             peers.shared.update(|snapshot| snapshot.placements = Arc::new(snapshot.placements.merged(saved)));
         }
-        let store =
-            Arc::new(Self { peers, history, file, turn: Mutex::default(), backlog: Mutex::default() });
+        let store = Arc::new(Self {
+            peers,
+            history,
+            file,
+            turn: Mutex::default(),
+            backlog: Mutex::default(),
+            hold_starts: watch::Sender::default(),
+        });
         store.file.store().on_erasure(&store, |store, _, _| async move {
             if !store.current().orders().is_empty() {
                 store.update(Placements::clone).await?;
@@ -97,6 +123,10 @@ impl PlacementStore {
         let dead = dead.iter().map(|member| &member.announcement);
         let view = Arc::clone(&self.peers.view.borrow());
         view.live().chain(dead).find(is_earlier).map(|node| node.node.clone())
+    }
+
+    pub fn hold_starts(&self) -> HoldStarts {
+        self.hold_starts.borrow().clone()
     }
 
     fn current(&self) -> Arc<Placements> {

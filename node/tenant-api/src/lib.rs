@@ -74,7 +74,7 @@ use call::Call;
 use caller::Caller;
 pub use destination::spread_keys;
 use draft::Signer;
-pub use placement::{PlacementCalls, resource as placement_resource};
+pub use placement::{PlacementCalls, current_resource as placement_resource};
 use refusal::Refusal;
 use repetitions::Repetition;
 use served_domains::ServedDomains;

@@ -9,6 +9,7 @@ use graticule_node_api::tenants::{
     NewHold, NewRelease, PlacementChange, PlacementSpread, PlacementSummary, TenantRoute,
 };
 use graticule_node_config::config::AdminRole;
+use graticule_node_control::placements::HoldStarts;
 use graticule_node_control::problems::{no_history, panicked};
 use graticule_node_editing::Precondition;
 use graticule_node_routing::decide::Snapshot;
@@ -30,7 +31,7 @@ mod residency;
 mod steps;
 
 use steps::Coordinator;
-pub use steps::resource;
+pub use steps::current_resource;
 
 /// Limits the changes in progress, which go on when their callers disconnect.
 #[derive(Debug)]
@@ -43,7 +44,8 @@ impl Default for PlacementCalls {
 }
 
 pub(super) fn show(state: &TenantApiState, call: &Call) -> Result<Response, Refusal> {
-    Ok(Json(resource(&Coordinator::new(state, call)?.known()?)).into_response())
+    let order = Coordinator::new(state, call)?.known()?;
+    Ok(Json(current_resource(&order, &state.placements.hold_starts())).into_response())
 }
 
 pub(super) async fn list(state: &TenantApiState, call: &Call) -> Result<Response, Refusal> {
@@ -52,7 +54,9 @@ pub(super) async fn list(state: &TenantApiState, call: &Call) -> Result<Response
     if !snapshot.policy.has_primaries {
         return Ok(Json(PlacementSummary::default()).into_response());
     }
-    let summary = state.background.run(move || summarize(&snapshot)).await.ok_or_else(panicked)?;
+    let hold_starts = state.placements.hold_starts();
+    let summary =
+        state.background.run(move || summarize(&snapshot, &hold_starts)).await.ok_or_else(panicked)?;
     Ok(Json(summary).into_response())
 }
 
@@ -166,13 +170,13 @@ async fn respond(
         .await)
 }
 
-fn summarize(snapshot: &Snapshot) -> PlacementSummary {
+fn summarize(snapshot: &Snapshot, hold_starts: &HoldStarts) -> PlacementSummary {
     let Snapshot { policy, placements, .. } = snapshot;
     let mut summary = PlacementSummary::default();
     for order in policy.tenants.iter().filter_map(|tenant| placements.order_for(policy, tenant)) {
         *summary.primaries.entry(order.region.to_string()).or_default() += 1;
         if order.phase != Phase::Open && summary.holds.len() < LISTED_HOLDS_MAX {
-            summary.holds.push(resource(&order));
+            summary.holds.push(current_resource(&order, hold_starts));
         }
     }
     summary

@@ -33,7 +33,7 @@ pub(super) fn summary(summary: &PlacementSummary) -> String {
 }
 
 pub(crate) fn described_placement(placement: &PlacementResource) -> String {
-    let PlacementResource { tenant, region, pool, epoch, state } = placement;
+    let PlacementResource { tenant, region, pool, epoch, state, held_for_s } = placement;
     let cell = pool.as_ref().map(|pool| format!(", cell {pool}")).unwrap_or_default();
     let state = match state.as_str() {
         "open" => "writes pass",
@@ -42,5 +42,6 @@ pub(crate) fn described_placement(placement: &PlacementResource) -> String {
         "expired" => "its hold has expired, and writes pass",
         other => other,
     };
-    format!("{tenant}: primary {region}{cell}, epoch {epoch}; {state}")
+    let age = held_for_s.map(|seconds| format!("; the hold is {seconds} s old")).unwrap_or_default();
+    format!("{tenant}: primary {region}{cell}, epoch {epoch}; {state}{age}")
 }

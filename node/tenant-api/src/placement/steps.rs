@@ -14,7 +14,7 @@ use graticule_node_api::tenants::{
 };
 use graticule_node_consensus::history::{PlacementStep, SubmitError};
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_control::placements::record;
+use graticule_node_control::placements::{HoldStarts, record};
 use graticule_node_control::problems::no_history;
 use graticule_node_editing::Target;
 use graticule_node_policy::policy::{Policy, PoolName, Tenant, TenantId};
@@ -253,14 +253,20 @@ impl<'c> Coordinator<'c> {
 }
 
 /// Returns an order as the API shows it.
-pub fn resource(order: &PlacementOrder) -> PlacementResource {
+pub(super) fn resource(order: &PlacementOrder) -> PlacementResource {
     PlacementResource {
         tenant: order.tenant.to_string(),
         region: order.region.to_string(),
         pool: order.pool.as_ref().map(ToString::to_string),
         epoch: order.epoch,
         state: order.phase.name().to_owned(),
+        held_for_s: None,
     }
+}
+
+/// Returns the order that is in force as the API shows it, with the age of its hold.
+pub fn current_resource(order: &PlacementOrder, hold_starts: &HoldStarts) -> PlacementResource {
+    PlacementResource { held_for_s: hold_starts.age(order).map(|age| age.as_secs()), ..resource(order) }
 }
 
 /// Precedes a forced order, which would lose against the orders that this node has missed.

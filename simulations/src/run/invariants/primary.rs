@@ -188,6 +188,7 @@ mod tests {
             pool: None,
             epoch,
             state: state.to_owned(),
+            held_for_s: None,
         }
     }
 
