@@ -37,13 +37,23 @@ impl Description {
 
     /// Adds labels with their values under a heading, unless there are none.
     pub(crate) fn section(
-        mut self,
+        self,
         heading: &'static str,
         fields: impl IntoIterator<Item = (impl Display, impl Display)>,
     ) -> Self {
-        let mut fields = fields.into_iter().peekable();
-        self.0.extend(fields.peek().map(|_| Entry::Heading(heading)));
-        fields.fold(self, |description, (label, value)| description.field(label, value))
+        self.part(
+            heading,
+            fields.into_iter().fold(Self::default(), |part, (label, value)| part.field(label, value)),
+        )
+    }
+
+    /// Adds another description under a heading, unless it is empty.
+    pub(crate) fn part(mut self, heading: &'static str, part: Self) -> Self {
+        if !part.0.is_empty() {
+            self.0.push(Entry::Heading(heading));
+            self.0.extend(part.0);
+        }
+        self
     }
 
     pub(crate) fn problems<'f>(self, findings: impl IntoIterator<Item = &'f Finding>) -> Self {

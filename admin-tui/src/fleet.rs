@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use graticule_node_api::history::HistoryChange;
 use graticule_node_api::{
-    Budget, Domain, Drained, Event, Finding, Forecast, ForecastQuery, Health, List, ListUpdate,
-    LoggedRequest, ModelTraffic, Node, Pool, Refusals, Region, Reload, Reported, Session, Status, Tenant,
-    TenantText, Traffic, Tunnel, Update, Why,
+    Budget, Domain, Drained, Event, FeatureStatus, Finding, Forecast, ForecastQuery, Health, List,
+    ListUpdate, LoggedRequest, ModelTraffic, Node, NodeCertificate, Pool, Refusals, Region, Reload, Reported,
+    Session, Status, Tenant, TenantText, Traffic, Tunnel, Update, Why,
 };
 use serde::{Deserialize, Serialize};
 
@@ -78,6 +78,10 @@ pub struct Fleet {
     /// The changes in the history of documents.
     pub rollouts: KeyedList<HistoryChange>,
     pub domains: KeyedList<Domain>,
+    /// The certificates of each node that `domains` does not describe.
+    pub certificates: KeyedList<Reported<NodeCertificate>>,
+    /// The state of the optional features of each node.
+    pub features: KeyedList<Reported<FeatureStatus>>,
     /// The status that each node reports, by `NODE/status`.
     pub status: KeyedList<Reported<Status>>,
     /// The tunnels from each node to its peers.
@@ -152,7 +156,14 @@ impl Fleet {
     pub(crate) fn apply_response(&mut self, answer: Answer, now: Duration) {
         match answer {
             Answer::Health(health) => self.health = Some(health),
-            Answer::Session(session) => self.session = Some(session),
+            Answer::Session(session) => {
+                // After a reconnect to an older node, nothing would update these lists.
+                if !session.has_list(List::Features) {
+                    self.features = KeyedList::default();
+                    self.certificates = KeyedList::default();
+                }
+                self.session = Some(session);
+            }
             Answer::Why(why) => self.why = Some(why),
             Answer::Document(tenant, text) => self.document = Some((tenant, text)),
             Answer::Forecast(query, forecast) => self.forecast = Some((query, forecast)),
@@ -168,6 +179,8 @@ impl Fleet {
             ListUpdate::Regions(update) => self.regions.apply(update, now),
             ListUpdate::Tenants(update) => self.tenants.apply(update, now),
             ListUpdate::Domains(update) => self.domains.apply(update, now),
+            ListUpdate::Certificates(update) => self.certificates.apply(update, now),
+            ListUpdate::Features(update) => self.features.apply(update, now),
             ListUpdate::Rollouts(update) => self.rollouts.apply(update, now),
             ListUpdate::Tunnels(update) => self.tunnels.apply(update, now),
             ListUpdate::Pools(update) => self.pools.apply(update, now),
@@ -197,6 +210,8 @@ impl Fleet {
             List::Regions => self.regions.updated,
             List::Tenants => self.tenants.updated,
             List::Domains => self.domains.updated,
+            List::Certificates => self.certificates.updated,
+            List::Features => self.features.updated,
             List::Rollouts => self.rollouts.updated,
             List::Status => self.status.updated,
             List::Tunnels => self.tunnels.updated,
@@ -216,6 +231,11 @@ impl Fleet {
     /// Returns whether the connected node has a list, as far as that is known.
     pub(crate) fn has_list(&self, list: List) -> bool {
         self.session.as_ref().is_none_or(|session| session.has_list(list))
+    }
+
+    /// Returns whether a list has arrived, or never will.
+    pub(crate) fn is_loaded(&self, list: List) -> bool {
+        self.updated(list).is_some() || !self.has_list(list)
     }
 
     /// Returns the problems that `is_wanted` accepts, worst first.

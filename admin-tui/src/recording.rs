@@ -179,7 +179,7 @@ impl Player {
 }
 
 /// The version of the format. Later releases can read older versions.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 #[cfg(test)]
 mod tests {

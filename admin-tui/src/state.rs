@@ -188,7 +188,7 @@ impl State {
     pub fn subscriptions(&self) -> Subscriptions {
         let mut lists: Vec<_> = ALWAYS.into_iter().chain(self.screen().lists.iter().copied()).collect();
         if self.is_recording {
-            lists.extend(SCREENS.iter().flat_map(|screen| screen.lists));
+            lists.extend(SCREENS.iter().flat_map(|screen| screen.lists.iter().chain(screen.detail_lists)));
         }
         if matches!(self.mode, Mode::Detail(..)) {
             lists.extend(self.screen().detail_lists);

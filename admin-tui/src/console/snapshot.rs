@@ -64,7 +64,7 @@ impl Loader<'_> {
 fn is_complete(state: &State) -> bool {
     let Subscriptions { lists, why, document, .. } = state.subscriptions();
     state.fleet.health.is_some()
-        && lists.iter().all(|list| state.fleet.updated(*list).is_some() || !state.fleet.has_list(*list))
+        && lists.iter().all(|list| state.fleet.is_loaded(*list))
         && (why.is_none() || state.fleet.why.is_some())
         && (document.is_none() || state.fleet.document.is_some())
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_api::{DrainQuery, List, Node, Status};
+use graticule_node_api::{DrainQuery, FeatureStatus, List, Node, Status};
 
 use super::{Cell, Row, Screen, events, figures, is_within, regions, summary, titles};
 use crate::description::{Description, format_duration, joined};
@@ -32,6 +32,7 @@ pub(super) const SCREEN: Screen = Screen {
     optional: &["SERVED/S", "MEDIAN MS", "LOAD", "P99 MS"],
     scope_keys: &["region"],
     lists: &[List::Nodes],
+    detail_lists: &[List::Features],
     total: Some(super::total_of_nodes),
     rows,
     detail,
@@ -67,8 +68,27 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Mesh address", node.mesh)
             .field("Listeners", joined(node.http.iter().chain(&node.https)))
             .field("Documents", &node.policy_digest)
+            .part("Features", features(fleet, key))
             .section("Events", events.take(EVENTS_MAX).map(events::sentence)),
     )
+}
+
+fn features(fleet: &Fleet, node: &str) -> Description {
+    let mut description = Description::default();
+    if !fleet.has_list(List::Features) {
+        return description.field("all", "unknown: the connected node has an older release");
+    }
+    for reported in fleet.features.items.values().filter(|reported| reported.reporter.as_str() == node) {
+        let FeatureStatus { feature, state, summary, errors } = &reported.item;
+        let text = if summary.is_empty() { state.clone() } else { format!("{state}: {summary}") };
+        let level = if state == "failing" { Level::Error } else { Level::Normal };
+        description = description.marked(feature, text, level);
+        description = errors.iter().fold(description, |description, error| description.field("", error));
+    }
+    if description.0.is_empty() && fleet.features.updated.is_some() {
+        return description.field("all", "unknown: it does not respond, or has an older release");
+    }
+    description
 }
 
 fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
@@ -158,6 +178,20 @@ mod tests {
         assert_eq!(shown(Some(300), Some(2), Some(0)), ("5 min, 2".to_owned(), Level::Normal));
         assert_eq!(shown(Some(40), Some(3), Some(1)), ("40 s, 3".to_owned(), Level::Warning));
         assert_eq!(shown(None, None, None).0, "-, -");
+    }
+
+    #[test]
+    fn features_are_unknown_unless_the_node_reports_them() {
+        let item = serde_json::json!({
+            "feature": "archive", "state": "failing", "summary": "1 of 3 tasks fail", "errors": ["usage: denied"],
+        });
+        let items = [testing::reported("us-east-1", "us-east", "archive", &item)];
+        let mut fleet = testing::fleet_after([testing::list(List::Features, items)]);
+        let shown = |fleet: &Fleet, node| testing::fields(&features(fleet, node));
+        assert_eq!(shown(&fleet, "us-east-1"), ["!archive: failing: 1 of 3 tasks fail", ": usage: denied"]);
+        assert!(shown(&fleet, "eu-central-1")[0].contains("unknown"));
+        fleet.session.as_mut().unwrap().lists.clear();
+        assert!(shown(&fleet, "us-east-1")[0].contains("older release"));
     }
 
     #[test]

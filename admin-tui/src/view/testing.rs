@@ -6,13 +6,14 @@ use graticule_node_api::{ForecastQuery, List, ListUpdate};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
+use crate::description::{Description, Entry};
 use crate::fleet::{Answer, Fleet};
 use crate::state::{Event, Link, State};
-use crate::theme::Theme;
+use crate::theme::{Level, Theme};
 
 const URL: &str = "http://127.0.0.1:9901";
 
-fn read<T: DeserializeOwned>(value: Value) -> T {
+pub(crate) fn read<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }
 
@@ -35,6 +36,21 @@ pub(crate) fn fleet() -> Fleet {
     state("fleet").fleet
 }
 
+/// Returns the fields of a description as `LABEL: TEXT`, with `!` before those that need attention.
+pub(crate) fn fields(description: &Description) -> Vec<String> {
+    let line = |entry: &Entry| match entry {
+        Entry::Heading(_) => None,
+        Entry::Field { label, text, level: Level::Normal } => Some(format!("{label}: {text}")),
+        Entry::Field { label, text, .. } => Some(format!("!{label}: {text}")),
+    };
+    description.0.iter().filter_map(line).collect()
+}
+
+/// Returns the small fleet after further events.
+pub(crate) fn fleet_after(more: impl IntoIterator<Item = Event>) -> Fleet {
+    state_after("fleet", events().into_iter().chain(more)).fleet
+}
+
 pub(crate) fn connected() -> Event {
     Event::Link(Link::Connected(URL.into()))
 }
@@ -52,7 +68,7 @@ fn health() -> Event {
 }
 
 /// Returns a complete update of a list.
-fn list(list: List, items: impl IntoIterator<Item = (String, Value)>) -> Event {
+pub(crate) fn list(list: List, items: impl IntoIterator<Item = (String, Value)>) -> Event {
     let items: Map<_, _> = items.into_iter().collect();
     let update = json!({"complete": true, "items": items, "removed": []}).to_string();
     answer(Answer::List(ListUpdate::read(list, update.as_bytes()).unwrap()))
@@ -64,7 +80,7 @@ pub(crate) fn empty() -> Vec<Event> {
     [connected(), health()].into_iter().chain(lists).collect()
 }
 
-fn reported(node: &str, region: &str, key: &str, item: &Value) -> (String, Value) {
+pub(crate) fn reported(node: &str, region: &str, key: &str, item: &Value) -> (String, Value) {
     (format!("{node}/{key}"), json!({"reporter": node, "reporter_region": region, "item": item}))
 }
 

@@ -11,7 +11,7 @@ use crate::domains::Domain;
 use crate::findings::{Finding, Refusals};
 use crate::history::HistoryChange;
 use crate::models::ModelTraffic;
-use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
+use crate::reports::{Event, FeatureStatus, LoggedRequest, NodeCertificate, Reported, Status, Traffic};
 use crate::types::{Node, Pool, Region, Reload, Tenant, Tunnel};
 
 /// A list that can be watched.
@@ -51,11 +51,15 @@ pub enum List {
     Findings,
     /// The [`Finding`]s about the whole fleet, which the called node derives from the other lists.
     Problems,
+    /// The [`NodeCertificate`]s of every node.
+    Certificates,
+    /// The [`FeatureStatus`] of each optional feature at every node.
+    Features,
 }
 
 impl List {
     /// All lists.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 19] = [
         Self::Nodes,
         Self::Regions,
         Self::Tenants,
@@ -73,6 +77,8 @@ impl List {
         Self::Refusals,
         Self::Findings,
         Self::Problems,
+        Self::Certificates,
+        Self::Features,
     ];
 
     /// Returns the list's name in queries and events.
@@ -95,6 +101,8 @@ impl List {
             Self::Refusals => "refusals",
             Self::Findings => "findings",
             Self::Problems => "problems",
+            Self::Certificates => "certificates",
+            Self::Features => "features",
         }
     }
 
@@ -119,6 +127,8 @@ impl List {
             Self::Models => checked::<ModelTraffic>(item),
             Self::Refusals => checked::<Refusals>(item),
             Self::Findings => checked::<Finding>(item),
+            Self::Certificates => checked::<NodeCertificate>(item),
+            Self::Features => checked::<FeatureStatus>(item),
             Self::Problems | Self::Nodes | Self::Regions | Self::Tenants | Self::Domains | Self::Rollouts => {
                 None
             }
@@ -194,6 +204,8 @@ pub enum ListUpdate {
     Models(Update<Reported<ModelTraffic>>),
     Findings(Update<Reported<Finding>>),
     Problems(Update<Finding>),
+    Certificates(Update<Reported<NodeCertificate>>),
+    Features(Update<Reported<FeatureStatus>>),
 }
 
 impl ListUpdate {
@@ -216,6 +228,8 @@ impl ListUpdate {
             List::Refusals => Self::Refusals(serde_json::from_slice(data)?),
             List::Findings => Self::Findings(serde_json::from_slice(data)?),
             List::Problems => Self::Problems(serde_json::from_slice(data)?),
+            List::Certificates => Self::Certificates(serde_json::from_slice(data)?),
+            List::Features => Self::Features(serde_json::from_slice(data)?),
             List::Requests => Self::Requests(serde_json::from_slice(data)?),
         })
     }

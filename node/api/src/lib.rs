@@ -65,7 +65,7 @@ pub use latencies::Latencies;
 pub use models::ModelTraffic;
 pub use openapi::openapi;
 pub use purge::{NewPurge, Purged, UnconfirmedPurge};
-pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
+pub use reports::{Event, FeatureStatus, LoggedRequest, NodeCertificate, Reported, Status, Traffic};
 pub use routes::Route;
 pub use sharing::{HeldBackTenant, PoolSharing};
 pub use survey::{DownPool, PoolSurvey, SourceFile, Survey};

@@ -136,6 +136,32 @@ impl Traffic {
     }
 }
 
+/// A certificate at one node that the list `domains` does not describe. A node lists the 1,000 that expire first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeCertificate {
+    /// `mesh` for the node's identity, `ingress` or `admin` for a file, or `upload` for an upload that serves no host.
+    pub kind: String,
+    /// The name of the node, of the file without its extension, or of the tenant.
+    pub name: String,
+    /// `valid`, `expiring` in its last 14 days, `expired`, or `unused`.
+    pub state: String,
+    /// When it expires, in seconds since 1970; for `mesh`, when it or one of its issuers does.
+    pub expires: u64,
+}
+
+/// The state of an optional feature at one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FeatureStatus {
+    /// `firewall`, `webhooks`, `evidence` or `archive`.
+    pub feature: String,
+    /// `off`, `working` or `failing`.
+    pub state: String,
+    /// Its figures in words; empty if it is off.
+    pub summary: String,
+    /// What fails.
+    pub errors: Vec<String>,
+}
+
 /// A change that a node has detected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Event {

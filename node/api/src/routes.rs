@@ -23,7 +23,7 @@ use crate::history::{
     NewChange, NewHistory, NewRecovery, TextsQuery, UnconfirmedQuery, UseQuery, VoterQuery,
 };
 use crate::purge::{NewPurge, Purged};
-use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
+use crate::reports::{Event, FeatureStatus, LoggedRequest, NodeCertificate, Reported, Status, Traffic};
 use crate::snapshots::{FoundQuery, NewRestore, RegionSnapshots, SnapshotQuery};
 use crate::survey::{SourceFile, Survey};
 use crate::tenant_text::{TenantText, TenantTextQuery};
@@ -353,6 +353,8 @@ impl Content for Updates {
             schemas.subschema_for::<Update<Reported<Refusals>>>(),
             schemas.subschema_for::<Update<Reported<Finding>>>(),
             schemas.subschema_for::<Update<Finding>>(),
+            schemas.subschema_for::<Update<Reported<NodeCertificate>>>(),
+            schemas.subschema_for::<Update<Reported<FeatureStatus>>>(),
             schemas.subschema_for::<WatchEnd>(),
         ];
         schemars::json_schema!({ "anyOf": updates })

@@ -18,7 +18,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use super::super::events::ObservedState;
-use super::super::{AdminState, budget_states, findings, history, responses};
+use super::super::{AdminState, budget_states, certificates, features, findings, history, responses};
 use super::rates::Rates;
 
 /// All lists that were requested recently. Only the background thread takes the lock.
@@ -226,6 +226,10 @@ fn items(state: &AdminState, key: &ListKey) -> BTreeMap<String, String> {
         }),
         List::Findings => by_key(findings::list(state, &budgets_in_use(state)), api::Finding::key),
         List::Budgets => by_key(budgets(state, key), api::Budget::key),
+        List::Certificates => by_key(certificates::list(state), |certificate| {
+            format!("{}/{}", certificate.kind, certificate.name)
+        }),
+        List::Features => by_key(features::list(state), |status| status.feature.clone()),
         List::Events | List::Requests | List::Problems => BTreeMap::new(),
     }
 }

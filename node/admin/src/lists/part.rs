@@ -89,7 +89,7 @@ impl Part {
 
     /// Records in the list of states that the node does not respond, and why. Its last measurements would look current.
     fn note_error(&self, log: &mut ChangeLog, error: &CallError) {
-        if matches!(self.list, List::Traffic | List::Refusals | List::Tunnels) {
+        if matches!(self.list, List::Traffic | List::Refusals | List::Tunnels | List::Features) {
             self.merge_items(log, std::iter::empty(), true);
         }
         if self.list != List::Status {

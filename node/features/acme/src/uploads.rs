@@ -214,6 +214,13 @@ impl Uploads {
         needed.map(|upload| (upload.tenant.clone(), upload.expires)).collect()
     }
 
+    /// Returns the tenants whose uploads cover none of their hosts, each with its expiry.
+    pub fn unused(&self) -> Vec<(String, u64)> {
+        let served = self.served();
+        let unused = served.by_tenant.iter().filter(|(_, upload)| upload.hosts.is_empty());
+        unused.map(|(tenant, upload)| (tenant.clone(), upload.resource.expires)).collect()
+    }
+
     /// Returns the tenants whose uploads have not expired, and whose keys no node has.
     pub fn with_lost_keys(&self) -> Vec<String> {
         let served = self.served();

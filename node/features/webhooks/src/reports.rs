@@ -25,7 +25,7 @@ impl WebhookReports {
         *known = statuses;
     }
 
-    pub(super) fn statuses(&self) -> Vec<WebhookStatus> {
+    pub fn statuses(&self) -> Vec<WebhookStatus> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
