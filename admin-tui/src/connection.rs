@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_access::unless_silent;
 use graticule_node_api::{
-    Call, ClientError, ConnectionFault, DrainQuery, Method, Session, TenantTextQuery, client, client_tls,
+    Call, ClientError, ConnectionFault, DrainQuery, Method, Session, client, client_tls,
 };
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -25,10 +25,12 @@ use crate::state::{Event, Link};
 use crate::subscriptions::{Command, DrainAction, Subscriptions};
 
 mod orders;
+mod polls;
 mod updates;
 mod watcher;
 
 use orders::DrainRequests;
+use polls::Polls;
 pub use updates::{Message, Messages};
 use watcher::ListWatcher;
 
@@ -149,9 +151,10 @@ impl Node<'_> {
     ) -> Result<(), BoxError> {
         let orders = DrainRequests::default();
         let watcher = ListWatcher::new(self, session, subscriptions.clone(), events);
+        let polls = Polls { node: self, subscriptions: subscriptions.clone(), events };
         let ended = tokio::select! {
             ended = unless_silent(watcher.run(), async || self.answers().await) => ended.unwrap_or_else(|silent| Err(silent.into())),
-            () = self.explain(subscriptions.clone(), events) => Ok(()),
+            () = Box::pin(polls.run()) => Ok(()),
             () = self.run_commands(commands, &orders, events) => Ok(()),
         };
         // Pending commands are cancelled: carried out after a reconnect, they would surprise the
@@ -161,29 +164,6 @@ impl Node<'_> {
             let _ = events.send(Answer::DrainResults(replies).into()).await;
         }
         ended
-    }
-
-    /// Requests the wanted routing decision or document periodically, and whenever the query changes.
-    async fn explain(&self, mut subscriptions: watch::Receiver<Subscriptions>, events: &mpsc::Sender<Event>) {
-        loop {
-            let Subscriptions { why, document, .. } = subscriptions.borrow_and_update().clone();
-            let answer = match (why, document) {
-                (Some(query), _) => Some(Answer::Why(self.call_api(&client::why(&query)).await)),
-                (None, Some(tenant)) => {
-                    let call = client::tenant_text(&TenantTextQuery { tenant: tenant.clone() });
-                    Some(Answer::Document(tenant, self.call_api(&call).await))
-                }
-                (None, None) => None,
-            };
-            if let Some(answer) = answer
-                && events.send(answer.into()).await.is_err()
-            {
-                return;
-            }
-            if matches!(timeout(WHY_INTERVAL, subscriptions.changed()).await, Ok(Err(_))) {
-                return;
-            }
-        }
     }
 
     /// Executes the operator's commands in order.
@@ -254,11 +234,17 @@ impl Node<'_> {
     }
 
     async fn call<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, BoxError> {
+        let (status, body) = self.fetch(call.method(), call.path()).await?;
+        Ok(call.read(status, &body)?)
+    }
+
+    /// Returns the status and the whole body of a response.
+    async fn fetch(&self, method: Method, path: &str) -> Result<(u16, Bytes), BoxError> {
         let answer = async {
-            let answer = self.send(call.method(), call.path()).await?;
+            let answer = self.send(method, path).await?;
             let status = answer.status().as_u16();
             let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
-            Ok::<_, BoxError>(call.read(status, &body)?)
+            Ok::<_, BoxError>((status, body))
         };
         timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| "timed out")?
     }
@@ -279,12 +265,11 @@ impl Node<'_> {
 }
 
 fn is_unauthorized(error: &(dyn Error + Send + Sync + 'static)) -> bool {
-    matches!(error.downcast_ref(), Some(ClientError::Problem(problem)) if problem.status == 401)
+    matches!(error.downcast_ref(), Some(ClientError::Problem(problem)) if matches!(problem.status, 401 | 403))
 }
 
 /// The limit for one call to a node that answers others meanwhile.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-const WHY_INTERVAL: Duration = Duration::from_secs(2);
 /// The initial backoff after the last address has failed.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);

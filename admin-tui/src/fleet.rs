@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use graticule_node_api::history::HistoryChange;
 use graticule_node_api::{
-    Budget, Domain, Drained, Event, FeatureStatus, Finding, Forecast, ForecastQuery, Health, List,
+    Budget, Capacity, Domain, Drained, Event, FeatureStatus, Finding, Forecast, ForecastQuery, Health, List,
     ListUpdate, LoggedRequest, ModelTraffic, Node, NodeCertificate, Pool, Refusals, Region, Reload, Reported,
     Session, Status, Tenant, TenantText, Traffic, Tunnel, Update, Why,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::history::History;
+use crate::lookups::{Account, AccountPart, LookupError, Voters};
 
 /// A response or a list update from the admin API.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -33,6 +34,13 @@ pub enum Answer {
     /// The results of a drain or undrain command.
     #[serde(rename = "told")]
     DrainResults(Vec<DrainResult>),
+    /// The voters of the history.
+    Voters(Result<Voters, LookupError>),
+    /// The demand and capacity of the fullest pools.
+    Capacity(Result<Capacity, LookupError>),
+    /// The id of a tenant, with a part of its account. It names consumers, so it cannot be serialized.
+    #[serde(skip)]
+    Account(String, AccountPart),
 }
 
 /// The result of one drain or undrain request.
@@ -110,6 +118,12 @@ pub struct Fleet {
     pub why: Option<Result<Why, String>>,
     /// The last query for a forecast, with its result or an error message.
     pub forecast: Option<(ForecastQuery, Result<Forecast, String>)>,
+    /// The voters, once they have been polled.
+    pub voters: Option<Result<Voters, LookupError>>,
+    /// The demand and capacity of pools, once they have been polled.
+    pub capacity: Option<Result<Capacity, LookupError>>,
+    /// The account of the tenant that was described last.
+    pub account: Account,
     /// Request rates and latencies of the last minutes.
     pub history: History,
 }
@@ -167,6 +181,9 @@ impl Fleet {
             Answer::Why(why) => self.why = Some(why),
             Answer::Document(tenant, text) => self.document = Some((tenant, text)),
             Answer::Forecast(query, forecast) => self.forecast = Some((query, forecast)),
+            Answer::Voters(voters) => self.voters = Some(voters),
+            Answer::Capacity(capacity) => self.capacity = Some(capacity),
+            Answer::Account(tenant, part) => self.account.apply(tenant, part),
             Answer::List(update) => self.update(update, now),
             // `State` shows these results as a notice.
             Answer::DrainResults(_) => {}

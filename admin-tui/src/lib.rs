@@ -9,6 +9,7 @@ pub mod filter;
 pub mod fleet;
 pub mod history;
 pub mod keys;
+pub mod lookups;
 pub mod options;
 pub mod recording;
 pub mod screens;

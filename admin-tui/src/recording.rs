@@ -87,9 +87,15 @@ fn without_personal_data(answer: &Answer) -> Option<Answer> {
             }
             Some(Answer::List(ListUpdate::Requests(update)))
         }
-        Answer::Health(_) | Answer::List(_) | Answer::Why(_) => Some(answer.clone()),
-        // Documents can contain secrets for backends.
-        Answer::Session(_) | Answer::Document(..) | Answer::Forecast(..) | Answer::DrainResults(_) => None,
+        Answer::Health(_) | Answer::List(_) | Answer::Why(_) | Answer::Voters(_) | Answer::Capacity(_) => {
+            Some(answer.clone())
+        }
+        // Documents can contain secrets for backends, and accounts name consumers.
+        Answer::Session(_)
+        | Answer::Document(..)
+        | Answer::Account(..)
+        | Answer::Forecast(..)
+        | Answer::DrainResults(_) => None,
     }
 }
 
@@ -186,6 +192,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::lookups::{AccountPart, LookupError};
     use crate::theme::Theme;
     use crate::view::{as_text, testing};
 
@@ -246,6 +253,23 @@ mod tests {
         let text =
             String::from_utf8(recorded(&[(0, Event::Answer(Box::new(Answer::List(update))))])).unwrap();
         assert!(text.contains("acme") && !text.contains("203.0.113") && !text.contains("secret"), "{text}");
+    }
+
+    #[test]
+    fn voters_and_capacity_are_recorded_but_accounts_are_not() {
+        let voters = testing::read(json!({"names": ["a"], "silent": [], "leader": "a", "is_cut_off": false}));
+        let consumers = testing::read(json!({"items": [{"name": "alice", "document": {}}]}));
+        let answers = [
+            Answer::Voters(Ok(voters)),
+            Answer::Capacity(Err(LookupError::OlderRelease)),
+            Answer::Account("acme".to_owned(), AccountPart::Consumers(Ok(consumers))),
+        ];
+        let file = recorded(&answers.map(|answer| (0, Event::from(answer))));
+        assert!(!String::from_utf8_lossy(&file).contains("alice"));
+        let mut state = State::new(Theme::None);
+        Player::read(&file[..]).unwrap().jump(Duration::MAX, &mut state);
+        assert_eq!(state.fleet.voters.unwrap().unwrap().names, ["a"]);
+        assert_eq!(state.fleet.capacity, Some(Err(LookupError::OlderRelease)));
     }
 
     #[test]

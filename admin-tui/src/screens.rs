@@ -9,10 +9,13 @@ use graticule_node_api::{DrainQuery, Finding, List};
 use crate::description::Description;
 use crate::fleet::Fleet;
 use crate::history::Sample;
+use crate::lookups::Lookup;
 use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
+mod account;
 mod budgets;
+mod capacity;
 mod certificates;
 mod documents;
 mod events;
@@ -29,6 +32,7 @@ mod tenants;
 mod toml;
 mod traffic;
 mod tunnels;
+mod voters;
 mod why;
 
 pub(crate) use problems::SCREEN as PROBLEMS;
@@ -79,6 +83,9 @@ pub struct Screen {
     pub detail_lists: &'static [List],
     /// The lists that it needs. It is loading until the first one has arrived.
     pub lists: &'static [List],
+    /// What it polls, and what the description of a row polls besides.
+    pub lookups: &'static [Lookup],
+    pub detail_lookups: &'static [Lookup],
     /// Whether it shows problems, the map and the regions together.
     pub is_overview: bool,
     /// Returns the figures above its rows, from the same list as these.
@@ -105,6 +112,8 @@ impl Screen {
         scope_keys: &[],
         other_side: None,
         detail_lists: &[],
+        lookups: &[],
+        detail_lookups: &[],
         is_overview: false,
         total: None,
         note: None,

@@ -9,6 +9,7 @@ use ratatui::crossterm::event::KeyEvent;
 use crate::description::Description;
 use crate::fleet::{Answer, Fleet};
 use crate::keys;
+use crate::lookups::Lookup;
 use crate::screens::{Row, SCREENS, Screen};
 use crate::subscriptions::{Command, RequestFilter, Subscriptions};
 use crate::theme::{Level, Theme};
@@ -190,7 +191,8 @@ impl State {
         if self.is_recording {
             lists.extend(SCREENS.iter().flat_map(|screen| screen.lists.iter().chain(screen.detail_lists)));
         }
-        if matches!(self.mode, Mode::Detail(..)) {
+        let described = if let Mode::Detail(key, _) = &self.mode { Some(key) } else { None };
+        if described.is_some() {
             lists.extend(self.screen().detail_lists);
         }
         if self.screen().name == "pools" && self.scope.tenant.is_some() {
@@ -200,6 +202,10 @@ impl State {
         lists.sort_unstable();
         lists.dedup();
         let is_shown = |name| self.screen().name == name;
+        let needs = |lookup: Lookup| {
+            self.screen().lookups.contains(&lookup)
+                || described.is_some() && self.screen().detail_lookups.contains(&lookup)
+        };
         Subscriptions {
             lists,
             requests: if is_shown("requests") && !self.is_recording {
@@ -209,6 +215,10 @@ impl State {
             },
             why: self.why.clone().filter(|_| is_shown("why")),
             document: self.scope.tenant.clone().filter(|_| is_shown("toml")),
+            // Rows such as `(other)` are no tenants.
+            account: described.filter(|key| needs(Lookup::Account) && !key.starts_with('(')).cloned(),
+            voters: self.is_recording || needs(Lookup::Voters),
+            capacity: self.is_recording || needs(Lookup::Capacity),
         }
     }
 

@@ -15,6 +15,12 @@ pub struct Subscriptions {
     pub why: Option<WhyQuery>,
     /// The tenant whose document is wanted.
     pub document: Option<String>,
+    /// The tenant whose consumers, usage and quotas are wanted.
+    pub account: Option<String>,
+    /// Whether the voters are wanted.
+    pub voters: bool,
+    /// Whether the demand and capacity of pools are wanted.
+    pub capacity: bool,
 }
 
 /// A filter for requests, and for the rows of other screens. Fields that are `None` match all.

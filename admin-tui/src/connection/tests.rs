@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use graticule_node_api::List;
 
 use super::*;
+use crate::lookups::LookupError;
 
 const HEALTH: &str = r#"{"node":"eu-1","region":"eu","software":"0.4.0"}"#;
 const UPDATE: &str = "id: nodes:1-7\nevent: nodes\ndata: {\"complete\":true,\"items\":{},\"removed\":[]}\n\n";
@@ -29,6 +30,63 @@ fn answer(mut stream: TcpStream, paths: &Mutex<Vec<String>>) {
         if stream.write_all(answer.as_bytes()).is_err() {
             return;
         }
+    }
+}
+
+/// Returns what a console makes of a node that refuses one path with a problem.
+async fn refusal(path: &'static str, status: u16, kind: &str, subscriptions: Subscriptions) -> Event {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addresses = vec![listener.local_addr().unwrap().to_string()];
+    let problem =
+        format!(r#"{{"type":"urn:graticule:admin:{kind}","title":"No","status":{status},"detail":"why"}}"#);
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut buffer = [0; 4_096];
+            let read = stream.read(&mut buffer).unwrap_or(0);
+            let request = String::from_utf8_lossy(&buffer[..read]);
+            let (status, body) = match request.split([' ', '?']).nth(1).unwrap_or_default() {
+                requested if requested == path => (status, problem.as_str()),
+                "/v1/health" => (200, HEALTH),
+                "/v1/session" => (200, r#"{"role":"viewer"}"#),
+                _ => (200, ""),
+            };
+            let _ = write!(stream, "HTTP/1.1 {status} -\r\nconnection: close\r\n\r\n{body}");
+        }
+    });
+    let (events, mut receiver) = mpsc::channel(8);
+    let (_subscriptions, subscriptions) = watch::channel(subscriptions);
+    let (_commands, commands) = mpsc::channel(1);
+    let first = async {
+        loop {
+            match receiver.recv().await.unwrap() {
+                Event::Link(Link::Connected(_)) => {}
+                Event::Answer(answer) if matches!(*answer, Answer::Health(_) | Answer::Session(_)) => {}
+                event => return event,
+            }
+        }
+    };
+    let access = Access { addresses, token: None, authorities: None };
+    let running = Box::pin(run(access, ConnectionChannels { subscriptions, commands, events }));
+    tokio::select! { event = first => event, ended = running => panic!("{ended:?}") }
+}
+
+#[tokio::test]
+async fn token_with_too_few_rights_is_not_taken_for_an_old_release() {
+    let event = refusal("/v1/session", 403, "role", Subscriptions::default()).await;
+    assert!(matches!(&event, Event::Link(Link::Lost(_, error)) if error == "No: why"), "{event:?}");
+}
+
+#[tokio::test]
+async fn refused_lookup_says_why_and_keeps_the_connection() {
+    for (status, kind, error) in [
+        (404, "unknown-path", LookupError::OlderRelease),
+        (403, "role", LookupError::Failed("why".to_owned())),
+    ] {
+        let wanted = Subscriptions { capacity: true, ..Subscriptions::default() };
+        let Event::Answer(answer) = refusal("/v1/capacity", status, kind, wanted).await else {
+            panic!("{kind}")
+        };
+        assert_eq!(*answer, Answer::Capacity(Err(error)));
     }
 }
 

@@ -62,11 +62,13 @@ impl Loader<'_> {
 
 /// Returns whether all data that the current screen needs has arrived.
 fn is_complete(state: &State) -> bool {
-    let Subscriptions { lists, why, document, .. } = state.subscriptions();
+    let Subscriptions { lists, why, document, voters, capacity, .. } = state.subscriptions();
     state.fleet.health.is_some()
         && lists.iter().all(|list| state.fleet.is_loaded(*list))
         && (why.is_none() || state.fleet.why.is_some())
         && (document.is_none() || state.fleet.document.is_some())
+        && (!voters || state.fleet.voters.is_some())
+        && (!capacity || state.fleet.capacity.is_some())
 }
 
 /// Prints the current screen as text or as an image.

@@ -4,20 +4,32 @@ use std::collections::BTreeMap;
 
 use graticule_node_api::{List, Status};
 
-use super::{Cell, Row, Screen, titles};
+use super::{Cell, Row, Screen, titles, voters};
 use crate::description::{Description, joined};
 use crate::fleet::Fleet;
+use crate::lookups::Lookup;
 use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "partitions",
-    summary: "which node considers which other one alive, and where they disagree",
-    columns: |_| titles(&["NODE", "REGION", "SEEN BY", "NOT SEEN BY", "SEES", "DOES NOT SEE"]),
+    summary: "which node considers which other one alive, and which voters are up",
+    columns: |fleet| {
+        let mut columns = titles(&["NODE", "REGION", "SEEN BY", "NOT SEEN BY", "SEES", "DOES NOT SEE"]);
+        if voters::known(fleet).is_some() {
+            columns.insert(VOTER_COLUMN, "VOTER".into());
+        }
+        columns
+    },
+    aliases: &["voters"],
     prose: &["NOT SEEN BY", "DOES NOT SEE"],
     optional: &["REGION"],
     lists: &[List::Status],
-    note: Some(note),
+    lookups: &[Lookup::Voters],
+    note: Some(|fleet| match voters::note(fleet) {
+        Some(majority) => format!("{majority}; {}", note(fleet)),
+        None => note(fleet),
+    }),
     rows,
     detail,
     ..Screen::PLAIN
@@ -32,6 +44,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
                 format!("{} of {} nodes that respond", view.alive_for, view.alive_for + view.not_for.len()),
             )
             .field("Not seen by", joined(view.not_for))
+            .part("Voters", voters::describe(fleet))
             .section(
                 "What it thinks of others",
                 fleet.status_of(key).into_iter().flat_map(|status| &status.others),
@@ -85,7 +98,7 @@ fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
             let dead = status.others.iter().filter(|(_, state)| *state != "draining");
             dead.map(|(node, _)| node.as_str()).collect::<Vec<_>>().join(" ")
         });
-        let cells = vec![
+        let mut cells = vec![
             Cell::text(name),
             Cell::text(region),
             Cell::text(format!("{} of {}", view.alive_for, view.alive_for + view.not_for.len())),
@@ -95,6 +108,9 @@ fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
             }),
             Cell::text(dead.unwrap_or_default()),
         ];
+        if let Some(known) = voters::known(fleet) {
+            cells.insert(VOTER_COLUMN, voters::cell(fleet, known, name));
+        }
         Row::new(name, cells)
     };
     views(fleet).into_iter().map(row).collect()
@@ -107,6 +123,8 @@ fn note(fleet: &Fleet) -> String {
         disputed => format!("nodes disagree about {disputed}"),
     }
 }
+
+const VOTER_COLUMN: usize = 2;
 
 #[cfg(test)]
 mod tests {

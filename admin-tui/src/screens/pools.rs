@@ -5,21 +5,31 @@ use std::time::Duration;
 
 use graticule_node_api::{List, Pool, PoolBackend, PoolSource, Reported};
 
+use super::capacity::{self, CapacityColumn, PoolId};
 use super::{Cell, Row, Screen, is_within, titles};
 use crate::description::{Description, format_duration};
 use crate::fleet::Fleet;
+use crate::lookups::Lookup;
 use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "pools",
     summary: "backends of all regions, each as reported by one node of its region",
-    columns: |_| titles(&["REGION", "TENANT", "POOL", "BACKEND", "CONDITION", "FAILURES", "LAST FAILURE"]),
+    columns: |fleet| {
+        let mut columns =
+            titles(&["REGION", "TENANT", "POOL", "BACKEND", "CONDITION", "FAILURES", "LAST FAILURE"]);
+        if fleet.capacity.is_some() {
+            columns.push("AFTER LOSS".into());
+        }
+        columns
+    },
     aliases: &["backends"],
     prose: &["LAST FAILURE"],
     optional: &["FAILURES", "POOL"],
     scope_keys: &["tenant", "region"],
     lists: &[List::Pools],
+    lookups: &[Lookup::Capacity],
     rows,
     detail,
     ..Screen::PLAIN
@@ -41,10 +51,8 @@ fn source_detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Endpoints", source.endpoints)
             .field("Pool", format!("{} of {} in {}", name(pool), pool.tenant, reported.reporter_region))
             .field("Seen by", &reported.reporter)
-            .field(
-                "Requests",
-                format!("{} in flight, {} waiting for a backend", pool.requests, pool.waiting),
-            ),
+            .field("Requests", format!("{} in flight, {} waiting for a backend", pool.requests, pool.waiting))
+            .part(capacity::HEADING, capacity::describe(fleet, |pool| PoolId::of(pool) == pool_id(reported))),
     )
 }
 
@@ -66,7 +74,8 @@ fn backend_detail(fleet: &Fleet, key: &str) -> Option<Description> {
                 "Panic mode",
                 pool.panic.then_some("too few backends are left, so ejections are ignored"),
             )
-            .optional("Sharing", pool.sharing.as_ref()),
+            .optional("Sharing", pool.sharing.as_ref())
+            .part(capacity::HEADING, capacity::describe(fleet, |pool| PoolId::of(pool) == pool_id(reported))),
     )
 }
 
@@ -75,21 +84,37 @@ fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
         is_within(scope.region.as_ref(), pool.reporter_region.as_str())
             && scope.tenant.as_ref().is_none_or(|id| serves(fleet, &pool.item, id))
     });
+    let column = CapacityColumn::of(fleet);
     let rows = shown.flat_map(|pool| {
+        let after_loss = column.as_ref().map(|column| column.cell(pool_id(pool)));
         let sources = pool.item.sources.iter().map(|source| source_row(pool, source));
-        sources.chain(pool.item.backends.iter().map(|backend| row(pool, backend)))
+        sources.chain(pool.item.backends.iter().map(|backend| row(pool, backend))).map(move |mut row| {
+            row.cells.extend(after_loss.clone());
+            row
+        })
     });
     rows.collect()
 }
 
-/// Returns whether a pool is a tenant's own, or one that it shares: that of its document, or its present cell.
 pub(super) fn serves(fleet: &Fleet, pool: &Pool, id: &str) -> bool {
-    pool.tenant == id
-        || pool.tenant == "(shared)"
+    is_used_by(fleet, &pool.tenant, name(pool), id)
+}
+
+/// Returns whether a pool is a tenant's own, or one that it shares: that of its document, or its present cell.
+pub(super) fn is_used_by(fleet: &Fleet, owner: &str, pool: &str, id: &str) -> bool {
+    owner == id
+        || owner == "(shared)"
             && fleet.tenants.items.get(id).is_some_and(|tenant| {
-                tenant.shared_pool == pool.name
-                    || tenant.placement.as_ref().is_some_and(|placement| placement.pool == pool.name)
+                tenant.shared_pool.as_deref() == Some(pool)
+                    || tenant
+                        .placement
+                        .as_ref()
+                        .is_some_and(|placement| placement.pool.as_deref() == Some(pool))
             })
+}
+
+fn pool_id(pool: &Reported<Pool>) -> PoolId<'_> {
+    PoolId { region: pool.reporter_region.as_str(), tenant: &pool.item.tenant, name: name(&pool.item) }
 }
 
 fn backends(fleet: &Fleet) -> impl Iterator<Item = (&Reported<Pool>, &PoolBackend)> {

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use graticule_node_api::links::{LinkFault, RegionLink, region_links};
 use graticule_node_api::{DrainQuery, List, Region, Status};
 
-use super::{Cell, Row, Screen, figures, summary, titles};
+use super::{Cell, Row, Screen, capacity, figures, summary, titles};
 use crate::description::{Description, joined};
 use crate::fleet::Fleet;
 use crate::history::Sample;
+use crate::lookups::Lookup;
 use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
@@ -34,6 +35,7 @@ pub(crate) const SCREEN: Screen = Screen {
     optional: &["MEDIAN MS", "SERVED/S", "LOAD"],
     other_side: Some("problems"),
     lists: &[List::Regions, List::Tunnels],
+    detail_lookups: &[Lookup::Capacity],
     is_overview: true,
     total: Some(super::total_of_nodes),
     rows,
@@ -58,6 +60,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Country", &region.country)
             .field("Labels", joined(&region.labels))
             .optional("Requests", Sample::of_nodes(status).map(summary))
+            .part(capacity::HEADING, capacity::describe(fleet, |pool| pool.region == key))
             .section("Nodes", nodes(fleet, region).map(|node| (&node.name, &node.state)))
             .section("Links", links),
     )

@@ -6,10 +6,11 @@ use std::time::Duration;
 use graticule_node_api::tenants::PlacementResource;
 use graticule_node_api::{Budget, Finding, List, Tenant};
 
-use super::{Cell, Row, Screen, flag, pools, rate, summary, titles};
+use super::{Cell, Row, Screen, account, capacity, flag, pools, rate, summary, titles};
 use crate::description::{Description, format_duration, joined};
 use crate::fleet::Fleet;
 use crate::history::Sample;
+use crate::lookups::Lookup;
 use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
@@ -32,6 +33,7 @@ pub(super) const SCREEN: Screen = Screen {
     prose: &["REGIONS", "POOLS IN", "HOSTS"],
     optional: &["POOLS IN", "VERSION"],
     detail_lists: DETAIL_LISTS,
+    detail_lookups: DETAIL_LOOKUPS,
     lists: &[List::Tenants, List::Traffic],
     rows,
     detail,
@@ -88,6 +90,13 @@ pub(super) fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Requests", summary(Sample::of(traffic.iter().map(|traffic| &traffic.item))))
             .section("Pools", pools)
             .section("Limits", budgets)
+            .part("Quotas", account::quotas(fleet, key))
+            .part("Usage", account::usage(fleet, key))
+            .part("Consumers", account::consumers(fleet, key))
+            .part(
+                capacity::HEADING,
+                capacity::describe(fleet, |pool| pools::is_used_by(fleet, &pool.tenant, &pool.pool, key)),
+            )
             .section("Requests by region", regions),
     )
 }
@@ -211,6 +220,7 @@ fn row(
 }
 
 pub(super) const DETAIL_LISTS: &[List] = &[List::Tenants, List::Traffic, List::Pools, List::Budgets];
+pub(super) const DETAIL_LOOKUPS: &[Lookup] = &[Lookup::Account, Lookup::Capacity];
 const PLAN_COLUMN: usize = 1;
 const HITS_COLUMN: usize = 4;
 const PRIMARY_COLUMN: usize = 4;

@@ -22,6 +22,7 @@ pub(super) const SCREEN: Screen = Screen {
     other_side: Some("arrivals"),
     lists: &[List::Traffic, List::Regions],
     detail_lists: tenants::DETAIL_LISTS,
+    detail_lookups: tenants::DETAIL_LOOKUPS,
     total: Some(|fleet| {
         fleet.traffic.updated.map(|_| Sample::of(fleet.traffic.items.values().map(|traffic| &traffic.item)))
     }),

@@ -8,6 +8,7 @@ use super::table::Step;
 use super::{Mode, Prompt, State};
 use crate::filter::Filter;
 use crate::keys::{self, Action};
+use crate::lookups::Account;
 use crate::subscriptions::DrainAction;
 
 impl State {
@@ -87,7 +88,11 @@ impl State {
     fn open(&mut self) {
         self.hold_selection();
         match self.mode {
-            Mode::Rows if let Some(row) = self.current_row() => self.mode = Mode::Detail(row.key, 0),
+            Mode::Rows if let Some(row) = self.current_row() => {
+                // The id may belong to another tenant by now.
+                self.fleet.account = Account::default();
+                self.mode = Mode::Detail(row.key, 0);
+            }
             Mode::Detail(..)
                 if let Some(Action::DrillDown(screen)) =
                     self.drill_downs().first().map(|binding| binding.action) =>

@@ -68,6 +68,24 @@ fn requests_are_selected_by_the_server_and_among_those_that_are_known() {
 }
 
 #[test]
+fn lookups_are_polled_only_while_they_are_shown_or_recorded() {
+    let mut state = testing::state("problems");
+    for (typed, is_recording, expected) in [
+        (":tenants\n", false, (None, false, false)),
+        ("\n", false, (Some("acme"), false, true)),
+        (":voters\n", false, (None, true, false)),
+        (":pools\n\n", false, (None, false, true)),
+        (":fleet\n", false, (None, false, false)),
+        ("", true, (None, true, true)),
+    ] {
+        state.is_recording = is_recording;
+        let _ = press(&mut state, typed);
+        let Subscriptions { account, voters, capacity, .. } = state.subscriptions();
+        assert_eq!((account.as_deref(), voters, capacity), expected, "{typed:?}");
+    }
+}
+
+#[test]
 fn rows_are_filtered_while_the_filter_is_typed() {
     let mut state = testing::state("nodes");
     let all = keys(&state);
