@@ -10,15 +10,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
 use crate::connection::ConnectionChannels;
+use crate::fleet::Answer;
 use crate::options::Options;
 use crate::recording::{Player, Recorder};
-use crate::state::{Event, State};
+use crate::state::{Event, Link, State};
 use crate::subscriptions::{Command, Subscriptions};
 use crate::theme::Level;
 
 mod interaction;
 mod playback;
 mod snapshot;
+mod switch;
 mod terminal;
 
 /// Runs the console until the operator quits, or prints a snapshot. Returns an error message for the
@@ -30,7 +32,7 @@ pub fn run(options: &Options) -> Result<(), String> {
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
     let result = match &options.replay {
         Some(path) => runtime.block_on(run_replay(state, read_recording(path)?, options)),
-        None => runtime.block_on(run_connected(state, options)),
+        None => runtime.block_on(run_connected(state, &options.with_named_context())),
     };
     // The thread that waits for keys ends with the process.
     runtime.shutdown_background();
@@ -48,16 +50,14 @@ async fn run_replay(mut state: State, mut player: Player, options: &Options) -> 
 
 async fn run_connected(mut state: State, options: &Options) -> Result<(), String> {
     let (access, is_read_only) = options.access()?;
-    if is_read_only {
-        state.read_only = Some("nothing is changed in read-only mode");
-    }
+    state.set_context(options.fleet.context.clone(), is_read_only);
     if options.snapshot.is_some() {
         Box::pin(snapshot::load(&mut state, access)).await?;
         return snapshot::print(&state, options);
     }
     let recorder = options.record.as_deref().map(create_recording).transpose()?;
     state.is_recording = recorder.is_some();
-    Box::pin(interaction::interact(state, access, recorder)).await
+    Box::pin(interaction::interact(state, options, access, recorder)).await
 }
 
 fn read_recording(path: &Path) -> Result<Player, String> {
@@ -80,6 +80,8 @@ struct Channels {
     subscriptions: watch::Sender<Subscriptions>,
     commands: mpsc::Sender<Command>,
     events: mpsc::Receiver<Event>,
+    /// The drains and cordons that were sent, and have no result yet.
+    changes_pending: usize,
 }
 
 fn channels(state: &State) -> (Channels, ConnectionChannels) {
@@ -87,14 +89,25 @@ fn channels(state: &State) -> (Channels, ConnectionChannels) {
     let (subscriptions, wants) = watch::channel(state.subscriptions());
     let (commands, received) = mpsc::channel(COMMANDS_MAX);
     (
-        Channels { subscriptions, commands, events },
+        Channels { subscriptions, commands, events, changes_pending: 0 },
         ConnectionChannels { subscriptions: wants, commands: received, events: sender },
     )
 }
 
 impl Channels {
+    /// Notices the end of changes. A lost connection cancels all.
+    fn observe(&mut self, event: &Event) {
+        match event {
+            Event::Answer(answer) if matches!(**answer, Answer::DrainResults(_)) => {
+                self.changes_pending = self.changes_pending.saturating_sub(1);
+            }
+            Event::Link(Link::Lost(..)) => self.changes_pending = 0,
+            _ => {}
+        }
+    }
+
     /// Sends changed subscriptions and new commands to the connection.
-    fn update(&self, state: &mut State) {
+    fn update(&mut self, state: &mut State) {
         let new = state.subscriptions();
         self.subscriptions.send_if_modified(|subscriptions| {
             let is_changed = *subscriptions != new;
@@ -102,7 +115,10 @@ impl Channels {
             is_changed
         });
         for command in state.take_commands() {
-            if self.commands.try_send(command).is_err() {
+            let is_change = matches!(command, Command::Drain(..));
+            if self.commands.try_send(command).is_ok() {
+                self.changes_pending += usize::from(is_change);
+            } else {
                 state.notice =
                     Some(("the last command is still running; try again".to_owned(), Level::Warning));
             }
@@ -129,3 +145,27 @@ const FRAME_INTERVAL: Duration = Duration::from_millis(200);
 /// The capacity of the event queue.
 const EVENTS_MAX: usize = 256;
 const COMMANDS_MAX: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use ratatui::crossterm::event::KeyCode;
+
+    use super::*;
+    use crate::view::testing;
+
+    #[test]
+    fn change_is_pending_until_its_result_or_the_loss_of_the_connection() {
+        for end in [Event::from(Answer::DrainResults(Vec::new())), testing::lost()] {
+            let mut state = testing::state("nodes");
+            let (mut channels, _connection) = channels(&state);
+            for key in ['u', 'y'] {
+                let _ = state.handle(Event::Key(KeyCode::Char(key).into()), Duration::ZERO);
+            }
+            channels.update(&mut state);
+            channels.observe(&Event::KeepAlive);
+            assert_eq!(channels.changes_pending, 1);
+            channels.observe(&end);
+            assert_eq!(channels.changes_pending, 0);
+        }
+    }
+}

@@ -93,7 +93,12 @@ pub struct Binding {
 
 /// Every binding, in the order in which help shows them.
 pub(crate) const BINDINGS: &[Binding] = &[
-    binding(Action::Go, &[KeyCode::Char(':')], ":", "go to a screen; Tab completes its name"),
+    binding(
+        Action::Go,
+        &[KeyCode::Char(':')],
+        ":",
+        "go to a screen (Tab completes), or to a fleet: context NAME",
+    ),
     binding(Action::Switch, &[KeyCode::Tab], "Tab", "switch to the other view").within(Scope::Offered),
     binding(Action::Filter, &[KeyCode::Char('/')], "/", "show matching rows only; ! inverts"),
     binding(Action::Open, &[KeyCode::Enter], "Enter", "describe the row"),

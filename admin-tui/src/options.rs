@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser};
-use graticule_node_access::{AccessOptions, Target};
+use graticule_node_access::contexts::Contexts;
+use graticule_node_access::{AccessOptions, Origin, Target};
 
 use crate::connection::Access;
 use crate::theme::Theme;
@@ -44,6 +45,18 @@ pub struct Options {
 }
 
 impl Options {
+    /// Names the current context if that is selected, so that the options keep their fleet when `current` changes.
+    /// Errors are left to [`access`](Self::access).
+    pub(crate) fn with_named_context(&self) -> Self {
+        let mut options = self.clone();
+        if self.fleet.target().is_ok_and(|target| target.origin == Origin::CurrentContext)
+            && let Some(Ok(contexts)) = Contexts::path().as_deref().map(Contexts::read)
+        {
+            options.fleet.context = contexts.current;
+        }
+        options
+    }
+
     /// Returns how to access the admin API, and whether the console is read-only.
     pub fn access(&self) -> Result<(Access, bool), String> {
         let Target { addresses, token, authorities, is_read_only, .. } = self.fleet.target()?;

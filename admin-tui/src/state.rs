@@ -105,6 +105,10 @@ pub struct State {
     pub mode: Mode,
     /// The colours.
     pub theme: Theme,
+    /// The name of the fleet, if a context has selected it.
+    pub context: Option<String>,
+    /// The context that the operator has asked for, until the event loop takes it.
+    pub(crate) wanted_context: Option<String>,
     /// Why changes are disabled, if they are.
     pub read_only: Option<&'static str>,
     /// The playback progress, if a recording is replayed.
@@ -137,6 +141,8 @@ impl State {
             link: Link::Connecting,
             mode: Mode::Rows,
             theme,
+            context: None,
+            wanted_context: None,
             read_only: None,
             replay: None,
             is_recording: false,
@@ -149,6 +155,16 @@ impl State {
             tables: Default::default(),
             lines: 24,
         }
+    }
+
+    /// Returns a state on the same screen, without the data, filters and marks of this fleet.
+    pub(crate) fn without_fleet(&self) -> Self {
+        Self { now: self.now, screen: self.screen, lines: self.lines, ..Self::new(self.theme) }
+    }
+
+    pub(crate) fn set_context(&mut self, name: Option<String>, is_read_only: bool) {
+        self.context = name;
+        self.read_only = is_read_only.then_some("nothing is changed in read-only mode");
     }
 
     /// Returns the data to show: the latest, or that at the time of the pause.

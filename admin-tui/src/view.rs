@@ -134,6 +134,7 @@ fn header(state: &State) -> Line<'static> {
     let theme = state.theme;
     let (text, level) = connection_text(state);
     let mut spans = vec![Span::styled("graticule", theme.title())];
+    spans.extend(state.context.iter().map(|name| Span::styled(format!(" [{name}]"), theme.title())));
     if let Some(worst) = state.shown().problems.items.values().map(Level::of).max() {
         spans.push(Span::styled(
             format!("  problems: {}", state.shown().problems.items.len()),

@@ -32,12 +32,24 @@ impl State {
         if matches!(command.trim(), "q" | "q!" | "qa" | "quit" | "exit") {
             return ControlFlow::Break(());
         }
-        if !command.trim().is_empty()
+        let (word, name) = command.trim().split_once(' ').unwrap_or((command.trim(), ""));
+        if matches!(word, "context" | "ctx") {
+            self.ask_for_context(name.trim());
+        } else if !word.is_empty()
             && let Err(error) = self.go(command)
         {
             self.notice = Some((error, Level::Warning));
         }
         ControlFlow::Continue(())
+    }
+
+    fn ask_for_context(&mut self, name: &str) {
+        if self.is_recording || self.is_replay() {
+            let reason = "a recording has one fleet; start another console with --context";
+            self.notice = Some((reason.to_owned(), Level::Warning));
+        } else {
+            self.wanted_context = Some(name.to_owned());
+        }
     }
 }
 
@@ -83,6 +95,22 @@ mod tests {
         assert_eq!(typed(":doc\t").mode, Mode::Prompt(Prompt::Screen, "documents".into()));
         assert_eq!(typed(":xyz\t").mode, Mode::Prompt(Prompt::Screen, "xyz".into()));
         assert_eq!(typed("/doc\t").mode, Mode::Prompt(Prompt::Filter, "doc".into()));
+    }
+
+    #[test]
+    fn other_fleet_keeps_only_the_screen() {
+        let state = typed(" p:ctx  staging \n");
+        assert_eq!(state.wanted_context.as_deref(), Some("staging"));
+        let next = state.without_fleet();
+        assert!(next.screen().name == "nodes" && next.rows().is_empty() && next.table().marked.is_empty());
+    }
+
+    #[test]
+    fn recording_stays_with_its_fleet() {
+        let mut state = typed("");
+        state.is_recording = true;
+        let _ = press(&mut state, ":context staging\n");
+        assert!(state.wanted_context.is_none() && state.notice.is_some());
     }
 
     #[test]
