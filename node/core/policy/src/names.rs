@@ -3,6 +3,7 @@
 mod consumer;
 pub(crate) mod host;
 mod life;
+mod listener;
 mod owner;
 mod plan;
 mod pool;
@@ -11,6 +12,7 @@ mod tenant;
 pub use consumer::{ConsumerName, ConsumerNameError};
 pub use host::{HostPattern, HostPatternError};
 pub use life::{Life, LifeError};
+pub use listener::{ListenerName, ListenerNameError};
 pub use owner::{OwnerName, OwnerNameError};
 pub use plan::{PlanName, PlanNameError};
 pub use pool::{PoolIndex, PoolName, PoolNameError};

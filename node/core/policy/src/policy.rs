@@ -74,8 +74,8 @@ pub use crate::condition::{
 };
 pub use crate::digest::Digest;
 pub use crate::names::{
-    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, OwnerName,
-    OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
+    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, ListenerName,
+    ListenerNameError, OwnerName, OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
 };
 pub use crate::regex::Regex;
 pub use crate::rules::{
