@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_controller_core::model::{Kind, Name};
-use graticule_controller_core::{Settings, Translation, service_addresses, translate};
+use graticule_controller_core::{Addresses, Settings, Translation, translate};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
@@ -26,12 +26,6 @@ pub(crate) struct Environment {
     pub(crate) admin: Admin,
     pub(crate) client: kube::Client,
     pub(crate) health: Arc<Health>,
-}
-
-/// Where the addresses in statuses come from.
-pub(crate) enum Addresses {
-    Fixed(Vec<String>),
-    OfService(Name),
 }
 
 /// Dropping it cancels all calls in progress.
@@ -101,10 +95,7 @@ impl<'a> Leader<'a> {
         let began = Instant::now();
         let mut translation = translate(&cluster.resources, &self.environment.settings);
         self.tenants.follow(&self.translation, &mut translation);
-        let addresses = match &self.environment.addresses {
-            Addresses::Fixed(addresses) => addresses.clone(),
-            Addresses::OfService(name) => service_addresses(&cluster.resources, name),
-        };
+        let addresses = self.environment.addresses.resolve(&cluster.resources);
         self.reporting.follow(&self.translation, &translation, addresses);
         self.translation = translation;
         self.translation_due = None;

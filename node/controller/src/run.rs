@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use graticule_controller_core::model::{Kind, Name};
-use graticule_controller_core::{CONTROLLER_NAME, Settings};
+use graticule_controller_core::{Addresses, CONTROLLER_NAME, ListenerName, Settings};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -18,7 +18,7 @@ use crate::admin::Admin;
 use crate::cluster::Cluster;
 use crate::election::Election;
 use crate::health::{self, Health};
-use crate::leader::{Addresses, Environment, Leader};
+use crate::leader::{Environment, Leader};
 use crate::watch::{Update, follow};
 
 #[derive(Debug, clap::Args)]
@@ -62,6 +62,18 @@ pub(crate) struct Options {
     /// Addresses or names to write to statuses instead
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', env = "GRATICULE_CONTROLLER_PUBLISH_ADDRESS")]
     publish_address: Vec<String>,
+    /// A named listener of the nodes, with its Service as NAMESPACE/NAME, or with addresses separated by commas
+    #[arg(long = "listener", value_name = "NAME=WHERE", value_parser = named_listener, value_delimiter = ' ', env = "GRATICULE_CONTROLLER_LISTENER")]
+    listeners: Vec<(ListenerName, Addresses)>,
+    /// What happens to internal routes without a listener, and to routes for the hosts of other namespaces
+    #[arg(
+        long,
+        value_enum,
+        value_name = "MODE",
+        default_value = "auto",
+        env = "GRATICULE_CONTROLLER_ISOLATION"
+    )]
+    isolation: Isolation,
     /// The port on which clients reach the nodes with HTTP
     #[arg(long, value_name = "PORT", default_value_t = 80, env = "GRATICULE_CONTROLLER_HTTP_PORT")]
     http_port: u16,
@@ -84,6 +96,16 @@ pub(crate) struct Options {
     listen: SocketAddr,
 }
 
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Isolation {
+    /// Warn after an upgrade from 0.4.0, and otherwise enforce
+    Auto,
+    /// Refuse them
+    Enforce,
+    /// Serve them, with a warning
+    Warn,
+}
+
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
     let admin =
@@ -94,7 +116,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let identity = options.identity.or_else(|| std::env::var("HOSTNAME").ok());
     let identity = identity.unwrap_or_else(|| format!("process-{}", std::process::id()));
     let election = Election::new(client.clone(), options.lease, identity);
-    let environment = Environment {
+    let mut environment = Environment {
         settings: Settings {
             controller_name: options.controller_name,
             region: options.region,
@@ -103,6 +125,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             allow_external_names: options.allow_external_names,
             http_port: options.http_port,
             https_port: options.https_port,
+            listeners: options.listeners.into_iter().collect(),
+            ..Settings::default()
         },
         addresses: match options.publish_service {
             Some(service) if options.publish_address.is_empty() => Addresses::OfService(service),
@@ -116,16 +140,31 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let (leading_sender, leading) = watch::channel(false);
     let watches =
         join_all(Kind::ALL.map(|kind| follow(environment.client.clone(), kind, update_sender.clone())));
-    let campaign = async {
-        // A replica that cannot list the resources must not keep another from leading.
-        environment.health.until_ready().await;
-        election.campaign(leading_sender).await;
-    };
+    let probes = health::serve(listener, Arc::clone(&environment.health));
+    let isolation = options.isolation;
+    let working = Box::pin(async {
+        let enforces_isolation = match isolation {
+            Isolation::Auto => election.has_isolation().await,
+            Isolation::Enforce => true,
+            Isolation::Warn => false,
+        };
+        if !enforces_isolation {
+            tracing::warn!(
+                "isolation is not enforced; resolve the warning events, and set --isolation enforce"
+            );
+        }
+        environment.settings.enforces_isolation = enforces_isolation;
+        let campaign = async {
+            // A replica that cannot list the resources must not keep another from leading.
+            environment.health.until_ready().await;
+            election.campaign(leading_sender, enforces_isolation).await;
+        };
+        join(Box::pin(campaign), Box::pin(control(&environment, updates, leading))).await;
+    });
     tokio::select! {
         _ = watches => {}
-        () = campaign => {}
-        () = Box::pin(control(&environment, updates, leading)) => {}
-        result = health::serve(listener, Arc::clone(&environment.health)) => result?,
+        () = working => {}
+        result = probes => result?,
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }
@@ -164,6 +203,16 @@ async fn control(
 
 fn service_name(text: &str) -> Result<Name, &'static str> {
     text.split_once('/').map(|(namespace, name)| Name::new(namespace, name)).ok_or("expected NAMESPACE/NAME")
+}
+
+fn named_listener(text: &str) -> anyhow::Result<(ListenerName, Addresses)> {
+    let parts = text.split_once('=').filter(|(_, place)| !place.split([',', '/']).any(str::is_empty));
+    let (name, place) = parts.context("expected NAME=NAMESPACE/SERVICE or NAME=ADDRESS")?;
+    let addresses = match place.split_once('/') {
+        Some((namespace, service)) => Addresses::OfService(Name::new(namespace, service)),
+        None => Addresses::Fixed(place.split(',').map(str::to_owned).collect()),
+    };
+    Ok((name.parse()?, addresses))
 }
 
 const UPDATES_MAX: usize = 1_024;

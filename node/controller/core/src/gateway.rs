@@ -7,18 +7,21 @@ mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_policy::policy::ListenerName;
+
 use self::backends::Backends;
 use self::listeners::{Attachment, ServedGateway};
 use crate::gateway_api::{GROUP, Object, Route};
-use crate::model::{Host, HostCertificate, Kind, Name, Passthrough, Routing, Scheme, Source, Table};
-use crate::report::{Details, Objection, ParentReport, Reports, Verdict};
+use crate::model::{Host, HostCertificate, Kind, Name, Passthrough, Routings, Scheme, Source, Table};
+use crate::placement::Placement;
+use crate::report::{Details, Objection, ParentReport, Reports};
 use crate::resources::Resources;
 use crate::settings::Settings;
 
 pub(crate) fn translate(
     resources: &Resources,
     settings: &Settings,
-    routing: &mut Routing,
+    routings: &mut Routings,
     reports: &mut Reports,
 ) {
     let classes = translate_classes(resources, settings, reports);
@@ -30,33 +33,34 @@ pub(crate) fn translate(
         Translator { resources, gateways: gateways.collect(), backends: Backends::new(resources, settings) };
     for (kind, routes) in &resources.routes {
         for route in routes.values() {
-            translator.translate_route(&Source::new(*kind, &route.metadata), route, routing, reports);
+            translator.translate_route(&Source::new(*kind, &route.metadata), route, routings, reports);
         }
     }
     translator.backends.report(reports);
     for gateway in translator.gateways.into_values() {
         if settings.allow_any_host {
+            let routing = routings.entry(gateway.placement.listener).or_default();
             routing.certificates.extend(gateway.certificates_for_any_host());
         }
         gateway.report(reports);
     }
 }
 
-/// Returns whether each class of this controller is accepted.
+/// Returns where each class of this controller is served, or why it is not accepted.
 fn translate_classes<'a>(
     resources: &'a Resources,
     settings: &Settings,
     reports: &mut Reports,
-) -> BTreeMap<&'a str, Verdict> {
+) -> BTreeMap<&'a str, Result<Placement, Objection>> {
     let mut classes = BTreeMap::new();
     for (name, class) in &resources.gateway_classes {
         if class.spec.controller_name == settings.controller_name {
             let accepted = match class.spec.parameters_ref {
                 Some(_) => Err(Objection::new("InvalidParameters", "the class cannot have parameters")),
-                None => Ok(()),
+                None => Placement::of_class(&class.metadata, settings),
             };
             let source = Source::new(Kind::GatewayClass, &class.metadata);
-            reports.add(source, class.metadata.generation, Details::Class(accepted.clone()));
+            reports.add(source, class.metadata.generation, Details::Class(accepted.clone().map(drop)));
             classes.insert(name.name.as_str(), accepted);
         }
     }
@@ -74,19 +78,23 @@ impl Translator<'_> {
         &mut self,
         source: &Source,
         route: &Object<Route>,
-        routing: &mut Routing,
+        routings: &mut Routings,
         reports: &mut Reports,
     ) {
         let mut parents = Vec::new();
         let mut gateways = BTreeSet::new();
-        let mut hosts = BTreeMap::<Host, BTreeSet<Scheme>>::new();
+        let mut hosts = BTreeMap::<(Option<ListenerName>, Host), BTreeSet<Scheme>>::new();
+        let mut warnings = BTreeSet::new();
         for reference in route.spec.parent_refs.iter().filter(|parent| parent.is(GROUP, "Gateway")) {
             let name =
                 Name::new(reference.namespace.as_ref().unwrap_or(&source.name.namespace), &reference.name);
             let Some(gateway) = self.gateways.get_mut(&name) else { continue };
             let attached = gateway.attach(source, &route.spec, reference, self.resources);
+            let listener = gateway.placement.listener;
+            let routing = routings.entry(listener).or_default();
             for Attachment { host, scheme, secrets } in attached.iter().flatten() {
-                hosts.entry(host.clone()).or_default().insert(*scheme);
+                warnings.extend(gateway.placement.warning.clone());
+                hosts.entry((listener, host.clone())).or_default().insert(*scheme);
                 gateways.insert(name.clone());
                 routing.certificates.extend(secrets.iter().map(|secret| HostCertificate {
                     source: gateway.source.clone(),
@@ -101,7 +109,8 @@ impl Translator<'_> {
             return;
         }
         let translated = rules::translate(source, &route.spec, &gateways, &mut self.backends);
-        for (host, schemes) in hosts {
+        for ((listener, host), schemes) in hosts {
+            let routing = routings.entry(listener).or_default();
             if source.kind == Kind::TlsRoute {
                 let (source, shares) = (source.clone(), translated.shares.clone());
                 routing.passthroughs.push(Passthrough {
@@ -126,5 +135,8 @@ impl Translator<'_> {
             partly_invalid: translated.partly_invalid.clone(),
         });
         reports.add(source.clone(), route.metadata.generation, Details::Route(parents.collect()));
+        for warning in warnings {
+            reports.note(source, warning);
+        }
     }
 }

@@ -3,6 +3,8 @@
 //! One type stands for all three kinds of routes and all their versions. Enumerations are text, so that a value of a
 //! later release refuses one rule instead of making its resource unreadable.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -34,7 +36,11 @@ specs! {
         tls: GatewayTls,
     }
     Address { value: String, }
-    Infrastructure { parameters_ref: Option<Value>, }
+    Infrastructure {
+        parameters_ref: Option<Value>,
+        annotations: BTreeMap<String, String>,
+        labels: BTreeMap<String, String>,
+    }
     GatewayTls { frontend: Option<Value>, }
     Listener {
         name: String,

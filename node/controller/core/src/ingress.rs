@@ -8,6 +8,7 @@ mod annotations;
 mod authorizer;
 mod backend;
 mod canary;
+mod classes;
 mod conflicts;
 mod cors;
 mod paths;
@@ -18,10 +19,11 @@ mod served;
 
 pub use annotations::is_loss;
 use canary::Canary;
+pub use classes::class_of;
+pub(crate) use classes::report_all;
 use served::Cluster;
-pub use served::class_of;
 
-/// Adds what the Ingresses of the controller's classes ask for.
+/// Adds what the Ingresses of the classes of `settings.listener` ask for.
 pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mut Routing) {
     let cluster = Cluster::new(resources, settings);
     let (canaries, mains): (Vec<_>, Vec<_>) = cluster.ingresses.iter().partition(|ingress| ingress.is_canary);
@@ -50,7 +52,6 @@ pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mu
         &routing.passthroughs,
         &mut routing.notes,
     ));
-    routing.ingresses.extend(cluster.ingresses.iter().map(|ingress| ingress.source.clone()));
 }
 
 #[cfg(test)]

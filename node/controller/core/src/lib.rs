@@ -1,5 +1,6 @@
 //! Translates Kubernetes resources into tenants and statuses.
 
+mod addresses;
 mod certificates;
 mod digest;
 mod gateway;
@@ -9,6 +10,7 @@ mod ingress;
 mod key_pair;
 mod ledger;
 pub mod model;
+mod placement;
 mod report;
 mod resources;
 mod salvage;
@@ -19,13 +21,15 @@ mod tenant;
 mod tests;
 mod translation;
 
+pub use graticule_node_policy::policy::ListenerName;
 pub use ingress::{class_of, is_loss};
 pub use key_pair::KeyPair;
 pub use ledger::{Failure, Ledger, Served};
+pub use placement::{LISTENER_ANNOTATION, sounds_internal};
 pub use report::{Key, Objection, Report};
 pub use resources::{BackendError, Port, Resources};
 pub use salvage::Salvage;
-pub use settings::{CONTROLLER_NAME, PLAN_LABEL, REGIONS_ANNOTATION, Settings};
-pub use status::{Statuses, service_addresses};
+pub use settings::{Addresses, CONTROLLER_NAME, PLAN_LABEL, REGIONS_ANNOTATION, Settings};
+pub use status::Statuses;
 pub use tenant::{Certificate, Tenant, is_written_by};
 pub use translation::{Translation, translate};

@@ -1,8 +1,9 @@
 //! What resources of every kind are translated into, before that is grouped by host.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 
+use graticule_node_policy::policy::ListenerName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Map, Value};
 
@@ -11,7 +12,10 @@ use crate::digest::digest;
 /// Keys of a tenant's document with their values.
 pub type Table = Map<String, Value>;
 
-/// All that the resources of a cluster ask for.
+/// All that the resources of a cluster ask for, by the listener of the nodes.
+pub type Routings = BTreeMap<Option<ListenerName>, Routing>;
+
+/// All that the resources of one listener ask for.
 #[derive(Debug, Default)]
 pub struct Routing {
     /// Of two rules with the same precedence and source, the earlier one wins.
@@ -20,8 +24,6 @@ pub struct Routing {
     pub certificates: Vec<HostCertificate>,
     /// These become Events.
     pub notes: Vec<Note>,
-    /// The Ingresses of the controller's class, whose statuses it writes.
-    pub ingresses: BTreeSet<Source>,
     /// Each canary with an Ingress whose rules lead to it.
     pub canaries: Vec<(Source, Name)>,
 }
@@ -286,6 +288,13 @@ impl Host {
     pub fn tenant_id(&self) -> String {
         let id = if self.is_any() { "any_host".to_owned() } else { self.0.replace("*.", "any_.") };
         if id.len() <= ID_BYTES_MAX { id } else { label(&id, &id) }
+    }
+
+    /// Returns the id of its tenant at a listener. No host has an underscore.
+    pub(crate) fn tenant_id_at(&self, listener: Option<ListenerName>) -> String {
+        let Some(listener) = listener else { return self.tenant_id() };
+        let id = format!("{}__{listener}", self.tenant_id());
+        if id.len() <= ID_BYTES_MAX { id } else { format!("{}_", label(&id, &id)) }
     }
 }
 

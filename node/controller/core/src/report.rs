@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_policy::policy::ListenerName;
+
 use crate::gateway_api::Reference;
 use crate::model::{Kind, Name, Source};
 
@@ -21,6 +23,8 @@ pub struct Report {
     pub(crate) notes: BTreeSet<Objection>,
     /// The Ingresses whose rules lead to it, if it is a canary.
     pub(crate) mains: BTreeSet<Key>,
+    /// The listener whose addresses it gets, if it is an Ingress or a Gateway.
+    pub(crate) listener: Option<ListenerName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,13 +98,25 @@ impl Reports {
         let (tenants, notes, mains) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         self.0.insert(
             source.key(),
-            Report { source, generation, details, tenants, objection: None, notes, mains },
+            Report { source, generation, details, tenants, objection: None, notes, mains, listener: None },
         );
     }
 
     pub(crate) fn serve(&mut self, source: &Source, tenant: &str) {
         if let Some(report) = self.0.get_mut(&source.key()) {
             report.tenants.insert(tenant.to_owned());
+        }
+    }
+
+    pub(crate) fn place(
+        &mut self,
+        source: &Source,
+        listener: Option<ListenerName>,
+        warning: Option<Objection>,
+    ) {
+        if let Some(report) = self.0.get_mut(&source.key()) {
+            report.listener = listener;
+            report.notes.extend(warning);
         }
     }
 

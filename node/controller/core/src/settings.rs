@@ -1,5 +1,11 @@
 //! What the operator of the cluster decides.
 
+use std::collections::BTreeMap;
+
+use graticule_node_policy::policy::ListenerName;
+
+use crate::model::Name;
+
 /// The settings of a translation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
@@ -16,6 +22,27 @@ pub struct Settings {
     /// The port on which clients reach the nodes' HTTP listener.
     pub http_port: u16,
     pub https_port: u16,
+    /// Whether a route that would be exposed, or that has a host of others, is refused. Otherwise, it gets a warning.
+    pub enforces_isolation: bool,
+    /// The named listeners of the nodes.
+    pub listeners: BTreeMap<ListenerName, Addresses>,
+    /// The listener whose resources are being translated; see [`Settings::at`].
+    pub listener: Option<ListenerName>,
+}
+
+/// Where the addresses in statuses come from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Addresses {
+    Fixed(Vec<String>),
+    OfService(Name),
+}
+
+impl Settings {
+    /// Returns the settings for the resources and tenants of one listener.
+    #[must_use]
+    pub fn at(&self, listener: Option<ListenerName>) -> Self {
+        Self { listener, ..self.clone() }
+    }
 }
 
 impl Default for Settings {
@@ -28,6 +55,9 @@ impl Default for Settings {
             allow_external_names: false,
             http_port: 80,
             https_port: 443,
+            enforces_isolation: true,
+            listeners: BTreeMap::new(),
+            listener: None,
         }
     }
 }

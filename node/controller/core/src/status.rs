@@ -1,15 +1,15 @@
 //! The status and the warnings that a resource should have.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use crate::addresses::is_ip;
 use crate::gateway_api::GROUP;
 use crate::ledger::{Ledger, Outcome};
-use crate::model::{Kind, Name};
+use crate::model::Kind;
+use crate::placement::NOT_SEPARATED;
 use crate::report::{Details, Key, ListenerReport, Objection, ParentReport, Report, Verdict};
-use crate::resources::Resources;
 use crate::translation::Translation;
 
 /// All that statuses are derived from.
@@ -18,7 +18,7 @@ pub struct Statuses<'a> {
     pub translation: &'a Translation,
     pub ledger: &'a Ledger,
     pub controller_name: &'a str,
-    /// The IP addresses or names of the nodes. While there are none, statuses keep theirs.
+    /// The IP addresses or names of the default listener. While there are none, statuses keep theirs.
     pub addresses: &'a [String],
     /// The time in RFC 3339.
     pub now: &'a str,
@@ -28,7 +28,11 @@ impl Statuses<'_> {
     /// Returns a merge patch for the status `current` of a resource, unless that is right or cannot be known yet.
     pub fn patch(&self, key: &Key, generation: Option<i64>, current: &Value) -> Option<Value> {
         let patch = match self.translation.reports.get(key) {
-            Some(report) if report.generation == generation => self.wanted(report, current)?,
+            Some(report) if report.generation == generation => {
+                let named = report.listener.and_then(|listener| self.translation.addresses.get(&listener));
+                Self { addresses: named.map_or(self.addresses, Vec::as_slice), ..*self }
+                    .wanted(report, current)?
+            }
             Some(_) => return None,
             None => {
                 let list = match key.0 {
@@ -46,7 +50,11 @@ impl Statuses<'_> {
 
     /// Returns a merge patch that takes the nodes' addresses from an Ingress that has moved to another class.
     pub fn release(&self, current: &Value) -> Option<Value> {
-        let is_own = !self.addresses.is_empty() && current["loadBalancer"] == self.load_balancer();
+        let mut all = self.translation.addresses.values().map(Vec::as_slice).chain([self.addresses]);
+        let is_own = all.any(|addresses| {
+            let statuses = Self { addresses, ..*self };
+            !addresses.is_empty() && current["loadBalancer"] == statuses.load_balancer()
+        });
         is_own.then(|| json!({"loadBalancer": {"ingress": null}}))
     }
 
@@ -70,6 +78,9 @@ impl Statuses<'_> {
         let writer = Writer { generation: report.generation, now: self.now };
         let outcome = self.ledger.outcome(report, self.translation);
         match &report.details {
+            Details::Ingress if report.objection.as_ref().is_some_and(|one| one.reason == NOT_SEPARATED) => {
+                self.release(current)
+            }
             Details::Ingress => {
                 // An Ingress has no conditions. It keeps an address when it fails, or its DNS records would be deleted.
                 let is_served = |report: &Report| {
@@ -108,6 +119,7 @@ impl Statuses<'_> {
     ) -> Value {
         let writer = Writer { generation: report.generation, now: self.now };
         let mut accepted = Condition::of("Accepted", accepted);
+        let is_unseparated = accepted.reason == NOT_SEPARATED;
         if accepted.status == TRUE && listeners.iter().any(|listener| listener.programmed.is_err()) {
             accepted.status =
                 if listeners.iter().any(|listener| listener.accepted.is_ok()) { TRUE } else { FALSE };
@@ -147,6 +159,8 @@ impl Statuses<'_> {
         if !self.addresses.is_empty() && programmed.is_ok() {
             let typed = |address: &String| json!({"type": if is_ip(address) { "IPAddress" } else { "Hostname" }, "value": address});
             status["addresses"] = self.addresses.iter().map(typed).collect();
+        } else if is_unseparated {
+            status["addresses"] = Value::Null;
         }
         status
     }
@@ -212,26 +226,6 @@ impl Statuses<'_> {
     }
 }
 
-/// Returns the addresses at which clients reach a Service.
-pub fn service_addresses(resources: &Resources, name: &Name) -> Vec<String> {
-    let Some(service) = resources.services.get(name) else { return Vec::new() };
-    let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-    let assigned =
-        balancer.into_iter().flatten().filter_map(|one| one.ip.clone().or_else(|| one.hostname.clone()));
-    let mut addresses: Vec<_> = assigned.collect();
-    if let Some(spec) = &service.spec {
-        if addresses.is_empty() {
-            addresses.extend(spec.external_ips.iter().flatten().cloned());
-        }
-        if addresses.is_empty() && spec.type_.as_deref() != Some("LoadBalancer") {
-            addresses.extend(spec.cluster_ip.clone().filter(|address| is_ip(address)));
-        }
-    }
-    addresses.sort();
-    addresses.truncate(ADDRESSES_MAX);
-    addresses
-}
-
 struct Condition {
     kind: &'static str,
     status: &'static str,
@@ -294,16 +288,11 @@ fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
-fn is_ip(address: &str) -> bool {
-    address.parse::<IpAddr>().is_ok()
-}
-
 const TRUE: &str = "True";
 const FALSE: &str = "False";
 const UNKNOWN: &str = "Unknown";
 const PARTIALLY_INVALID: &str = "PartiallyInvalid";
 const MESSAGE_CHARS_MAX: usize = 2_000;
 /// The limits of the Gateway API's schemas.
-const ADDRESSES_MAX: usize = 16;
 const ANCESTORS_MAX: usize = 16;
 const PARENTS_MAX: usize = 32;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 
+use graticule_node_policy::policy::ListenerName;
 use serde_json::{Value, json};
 
 use crate::key_pair::KeyPair;
@@ -23,6 +24,7 @@ pub struct Tenant {
     pub comes_after: Vec<String>,
     pub(crate) traffic: Traffic,
     controller_name: String,
+    listener: Option<ListenerName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,13 +67,14 @@ pub(crate) enum Extent {
 impl Tenant {
     pub(crate) fn new(host: Host, plan: &str, settings: &Settings) -> Self {
         Self {
-            id: host.tenant_id(),
+            id: host.tenant_id_at(settings.listener),
             host,
             plan: plan.to_owned(),
             certificate: None,
             comes_after: Vec::new(),
             traffic: Traffic::Http(Vec::new()),
             controller_name: settings.controller_name.clone(),
+            listener: settings.listener,
         }
     }
 
@@ -147,12 +150,14 @@ impl Tenant {
         } else {
             json!({"host": self.host.as_str()})
         };
-        table([
+        let mut head = table([
             ("plan", json!(self.plan)),
             ("within_plan", json!(true)),
             ("metadata", json!({CONTROLLER_KEY: self.controller_name})),
             ("match", json!([claim])),
-        ])
+        ]);
+        head.extend(self.listener.map(|listener| ("listener".to_owned(), json!(listener.as_str()))));
+        head
     }
 }
 

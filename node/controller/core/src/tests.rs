@@ -10,6 +10,7 @@ use crate::{
     Statuses, Translation, translate,
 };
 
+mod listeners;
 mod neighbours;
 
 /// The namespace `shop` with the Service `web`, and a Gateway `edge` that admits all namespaces.

@@ -61,7 +61,7 @@ impl<'a> Reporting<'a> {
     }
 
     pub(super) fn follow(&mut self, old: &Translation, new: &Translation, addresses: Vec<String>) {
-        let has_moved = addresses != self.addresses;
+        let has_moved = addresses != self.addresses || old.addresses != new.addresses;
         self.addresses = addresses;
         let changed =
             new.reports.iter().filter(|(key, report)| has_moved || old.reports.get(*key) != Some(*report));

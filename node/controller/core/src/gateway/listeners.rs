@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::gateway_api::{GROUP, Gateway, Listener, Object, Reference, Route};
 use crate::model::{Host, HostCertificate, Kind, Name, Scheme, Source};
+use crate::placement::Placement;
 use crate::report::{Details, Key, ListenerReport, Objection, Reports, Verdict};
 use crate::resources::Resources;
 use crate::settings::Settings;
@@ -13,6 +14,7 @@ use crate::settings::Settings;
 /// A Gateway of one of the controller's classes.
 pub(super) struct ServedGateway<'a> {
     pub(super) source: Source,
+    pub(super) placement: Placement,
     generation: Option<i64>,
     accepted: Verdict,
     listeners: Vec<ServedListener<'a>>,
@@ -35,27 +37,33 @@ struct ServedListener<'a> {
 impl<'a> ServedGateway<'a> {
     pub(super) fn new(
         gateway: &'a Object<Gateway>,
-        class: &Verdict,
+        class: &Result<Placement, Objection>,
         resources: &Resources,
         settings: &Settings,
     ) -> Self {
         let source = Source::new(Kind::Gateway, &gateway.metadata);
         let spec = &gateway.spec;
-        let accepted = if spec.infrastructure.parameters_ref.is_some() {
+        let placed = if spec.infrastructure.parameters_ref.is_some() {
             Err(Objection::new("InvalidParameters", "a Gateway cannot have parameters"))
         } else if spec.addresses.iter().any(|address| !address.value.is_empty()) {
             Err(Objection::new(
                 "UnsupportedAddress",
-                "all Gateways share the nodes' addresses; remove `addresses`",
+                "a Gateway gets the addresses of its listener at the nodes; remove `addresses`",
             ))
         } else {
-            class.clone()
+            class.clone().and_then(|class| Placement::of_gateway(gateway, &class, settings))
         };
         let listeners = spec.listeners.iter().map(|listener| {
             let accepted = check(listener, spec, settings);
             ServedListener::new(listener, accepted, &source, resources)
         });
-        Self { listeners: listeners.collect(), source, generation: gateway.metadata.generation, accepted }
+        Self {
+            listeners: listeners.collect(),
+            source,
+            generation: gateway.metadata.generation,
+            placement: placed.clone().unwrap_or_default(),
+            accepted: placed.map(drop),
+        }
     }
 
     /// Attaches a route to the listeners that its reference selects.
@@ -133,7 +141,8 @@ impl<'a> ServedGateway<'a> {
         let listeners =
             listeners.map(|one| ListenerReport { attached_routes: one.routes.len(), ..one.report });
         let details = Details::Gateway { accepted: self.accepted, listeners: listeners.collect() };
-        reports.add(self.source, self.generation, details);
+        reports.add(self.source.clone(), self.generation, details);
+        reports.place(&self.source, self.placement.listener, self.placement.warning);
     }
 }
 

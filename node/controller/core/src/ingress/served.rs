@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressSpec};
 
 use super::annotations::Annotations;
+use super::classes::is_served;
 use crate::model::{Host, Kind, Name, Pool, Source, Table};
 use crate::resources::{BackendError, Port, Resources};
 use crate::settings::Settings;
@@ -156,22 +157,3 @@ impl<'r> Served<'r> {
         certificates
     }
 }
-
-/// Returns the class that an Ingress names in its field, or else in the annotation that preceded it.
-pub fn class_of(ingress: &Ingress) -> Option<&str> {
-    let field = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
-    let annotation = || ingress.metadata.annotations.as_ref()?.get("kubernetes.io/ingress.class");
-    field.or_else(annotation).map(String::as_str).filter(|class| !class.is_empty())
-}
-
-fn is_served(ingress: &Ingress, resources: &Resources, settings: &Settings) -> bool {
-    let wanted = class_of(ingress);
-    resources.ingress_classes.iter().any(|(name, class)| {
-        let controller = class.spec.as_ref().and_then(|spec| spec.controller.as_ref());
-        let default = class.metadata.annotations.as_ref().and_then(|all| all.get(DEFAULT_CLASS));
-        controller == Some(&settings.controller_name)
-            && wanted.map_or(default.is_some_and(|value| value == "true"), |wanted| wanted == name.name)
-    })
-}
-
-const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
