@@ -77,7 +77,7 @@ pub use crate::names::{
     ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, ListenerName,
     ListenerNameError, OwnerName, OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
 };
-pub use crate::regex::Regex;
+pub use crate::regex::{CapturingRegex, Regex, RegexError};
 pub use crate::rules::{
     Access, AccessRule, ApiKeyDigest, Ask, Cache, CertificateAuthorities, ClaimCondition, ClaimName,
     Compression, Consumer, Consumers, Cors, Credential, CredentialPlace, Deprecation, Depths, Encoding,

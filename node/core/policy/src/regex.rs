@@ -9,14 +9,16 @@ use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::text;
 use regex_automata::hybrid::dfa::DFA;
-use regex_automata::nfa::thompson::{self, State, WhichCaptures};
+use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
 use regex_syntax::ast::parse::ParserBuilder;
 use regex_syntax::ast::{self, AssertionKind, Ast, ErrorKind, Flag};
 use regex_syntax::hir::Hir;
 use regex_syntax::hir::translate::TranslatorBuilder;
 
+mod capturing;
 mod transition_table;
 
+pub use capturing::CapturingRegex;
 pub(crate) use transition_table::Matches;
 use transition_table::TransitionTable;
 
@@ -43,7 +45,7 @@ pub(crate) struct RegexReader<'p> {
 struct SyntaxCheck;
 
 #[derive(Debug, thiserror::Error)]
-enum RegexError {
+pub enum RegexError {
     #[error("expected a regular expression of visible ASCII characters")]
     NotAscii,
     #[error("invalid regular expression: {}", describe(.0))]
@@ -85,20 +87,7 @@ impl Regex {
     }
 
     fn compile(source: &str, bytes_max: usize) -> Result<Self, RegexError> {
-        let is_visible = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-        if source.is_empty() || !source.bytes().all(is_visible) {
-            return Err(RegexError::NotAscii);
-        }
-        let tree = parse(source)?;
-        let config = thompson::Config::new()
-            .utf8(false)
-            .which_captures(WhichCaptures::None)
-            .nfa_size_limit(Some(NFA_BYTES_MAX));
-        // Without captures, only its size can fail.
-        let nfa = thompson::Compiler::new()
-            .configure(config)
-            .build_from_hir(&tree)
-            .map_err(|_| RegexError::TooComplex)?;
+        let nfa = nfa(source, WhichCaptures::None)?;
         // Computing one transition can visit all states of the NFA, so the weight bounds the time to compile.
         let weight = 1 + nfa.states().iter().map(steps).sum::<usize>() / STEPS_PER_WEIGHT;
         // A full cache fails instead of being cleared, which would renumber the states.
@@ -230,6 +219,18 @@ impl RegexError {
             Self::TooComplex => "begin them with `^`, and write `+` in place of counts such as `{1,64}`",
         }
     }
+}
+
+fn nfa(source: &str, captures: WhichCaptures) -> Result<NFA, RegexError> {
+    let is_visible = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    if source.is_empty() || !source.bytes().all(is_visible) {
+        return Err(RegexError::NotAscii);
+    }
+    let tree = parse(source)?;
+    let config =
+        thompson::Config::new().utf8(false).which_captures(captures).nfa_size_limit(Some(NFA_BYTES_MAX));
+    // Only its size can fail.
+    thompson::Compiler::new().configure(config).build_from_hir(&tree).map_err(|_| RegexError::TooComplex)
 }
 
 fn parse(source: &str) -> Result<Hir, RegexError> {

@@ -35,6 +35,7 @@ pub(crate) mod limits;
 mod model_route;
 mod networks;
 mod openapi;
+pub(crate) mod path_template;
 pub(crate) mod redirect_host;
 pub(crate) mod respond;
 pub(crate) mod rewrite;

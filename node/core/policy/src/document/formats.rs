@@ -8,6 +8,7 @@ use graticule_node_reader::toml_tree::{Node, Value, parse};
 
 use crate::policy::{BackendAuthorities, Registry};
 use crate::rules::POLICIES;
+use crate::rules::path_template::PathTemplate;
 use crate::rules::route_policy::{Declaration, FormatRow, Scope};
 use crate::rules::shared::is_feed;
 
@@ -136,8 +137,7 @@ impl DocumentFormat {
             }
             Value::Table(_)
                 if self.0 < 7
-                    && table == "headers"
-                    && let Some(key) = direction_with_template(node) =>
+                    && let Some(key) = later_policy_value(table, node) =>
             {
                 Some(key.to_owned())
             }
@@ -184,7 +184,16 @@ fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     url.as_text()?.starts_with("http://").then_some(key)
 }
 
-/// Returns the key of `headers` under which a value is a template. Format 7 has added those.
+/// Returns the key of a table whose value format 7 has permitted.
+fn later_policy_value(table: &str, node: &Node) -> Option<&'static str> {
+    match table {
+        "headers" => direction_with_template(node),
+        "url_rewrite" => PathTemplate::is_in(node.get("path")?).then_some("path"),
+        _ => None,
+    }
+}
+
+/// Returns the key of `headers` under which a value is a template.
 fn direction_with_template(headers: &Node) -> Option<&'static str> {
     ["request", "response"].into_iter().find(|key| {
         let mut rules = headers.get(key).and_then(Node::as_table).into_iter().flatten();
@@ -467,6 +476,7 @@ mod tests {
             (5, "models.a.context_failover = true", "models.a.context_failover"),
             (6, "fields.response = [{ at = '/**/a', remove = true }]", "fields.response.at"),
             (6, "content = [{ path_regex = 'a' }]", "content.path_regex"),
+            (6, "content = [{ rewrite.path = '/a?b' }]", "content.rewrite.path"),
             (6, "budgets.a.header = [{ name = 'a', regex = 'b' }]", "budgets.a.header.regex"),
             (6, "headers.response.a.template = 'b'", "headers.response"),
             (6, "id = 'a'\nrespond.status = 410", "respond"),

@@ -119,8 +119,10 @@ impl Gate {
     ) -> bool {
         let of_routes = self.applying(matched, |depths| depths.ask).map(|(_, route)| route);
         let of_rules = self.restricting_rules(matched).map(|rule| &rule.tables);
+        let rewrite = self.rule(matched).and_then(|rule| rule.rewrite.as_ref());
         has_one_authorizer(of_routes)
             && has_one_authorizer(of_rules)
+            && rewrite.is_none_or(|rewrite| rewrite.accepts(content.path, alternatives))
             && !(path::has_dot_segments(alternatives) && self.ask(matched).is_some())
             && alternatives.iter().all(|path| self.match_request(&Content { path, ..*content }) == *matched)
     }

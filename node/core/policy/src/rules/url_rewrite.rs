@@ -11,15 +11,19 @@ use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, count, one_of, text};
 use http::uri::{Authority, PathAndQuery};
 
+use super::path_template::{PathTemplate, fullest_form};
 use super::rewrite::{extend_forwarded_prefix, read_path};
 use super::shared::{RequestUrl, replace_prefix};
 use crate::condition::Scheme;
+use crate::regex::Regex;
 
 /// The changes to the URL of a request on its way to a backend.
 #[derive(Debug, Clone)]
 pub(crate) struct UrlRewrite {
     pub(super) host: Option<Authority>,
     path: Option<NewPath>,
+    /// It takes the place of `path`.
+    template: Option<Box<PathTemplate>>,
 }
 
 /// The parts of the requested URL that a redirect replaces.
@@ -55,7 +59,14 @@ impl NewPath {
 impl UrlRewrite {
     /// Returns whether it replaces the rewrite of a route.
     pub(crate) fn changes_path(&self) -> bool {
-        self.path.is_some()
+        self.path.is_some() || self.template.is_some()
+    }
+
+    /// Returns whether it has a safe result for a path with these normalized forms.
+    pub(super) fn accepts(&self, path: &str, alternatives: &[String]) -> bool {
+        self.template
+            .as_ref()
+            .is_none_or(|template| template.expand(fullest_form(path, alternatives)).is_some())
     }
 
     /// Rewrites the head of a request of a rule with this prefix.
@@ -84,15 +95,19 @@ impl UrlRewrite {
 
     /// Returns the target that backends receive, if it changes.
     pub(super) fn target(&self, prefix: &PathPrefix, target: &PathAndQuery) -> Option<PathAndQuery> {
-        let new = self.path.as_ref()?;
-        if target.as_str() == "*" { None } else { new.replace(prefix, target).try_into().ok() }
+        match &self.path {
+            _ if target.as_str() == "*" => None,
+            Some(new) => new.replace(prefix, target).try_into().ok(),
+            None => self.template.as_ref()?.target(target),
+        }
     }
 
     /// Returns the normalized path that backends receive for a normalized one, if it changes.
     pub(crate) fn matched_path(&self, prefix: &PathPrefix, requested: &str) -> Option<String> {
-        let written = match self.path.as_ref()? {
-            NewPath::Prefix(new) => format!("/{new}{}", requested.strip_prefix(prefix.as_str())?),
-            NewPath::Whole(path) => path.to_string(),
+        let written = match &self.path {
+            Some(NewPath::Prefix(new)) => format!("/{new}{}", requested.strip_prefix(prefix.as_str())?),
+            Some(NewPath::Whole(path)) => path.to_string(),
+            None => self.template.as_ref()?.expand(requested)?.split('?').next()?.to_owned(),
         };
         Some(path::read(&written).map(|read| read.path.into_owned()).unwrap_or_default())
     }
@@ -145,12 +160,19 @@ impl fmt::Display for Relocation {
 }
 
 /// Reads the `rewrite` of a content rule: a table, or the new prefix.
-pub(crate) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<UrlRewrite> {
+pub(crate) fn read(diagnostics: &Diagnostics, node: &Node, path_regex: Option<&Regex>) -> Option<UrlRewrite> {
     if node.as_table().is_none() {
-        return Some(UrlRewrite { host: None, path: Some(new_prefix(diagnostics, node)?) });
+        return Some(UrlRewrite { host: None, path: Some(new_prefix(diagnostics, node)?), template: None });
     }
     let table = open(diagnostics, node, REWRITE_KEYS)?;
-    Some(UrlRewrite { host: table.optional("host", host).map(|host| host.value), path: new_path(&table) })
+    let host = table.optional("host", host).map(|host| host.value);
+    if let (Some(entry), None) = (table.entry("path"), table.entry("prefix"))
+        && PathTemplate::is_in(&entry.node)
+    {
+        let template = PathTemplate::read(diagnostics, &entry.node, path_regex)?;
+        return Some(UrlRewrite { host, path: None, template: Some(Box::new(template)) });
+    }
+    Some(UrlRewrite { host, path: new_path(&table), template: None })
 }
 
 /// Reads a `redirect` that is a table.

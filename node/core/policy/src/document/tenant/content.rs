@@ -136,7 +136,8 @@ fn caseless_regex(
     regexes: &RegexReader<'_>,
 ) -> Option<Regex> {
     let regex = condition.path_regex.as_ref()?;
-    if ["access", "ask", "networks", "respond"].into_iter().all(|key| table.entry(key).is_none()) {
+    let may_refuse = table.entry("respond").is_some_and(|entry| entry.node.get("redirect").is_none());
+    if !may_refuse && ["access", "ask", "networks"].into_iter().all(|key| table.entry(key).is_none()) {
         return None;
     }
     let location = table.entry("path_regex")?.node.location;

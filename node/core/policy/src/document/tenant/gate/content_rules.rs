@@ -54,7 +54,9 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
         condition: condition.clone(),
         tables,
         caseless_regex: caseless_regex.clone(),
-        rewrite: rewrite.and_then(|entry| url_rewrite::read(reader.diagnostics, &entry.node)),
+        rewrite: rewrite.and_then(|entry| {
+            url_rewrite::read(reader.diagnostics, &entry.node, condition.path_regex.as_ref())
+        }),
         digests: policies(*table).map(|(key, node)| (key, reader.canonical(node).digest())).collect(),
     }
 }
