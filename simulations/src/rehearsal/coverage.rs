@@ -237,7 +237,7 @@ impl Coverage<'_> {
             keys! { Access = &access.table; simulated: by_method, otherwise; }
         }
         if let Some(ask) = ask {
-            keys! { Ask = &ask.table; simulated: pool_name, pool; irrelevant: target, headers, sign_in, digest; }
+            keys! { Ask = &ask.table; simulated: pool_name, pool; irrelevant: target, headers, renamed, sign_in, digest; }
         }
         if let Some(respond) = respond {
             keys! { Respond = &respond.table; simulated: status, response, retry_after; examined: except; }

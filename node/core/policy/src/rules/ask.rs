@@ -1,11 +1,11 @@
 //! `ask`: forward authentication. An external authorizer decides whether a request may pass.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_http::headers::{self, Headers, X_FORWARDED_PROTO};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, listed, shortened};
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
-use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{parsed, text, values};
 use http::Method;
 use http::uri::{Authority, PathAndQuery};
@@ -34,8 +34,10 @@ pub struct Ask {
     pub pool: PoolIndex,
     /// The path and query that it is asked at.
     pub target: PathAndQuery,
-    /// The headers of its response that are copied into the request to the backend, in lower case.
+    /// The headers that backends get from its response, in lower case.
     pub headers: Vec<Box<str>>,
+    /// Those of `headers` that have another name in its response, with that name.
+    pub renamed: BTreeMap<Box<str>, Box<str>>,
     /// The path or URL that browsers are sent to after a 401. If it ends with `=`, the original URL is appended.
     pub sign_in: Option<Box<str>>,
     /// The digest of the table.
@@ -46,7 +48,8 @@ impl RoutePolicy for Ask {
     const KEY: &'static str = "ask";
     const SCOPE: Scope = Scope::TenantAndRoutes;
     const FORMAT: u32 = 2;
-    const INNER_KEYS: &'static [FormatRow] = &[(2, "ask", "pool path headers"), (3, "ask", "sign_in")];
+    const INNER_KEYS: &'static [FormatRow] =
+        &[(2, "ask", "pool path headers"), (3, "ask", "sign_in"), (7, "ask", "renamed:free")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.ask, Self::KEY, |node| read(section.reader, node));
@@ -94,17 +97,26 @@ pub fn question(method: &Method, authority: &Authority, target: &PathAndQuery, r
         question.remove_in_any_spelling(name);
         question.append(name, value);
     }
-    if !headers::forwarded_proto_is_tls(request) {
+    let is_secure = headers::forwarded_proto_is_tls(request);
+    if !is_secure {
         question.insert(X_FORWARDED_PROTO, "http");
     }
+    // The target `*` would extend the host.
+    let path = if target.as_str() == "*" { "/" } else { target.as_str() };
+    let scheme = if is_secure { "https://" } else { "http://" };
+    question.append("x-original-url", [scheme, authority.as_str(), path].concat());
+    question.append("x-original-method", method.as_str());
     question
 }
 
 /// Copies the named headers of an authorizer's approval into the request. The client's own have been removed.
 pub fn copy_headers(ask: &Ask, approval: &Headers, request: &mut Headers) {
-    for name in ask.headers.iter().filter(|name| approval.contains(name)) {
-        request.remove(name);
-        approval.get_all(name).for_each(|value| request.append(name, value));
+    for name in &ask.headers {
+        let source = ask.renamed.get(name).unwrap_or(name);
+        if approval.contains(source) {
+            request.remove(name);
+            approval.get_all(source).for_each(|value| request.append(name, value));
+        }
     }
 }
 
@@ -120,7 +132,19 @@ fn read(reader: &GateReader<'_>, node: &Node) -> Option<Ask> {
     let header = |diagnostics: &Diagnostics, node: &Node| {
         header_name(diagnostics, &text(diagnostics, node)?, node.location)
     };
-    let headers = table.or("headers", Vec::new(), values(HEADERS_MAX, header));
+    let mut headers = table.or("headers", Vec::new(), values(HEADERS_MAX, header));
+    let renamed = table.or("renamed", BTreeMap::new(), |diagnostics, node| {
+        let names = |entry: &Entry| {
+            header_name(diagnostics, &entry.key, entry.location).zip(header(diagnostics, &entry.node))
+        };
+        Some(
+            at_most(diagnostics, entries(diagnostics, node)?, HEADERS_MAX, "headers")
+                .iter()
+                .filter_map(names)
+                .collect(),
+        )
+    });
+    headers.extend(renamed.keys().cloned());
     let sign_in = table.optional("sign_in", |_, node| read_redirect(reader, node));
     let name = name?;
     let pool = pool(reader, &name)?;
@@ -129,6 +153,7 @@ fn read(reader: &GateReader<'_>, node: &Node) -> Option<Ask> {
         pool,
         target: target?.value,
         headers,
+        renamed,
         sign_in: sign_in.map(|url| url.value),
         digest: canonical_text(node).digest(),
     })
@@ -173,7 +198,7 @@ fn target(diagnostics: &Diagnostics, node: &Node) -> Option<PathAndQuery> {
     target
 }
 
-const KEYS: &[Key] = &[key("pool", "\"auth\""), key("path", "\"/verify\""), keys("headers sign_in")];
+const KEYS: &[Key] = &[key("pool", "\"auth\""), key("path", "\"/verify\""), keys("headers renamed sign_in")];
 const HEADERS_MAX: usize = 32;
 
 /// Headers about the body or the connection, and those that authorizers read in place of `x-forwarded-uri` and
@@ -312,6 +337,16 @@ mod tests {
         for (name, value) in sent.into_iter().chain([("x-forwarded-host", "a.example:8443")]) {
             assert_eq!(question.get_only(name), Some(value.as_bytes()), "{name}");
         }
+    }
+
+    #[test]
+    fn renamed_header_is_reserved_and_comes_from_its_source() {
+        let gate =
+            gate(&format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', renamed.X-User = 'X-Login' }}"));
+        assert_eq!(gate.reserved_headers.join(" "), "x-user");
+        let (approval, mut request) = (lines(&[("x-login", "ann"), ("x-user", "bob")]), Headers::new());
+        copy_headers(&gate.general.ask.as_ref().unwrap().table, &approval, &mut request);
+        assert_eq!(request, lines(&[("x-user", "ann")]));
     }
 
     #[test]

@@ -231,6 +231,8 @@ fn authorizer_gets_the_request_line_from_the_gateway_alone() {
     for (name, value) in described {
         expected.append(format!("x-forwarded-{name}"), value);
     }
+    expected.append("x-original-url", "http://a.example/admin?x");
+    expected.append("x-original-method", "PUT");
     assert_eq!(question, expected);
 }
 
