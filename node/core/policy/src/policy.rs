@@ -78,6 +78,7 @@ pub use crate::names::{
     ListenerNameError, OwnerName, OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
 };
 pub use crate::regex::{CapturingRegex, Regex, RegexError};
+pub use crate::rules::shared::is_managed_header;
 pub use crate::rules::{
     Access, AccessRule, ApiKeyDigest, Ask, Cache, CertificateAuthorities, ClaimCondition, ClaimName,
     Compression, Consumer, Consumers, Cors, Credential, CredentialPlace, Deprecation, Depths, Encoding,

@@ -66,6 +66,11 @@ impl ClientCertificate {
         names.iter().find(|name| trusted.accepts(name)).cloned().ok_or(CertificateRefusal::Subject)
     }
 
+    /// Returns the client's own certificate, which may not have been verified.
+    pub fn der(&self) -> Option<&[u8]> {
+        Some(self.chain.first()?.as_ref())
+    }
+
     fn names_issuer_of(&self, trusted: &CertificateAuthorities) -> bool {
         let issuer = |der: &CertificateDer<'_>| Some(LeafCertificate::parse(der)?.issuer().to_vec());
         let issuers = self.issuers.get_or_init(|| self.chain.iter().filter_map(issuer).collect());
@@ -102,8 +107,12 @@ mod tests {
         parameters.distinguished_name.push(rcgen::DnType::CommonName, name);
         let der = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().clone();
         let names = vec![LeafCertificate::parse(&der).unwrap().issuer().into()];
-        let trusted =
-            CertificateAuthorities { authorities: [der.to_vec()].into(), names, subjects: Vec::new() };
+        let trusted = CertificateAuthorities {
+            authorities: [der.to_vec()].into(),
+            names,
+            subjects: Vec::new(),
+            headers: Vec::new(),
+        };
         (der, trusted)
     }
 

@@ -125,7 +125,7 @@ impl EdgeGate {
     pub(super) fn authorize(
         &mut self,
         gateway: &Gateway,
-        facts: &RequestFacts,
+        facts: &mut RequestFacts,
         body: &RequestBody,
         record: &mut RequestRecord,
     ) -> Result<(), GateStop> {
@@ -165,6 +165,9 @@ impl EdgeGate {
         // Backends may merge trailers into the head.
         if gate.controls_request_headers(&state.routes) {
             body.drop_trailers();
+            if !gate.consumers.certificate_headers().is_empty() {
+                facts.describe_certificate(gate, state.caller.as_ref());
+            }
         }
         record.consumer = self.applied().and_then(AppliedGate::consumer);
         Ok(())

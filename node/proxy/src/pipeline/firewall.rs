@@ -111,8 +111,9 @@ fn copy_head(
         copy.remove_addresses(name.as_str());
     }
     if let Some(gate) = &tenant.gate {
-        // Only an authorizer can have set them.
-        for name in &gate.reserved_headers {
+        // Only an authorizer or the edge can have set them.
+        let of_certificates = gate.consumers.certificate_headers().iter().map(|header| &header.name);
+        for name in gate.reserved_headers.iter().chain(of_certificates) {
             copy.remove_header(name);
         }
         if let Some(consumer) = record.consumer.as_ref().and_then(|name| gate.consumers.named(name.as_str()))

@@ -13,8 +13,8 @@ use graticule_node_http::http1::TARGET_BYTES_MAX;
 use graticule_node_http::path;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_mesh::framing::RequestHead;
-use graticule_node_policy::gate::EdgeCaching;
-use graticule_node_policy::policy::{Content, Tenant};
+use graticule_node_policy::gate::{Caller, EdgeCaching};
+use graticule_node_policy::policy::{Content, Gate, Tenant};
 use graticule_node_routing::decide::ClientTransport;
 use http::uri::PathAndQuery;
 use http::{Method, Version};
@@ -149,6 +149,14 @@ impl RequestFacts {
     /// Returns the certificate that the client has presented in the TLS handshake.
     pub(super) fn client_certificate(&self) -> Option<&ClientCertificate> {
         self.tls.as_ref()?.certificate.as_deref()
+    }
+
+    /// Sets the headers that tell backends about the certificate that has identified `caller`.
+    #[cold]
+    pub(super) fn describe_certificate(&mut self, gate: &Gate, caller: Option<&Caller>) {
+        let der = self.tls.as_ref().and_then(|tls| tls.certificate.as_deref()?.der());
+        let headers = &mut Rc::make_mut(&mut self.request).headers;
+        gate.consumers.set_certificate_headers(caller.map(|caller| caller.consumer), der, headers);
     }
 
     /// Returns whether the client used TLS, and the server name that it requested.

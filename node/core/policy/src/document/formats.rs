@@ -6,11 +6,11 @@ use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value, parse};
 
-use crate::policy::{BackendAuthorities, Registry};
+use crate::policy::Registry;
 use crate::rules::POLICIES;
 use crate::rules::path_template::PathTemplate;
 use crate::rules::route_policy::{Declaration, FormatRow, Scope};
-use crate::rules::shared::is_feed;
+use crate::rules::shared::{is_feed, is_pem};
 
 /// The keys that a release can read. Each format includes the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -188,6 +188,7 @@ fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
 fn later_policy_value(table: &str, node: &Node) -> Option<&'static str> {
     match table {
         "headers" => direction_with_template(node),
+        "consumer" => lists_certificates(node).then_some("ca"),
         "url_rewrite" => PathTemplate::is_in(node.get("path")?).then_some("path"),
         _ => None,
     }
@@ -206,8 +207,8 @@ fn only_responds(tenant: &Node) -> bool {
     has("id") && has("respond") && !["pools", "content", "models", "plan"].into_iter().any(has)
 }
 
-fn lists_certificates(tls: &Node) -> bool {
-    tls.get("ca").and_then(Node::as_text).is_some_and(BackendAuthorities::is_pem)
+fn lists_certificates(table: &Node) -> bool {
+    table.get("ca").and_then(Node::as_text).is_some_and(is_pem)
 }
 
 fn is_redirecting_service(tenant: &Node) -> bool {
@@ -416,6 +417,7 @@ const KEYS: &[FormatRow] = &[
     (6, "portal_admins", "claims:free"),
     (7, "content", "path_regex"),
     (7, "pair", "regex"),
+    (7, "consumer", "certificate_headers:free"),
     (7, "content", "lifts"),
     (7, "tenant", "spill"),
     (7, "tenant", "primary:primary"),
@@ -477,6 +479,7 @@ mod tests {
             (6, "fields.response = [{ at = '/**/a', remove = true }]", "fields.response.at"),
             (6, "content = [{ path_regex = 'a' }]", "content.path_regex"),
             (6, "content = [{ rewrite.path = '/a?b' }]", "content.rewrite.path"),
+            (6, "consumers.a.ca = '-----BEGIN CERTIFICATE-----'", "consumers.a.ca"),
             (6, "budgets.a.header = [{ name = 'a', regex = 'b' }]", "budgets.a.header.regex"),
             (6, "headers.response.a.template = 'b'", "headers.response"),
             (6, "id = 'a'\nrespond.status = 410", "respond"),

@@ -10,7 +10,7 @@ use graticule_node_reader::toml_tree::{Entry, Node, parse};
 
 use super::tenant::within_plan;
 use crate::policy::PlanName;
-use crate::rules::shared::is_file;
+use crate::rules::shared::{is_file, is_pem};
 
 /// Returns an error for everything in a tenant's document that a signer who is limited to `plans` may not write.
 pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>, may_route: bool) -> Vec<Diagnostic> {
@@ -21,7 +21,7 @@ pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>, may_rou
         let mut consumer_keys = CONSUMER_KEYS.to_vec();
         if may_route {
             tenant_keys.extend(ROUTING_KEYS.split(' '));
-            consumer_keys.extend(PASSWORD_KEYS);
+            consumer_keys.extend(ROUTING_CONSUMER_KEYS);
             check_routing(&tree, &diagnostics);
         } else if let Some(primary) = tree.get("primary") {
             check_primary(primary, &diagnostics);
@@ -89,6 +89,12 @@ fn check_plan(written: Option<&Node>, plans: &BTreeSet<PlanName>, diagnostics: &
 
 fn check_consumer(consumer: &Node, permitted: &[&str], diagnostics: &Diagnostics) {
     check_keys(entries(Some(consumer)), permitted, diagnostics);
+    if permitted.contains(&"ca")
+        && let Some(file) = consumer.get("ca").filter(|ca| !ca.as_text().is_some_and(is_pem))
+    {
+        let message = "a signer that is limited to plans cannot name files";
+        diagnostics.error_with(file.location, message, "write the certificates themselves, in PEM");
+    }
     let keys = consumer.get("keys").and_then(Node::as_list).unwrap_or_default();
     for file in keys.iter().filter(|key| is_file(key)) {
         diagnostics.error_with(
@@ -133,5 +139,5 @@ const TENANT_KEYS: &[&str] = &[
 /// The further keys of a signer with `may_route`.
 const ROUTING_KEYS: &str = "within_plan content route pools named_pools mode forward_http redirect_http informational \
     access networks ask waf limits cors headers respond compression budgets lifts";
-const PASSWORD_KEYS: [&str; 2] = ["users", "realm"];
+const ROUTING_CONSUMER_KEYS: [&str; 5] = ["users", "realm", "ca", "subjects", "certificate_headers"];
 const CONSUMER_KEYS: &[&str] = &["keys", "scopes", "header", "pending", "models", "team", "requested"];

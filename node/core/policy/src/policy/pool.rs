@@ -262,11 +262,6 @@ pub enum BackendAuthorities {
 }
 
 impl BackendAuthorities {
-    /// Returns whether the value of `ca` is not the name of a file.
-    pub fn is_pem(written: &str) -> bool {
-        written.contains("-----BEGIN")
-    }
-
     pub fn file(&self) -> Option<&str> {
         if let Self::File(file) = self { Some(file) } else { None }
     }

@@ -12,9 +12,8 @@ use http::uri::{Authority, PathAndQuery};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::headers::header_name;
 use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
-use super::shared::{GateReader, TenantParts, canonical_text, read_redirect};
+use super::shared::{GateReader, TenantParts, canonical_text, header_name, read_redirect};
 use crate::digest::Digest;
 use crate::effect::Effect;
 use crate::names::{PoolIndex, PoolName};

@@ -1,15 +1,18 @@
 //! Consumers: the clients of a tenant's API, and the credentials that identify them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::text::{Hex, from_hex};
+use graticule_node_http::headers::Headers;
 use serde_json::{Map, Value};
 
 use crate::digest::Digest;
 use crate::names::ConsumerName;
 
 mod application;
+mod certificate_headers;
 pub(crate) mod changes;
 mod claim_name;
 mod credential_place;
@@ -23,6 +26,7 @@ mod reading;
 mod subject;
 
 pub use application::Application;
+use certificate_headers::CertificateHeader;
 pub use claim_name::ClaimName;
 pub(crate) use credential_place::Repeated;
 pub use credential_place::{CredentialPlace, PlaceKind};
@@ -50,6 +54,8 @@ pub struct Consumers {
     has_keys: bool,
     /// The places that any consumer names, ordered by kind and name.
     places: Vec<CredentialPlace>,
+    /// Those of all consumers.
+    certificate_headers: Box<[CertificateHeader]>,
 }
 
 #[derive(Debug, Clone)]
@@ -156,6 +162,8 @@ pub struct CertificateAuthorities {
     pub names: Vec<Arc<[u8]>>,
     /// The names of which a certificate must have one, as header values; empty for all.
     pub subjects: Vec<Box<str>>,
+    /// What backends are told about a certificate.
+    pub headers: Vec<CertificateHeader>,
 }
 
 /// The SHA-256 digest of an API key.
@@ -180,7 +188,19 @@ impl Consumers {
             all.iter().enumerate().filter_map(|(at, one)| Some((at, one.credential.passwords()?))),
         );
         let has_keys = all.iter().any(|one| matches!(one.credential, Credential::Key));
-        Self { all, keys: keys.into(), with_tokens, with_certificates, passwords, has_keys, places }
+        let trusted = all.iter().filter_map(|one| one.credential.certificate());
+        let distinct: BTreeSet<_> = trusted.flat_map(|trusted| trusted.headers.iter().cloned()).collect();
+        let certificate_headers = distinct.into_iter().collect();
+        Self {
+            all,
+            keys: keys.into(),
+            with_tokens,
+            with_certificates,
+            passwords,
+            has_keys,
+            places,
+            certificate_headers,
+        }
     }
 
     /// Returns all consumers, ordered by name.
@@ -252,6 +272,35 @@ impl Consumers {
     pub fn with_tokens(&self) -> impl Iterator<Item = (usize, &TokenIssuer)> {
         let positions = self.with_tokens.iter().map(|at| *at as usize);
         positions.filter_map(|at| Some((at, self.all[at].credential.token()?)))
+    }
+
+    /// Returns the headers in which any consumer describes certificates.
+    #[inline]
+    pub fn certificate_headers(&self) -> &[CertificateHeader] {
+        &self.certificate_headers
+    }
+
+    /// Replaces all headers about certificates. `der` is the certificate of the client, and `caller` the position of its consumer.
+    #[cold]
+    pub fn set_certificate_headers(&self, caller: Option<usize>, der: Option<&[u8]>, headers: &mut Headers) {
+        self.clear_certificate_headers(caller, headers);
+        for header in self.certificate_headers_of(caller) {
+            header.set(der, headers);
+        }
+    }
+
+    /// Makes the headers about certificates say that there is none, except for those of the consumer at the position `caller`.
+    pub fn clear_certificate_headers(&self, caller: Option<usize>, headers: &mut Headers) {
+        for header in &self.certificate_headers {
+            if self.certificate_headers_of(caller).iter().all(|own| own.name != header.name) {
+                header.set(None, headers);
+            }
+        }
+    }
+
+    fn certificate_headers_of(&self, caller: Option<usize>) -> &[CertificateHeader] {
+        let trusted = caller.and_then(|at| self.all[at].credential.certificate());
+        trusted.map_or(&[][..], |trusted| trusted.headers.as_slice())
     }
 
     /// Returns the consumers with certificates and their positions, the most specific first.

@@ -1,17 +1,16 @@
 //! `headers.request` and `headers.response`: headers that are set, appended or removed.
 
-use graticule_node_http::headers::{Headers, Kind, join_cookies};
-use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
+use graticule_node_http::headers::{Headers, join_cookies};
+use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{mismatch_with, text};
-use http::HeaderName;
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
 use super::header_template::{HeaderTemplate, warn_about_variable};
 use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
-use super::shared::has_name;
+use super::shared::{has_name, header_name};
 use crate::effect::Effect;
 
 /// Changes to the headers of requests or responses.
@@ -234,46 +233,6 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
     Some(rules)
 }
 
-/// Returns a header's name in lower case, if documents may change the header.
-pub(crate) fn header_name(diagnostics: &Diagnostics, written: &str, location: Location) -> Option<Box<str>> {
-    let Some(name) = written.parse::<HeaderName>().ok().filter(|_| written.len() <= NAME_BYTES_MAX) else {
-        diagnostics.error(location, format!("expected the name of a header, found `{}`", shortened(written)));
-        return None;
-    };
-    let dashed = name.as_str().replace('_', "-");
-    let is_managed = matches!(
-        Kind::of(dashed.as_bytes()),
-        Kind::HopByHop | Kind::Connection | Kind::Coding | Kind::Address | Kind::ForwardedFor
-    ) || MANAGED.contains(&dashed.as_str())
-        || dashed.starts_with("x-forwarded-")
-        || dashed.starts_with("x-graticule-");
-    if is_managed {
-        diagnostics.error_with(location, format!("`{name}` cannot be changed"), managed_help(&dashed));
-        return None;
-    }
-    if name.as_str().contains('*') {
-        let help = "names are no patterns; list each header";
-        diagnostics.warn(location, format!("`*` in `{name}` is a literal character"), help);
-    }
-    Some(name.as_str().into())
-}
-
-/// Returns what to write in place of a rule for a header that nodes manage.
-fn managed_help(name: &str) -> &'static str {
-    match name {
-        "x-real-ip" | "x-forwarded-host" | "x-forwarded-port" | "x-forwarded-scheme" => {
-            "leave it out; nodes set it for a pool with `forwarded_headers = true`"
-        }
-        "x-forwarded-for" | "x-forwarded-proto" => {
-            "leave it out; nodes set it, and believe the proxies in `ingress.trusted`"
-        }
-        "x-forwarded-prefix" => "leave it out; nodes set it where `rewrite` replaces a prefix",
-        "host" => "leave it out; backends get the client's host, unless their pool has `host`",
-        "connection" | "upgrade" => "leave it out; WebSockets and persistent connections need no settings",
-        _ => "headers about the connection, the length, the host and proxies are set by nodes alone",
-    }
-}
-
 fn literal(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     value(diagnostics, node).inspect(|value| warn_about_variable(diagnostics, node.location, value))
 }
@@ -295,8 +254,6 @@ fn value(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
 const KEYS: &[Key] = &[keys("request response")];
 const APPEND_KEYS: &[Key] = &[key("append", "\"1\"")];
 const TEMPLATE_KEYS: &[Key] = &[key("template", "\"{uri}\"")];
-const MANAGED: [&str; 7] =
-    ["content-length", "content-encoding", "content-range", "expect", "host", "trailer", "via"];
 const SECURITY_HEADERS: [&str; 9] = [
     "content-security-policy",
     "cross-origin-embedder-policy",
@@ -311,7 +268,6 @@ const SECURITY_HEADERS: [&str; 9] = [
 const RULES_MAX: usize = 64;
 /// Each can be as long as a URL.
 const FACTS_MAX: usize = 16;
-const NAME_BYTES_MAX: usize = 128;
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,6 @@
 //! What several policies use: the reader with its files, lists of networks, pages and redirects.
 
+mod certificates;
 mod descriptions;
 mod feed;
 mod feed_text;
@@ -13,11 +14,13 @@ mod prefix;
 mod reader;
 mod whereabouts;
 
+pub(crate) use certificates::{is_pem, read_pem};
 pub use descriptions::CompiledApi;
 pub use feed::{Feed, FeedLists, FeedName};
 pub use feed_text::{FeedError, parse_feed};
 pub use file_reader::DescriptionUse;
-pub(crate) use header_names::has_name;
+pub use header_names::is_managed_header;
+pub(crate) use header_names::{has_name, header_name};
 pub use network_list::NetworkList;
 pub use own_response::{OwnResponse, Page, RequestUrl};
 pub(crate) use own_response::{

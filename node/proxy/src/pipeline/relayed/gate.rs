@@ -205,10 +205,13 @@ impl RelayedGate {
                 if let Some(client) = &self.field_client {
                     client.borrow_mut().identify(gate, routes, caller.as_ref());
                 }
+                let consumer = caller.as_ref().map(|caller| caller.consumer);
+                gate.consumers.clear_certificate_headers(consumer, &mut request.headers);
                 gate::add_identity(gate, caller.as_ref(), &mut request.headers);
                 gate::remove_api_keys(gate, caller.as_ref(), &mut request.headers);
             }
             Some((gate, _)) if self.attestation.is_none() => {
+                gate.consumers.clear_certificate_headers(None, &mut request.headers);
                 gate::add_identity(gate, None, &mut request.headers);
                 gate::remove_api_keys(gate, None, &mut request.headers);
             }

@@ -25,8 +25,8 @@ use crate::policy::{
     Backend, BackendAuthorities, BackendHost, BackendTls, Cloud, CloudAccess, Digest, HostPattern, Pool,
     PoolLimits, Provider, ProviderName, SecretId, TenantId,
 };
-use crate::rules::headers::header_name;
 use crate::rules::shared::canonical_text;
+use crate::rules::shared::header_name;
 
 /// A provider with the pool that every region has for it.
 #[derive(Debug, Clone)]

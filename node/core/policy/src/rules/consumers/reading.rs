@@ -9,6 +9,7 @@ use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, key
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{boolean, mismatch, non_empty, one_of, text, unix_time, values};
 
+use super::certificate_headers::{self, CertificateHeader};
 use super::grants::{claims, scopes};
 use super::{
     ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, IssuerName, KeyLocation, KeySet,
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::digest::{Canonical, Digest};
 use crate::names::is_id;
-use crate::rules::shared::{GateReader, is_file};
+use crate::rules::shared::{GateReader, is_file, is_pem, read_pem};
 
 pub(crate) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
     let diagnostics = reader.diagnostics;
@@ -40,6 +41,10 @@ pub(crate) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
     }
     let consumers = Consumers::new(all, keys);
     credential_place::check_all(diagnostics, node.location, consumers.places());
+    if consumers.certificate_headers().len() > CertificateHeader::COUNT_MAX {
+        let message = format!("more than {} different `certificate_headers`", CertificateHeader::COUNT_MAX);
+        diagnostics.error_with(node.location, message, "use the same names for all consumers");
+    }
     Some(consumers)
 }
 
@@ -100,11 +105,15 @@ fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<Ap
 }
 
 fn certificate_authorities(reader: &GateReader<'_>, table: &Table<'_>) -> CertificateAuthorities {
-    let authorities = table.or("ca", Arc::default(), |_, node| reader.authorities(node));
+    let authorities = table.or("ca", Arc::default(), |diagnostics, node| match node.as_text() {
+        Some(written) if is_pem(written) => read_pem(diagnostics, node.location, written),
+        _ => reader.authorities(node),
+    });
     CertificateAuthorities {
         names: authorities.iter().flat_map(|certificate| issuer_names(certificate)).collect(),
         authorities,
         subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
+        headers: table.or("certificate_headers", Vec::new(), certificate_headers::read),
     }
 }
 
@@ -121,7 +130,11 @@ fn issuer_names(der: &[u8]) -> Vec<Arc<[u8]>> {
 /// Returns the digest of the keys or authorities that the credentials of a consumer are verified with.
 fn verifier(reader: &GateReader<'_>, table: &Table<'_>) -> Digest {
     let value = |key| Canonical::default().maybe(table.entry(key).map(|entry| reader.canonical(&entry.node)));
-    Canonical::of("verifier/1").list(["issuer", "jwks", "issuer_ca", "ca"].map(value)).digest()
+    // A serving node that believes the edge about a certificate also keeps the headers about it.
+    let headers = table.entry("certificate_headers").map(|entry| reader.canonical(&entry.node));
+    Canonical::of("verifier/1")
+        .list(["issuer", "jwks", "issuer_ca", "ca"].map(value).into_iter().chain(headers))
+        .digest()
 }
 
 /// Returns the key that determines the kind of credential, and reports keys of other kinds.
@@ -306,7 +319,7 @@ const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
     keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
-    keys("users realm models team requested"),
+    keys("users realm models team requested certificate_headers"),
 ];
 const MODELS_MAX: usize = 256;
 const API_KEY_KEYS: &[Key] = &[key("digest", "\"SHA-256\""), keys("name expires")];
@@ -327,7 +340,7 @@ const KINDS: [(&str, &[&str]); 4] = [
             "allow_kinds",
         ],
     ),
-    ("ca", &["ca", "subjects"]),
+    ("ca", &["ca", "subjects", "certificate_headers"]),
     ("users", &["users", "realm"]),
 ];
 const TOKEN_KINDS: &[(&str, TokenKind)] = &[

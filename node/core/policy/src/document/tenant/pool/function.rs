@@ -10,7 +10,7 @@ use graticule_node_reader::value_readers::{boolean, text};
 use http::uri::Authority;
 
 use crate::policy::{HostPattern, PoolHeaders, SecretId, TenantId};
-use crate::rules::headers::header_name;
+use crate::rules::shared::header_name;
 
 /// Reads these keys of a pool of `tenant`, or of a shared one. Errors quote no value, which may be a secret by mistake.
 pub(super) fn read(pool: &Table<'_>, tenant: Option<&TenantId>) -> Option<Arc<PoolHeaders>> {

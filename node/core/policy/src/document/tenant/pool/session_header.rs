@@ -6,7 +6,7 @@ use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::value_readers::text;
 
 use crate::policy::SessionHeader;
-use crate::rules::headers::header_name;
+use crate::rules::shared::header_name;
 
 pub(super) fn read(pool: &Table<'_>, pool_tag: &dyn Fn() -> u32) -> Option<Arc<SessionHeader>> {
     let header = pool.optional("session_header", |diagnostics, node| {

@@ -4,10 +4,10 @@ use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, file_path, parsed, text};
-use x509_parser::pem::Pem;
 
 use super::client_certificate;
 use crate::policy::{BackendAuthorities, BackendTls, HostPattern, TenantId};
+use crate::rules::shared::{is_pem, read_pem};
 
 /// Reads the table of a pool of `tenant`.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node, tenant: Option<&TenantId>) -> Option<BackendTls> {
@@ -35,28 +35,13 @@ fn name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     }
 }
 
-/// Reads a path, or certificates in PEM. Errors do not quote those, which may include a key by mistake.
+/// Reads a path, or certificates in PEM.
 fn authorities(diagnostics: &Diagnostics, node: &Node) -> Option<BackendAuthorities> {
     let written = text(diagnostics, node)?;
-    if !BackendAuthorities::is_pem(&written) {
+    if !is_pem(&written) {
         return file_path(diagnostics, node.location, &written).map(BackendAuthorities::File);
     }
-    let unindented = written.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    let blocks = Pem::iter_from_buffer(unindented.as_bytes()).take(CERTIFICATES_MAX + 1);
-    let certificates = blocks.map(|block| {
-        block
-            .ok()
-            .filter(|pem| pem.label == "CERTIFICATE" && pem.parse_x509().is_ok())
-            .map(|pem| pem.contents)
-    });
-    let listed =
-        certificates.collect::<Option<Vec<_>>>().filter(|all| (1..=CERTIFICATES_MAX).contains(&all.len()));
-    if listed.is_none() {
-        let message = format!("expected 1 to {CERTIFICATES_MAX} certificates in PEM, and no other blocks");
-        diagnostics.error_with(node.location, message, "keep the line breaks, and leave private keys out");
-    }
-    Some(BackendAuthorities::Listed(listed?.into()))
+    read_pem(diagnostics, node.location, &written).map(BackendAuthorities::Listed)
 }
 
-const CERTIFICATES_MAX: usize = 256;
 const KEYS: &[Key] = &[key("name", "\"backend.example\""), keys("ca verify client_certificate")];
