@@ -137,6 +137,7 @@ impl Metrics {
         let erased = shared.erased_lives();
         shared.accounting.consumers().forget_replaced(|id, life| erased.covers(id.as_str(), life));
         shared.accounting.operations().forget(|id, life| erased.covers(id.as_str(), life));
+        shared.accounting.rules().forget(|id, life| erased.covers(id.as_str(), life));
         shared.models.meters.forget(|tenant| erased.covers_id(tenant.as_str()));
         shared.firewall.forget(|tenant| erased.covers_id(tenant.as_str()));
     }

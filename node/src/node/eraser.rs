@@ -172,6 +172,7 @@ fn erase_metrics(shared: &NodeState) {
     let erased = shared.erased_lives();
     shared.accounting.consumers().forget_replaced(|id, life| erased.covers(id.as_str(), life));
     shared.accounting.operations().forget(|id, life| erased.covers(id.as_str(), life));
+    shared.accounting.rules().forget(|id, life| erased.covers(id.as_str(), life));
     shared.firewall.forget_blocks(|id, life| erased.covers(id.as_str(), life));
     // These have no lives, so a successor keeps them.
     let is_erased = |tenant: &TenantId| erased.covers_id(tenant.as_str());

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_runtime::world::Clock;
-use graticule_node_telemetry::metrics::{ConsumerSeries, OperationSeries};
+use graticule_node_telemetry::metrics::{ConsumerSeries, OperationSeries, RuleSeries};
 use graticule_node_telemetry::usage::{Amounts, Period, UnsavedUsage, UsageKey};
 
 use crate::EvidenceQueue;
@@ -15,6 +15,7 @@ use crate::EvidenceQueue;
 pub struct Accounting {
     consumers: Mutex<ConsumerSeries>,
     operations: Mutex<OperationSeries>,
+    rules: Mutex<RuleSeries>,
     /// Set before the workers start, if usage is recorded.
     pub usage: OnceLock<Arc<UsageQueue>>,
     /// Set before the workers start, if evidence is recorded.
@@ -26,6 +27,11 @@ impl Accounting {
     pub fn consumers(&self) -> MutexGuard<'_, ConsumerSeries> {
         // Counters are usable even if a holder of the lock has panicked.
         self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the metrics of content rules with labels.
+    pub fn rules(&self) -> MutexGuard<'_, RuleSeries> {
+        self.rules.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the metrics of the operations of APIs.

@@ -70,7 +70,7 @@ impl RequestTails {
             let is_open = now.as_micros() < tail.until.load(Ordering::Relaxed) && tail.records.capacity() > 0;
             if is_open && tail.filter.admits(entry) {
                 // An operation tells the method and the path.
-                let shared = written(&Entry { personal: None, api: None, ..*entry });
+                let shared = written(&Entry { personal: None, purpose: None, ..*entry });
                 let record = TailRecord { own: written(entry), shared };
                 let _ = tail.records.try_send(record);
             }
@@ -106,7 +106,7 @@ mod tests {
     use graticule_node_base::Reason;
     use graticule_node_base::outcome::{Outcome, Protocol, Role};
     use graticule_node_policy::policy::AddressMask;
-    use graticule_node_telemetry::access_log::{ApiCall, PersonalData};
+    use graticule_node_telemetry::access_log::{ApiCall, PersonalData, Purpose};
 
     use super::*;
 
@@ -135,7 +135,10 @@ mod tests {
             accepted: None,
             first_byte: None,
             waf: None,
-            api: Some(&ApiCall { api: "shop", operation: Some("GET /secret"), validation: None }),
+            purpose: Some(&Purpose {
+                labels: None,
+                api: Some(ApiCall { api: "shop", operation: Some("GET /secret"), validation: None }),
+            }),
             personal: Some(personal),
         };
         tails.record(&entry, now);

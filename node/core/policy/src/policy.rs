@@ -91,7 +91,7 @@ pub use crate::rules::{ApiState, Application, CompiledApi, OpenApi, UnscopedAcce
 pub use crate::rules::{Direction, FieldClient, FieldEdits, Fields, Whereabouts};
 pub use crate::rules::{Feed, FeedError, FeedLists, FeedName, parse_feed};
 pub use crate::rules::{FieldKind, RuleRange, Waf, WafField};
-pub use crate::rules::{GateRule, Relocation, RuleIndex};
+pub use crate::rules::{GateRule, Labels, Relocation, RuleIndex, RuleLabels};
 pub use crate::rules::{ModelRoute, Prompt};
 pub use crate::rules::{NamePatterns, Privacy, StatusLifetimes};
 pub use crate::rules::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};

@@ -8,16 +8,16 @@ use graticule_node_base::waf_outcome::{RuleMatch, WafOutcome};
 use graticule_node_http::headers::TraceId;
 use graticule_node_policy::policy::AddressMask;
 
-mod api_call;
 mod filter;
 mod json;
 mod model_calls;
+mod purpose;
 mod timestamp;
 
-pub use api_call::ApiCall;
 pub use filter::EntryFilter;
 use json::{Object, key};
 pub use model_calls::{CallResult, ModelCall, ModelCalls};
+pub use purpose::{ApiCall, Purpose};
 pub use timestamp::{Timestamps, rfc_3339};
 
 /// An access log entry.
@@ -45,8 +45,7 @@ pub struct Entry<'a> {
     pub first_byte: Option<Duration>,
     /// What the firewall of this node has found, if the request has reached it.
     pub waf: Option<&'a WafOutcome>,
-    /// Set if the request's route has a description.
-    pub api: Option<&'a ApiCall<'a>>,
+    pub purpose: Option<&'a Purpose<'a>>,
     /// Personal data; `None` if the tenant's rules do not permit this region to record it.
     pub personal: Option<PersonalData<'a>>,
 }
@@ -131,8 +130,8 @@ impl Entry<'_> {
                 }
             }
         }
-        if let Some(api) = self.api {
-            api.write(object);
+        if let Some(purpose) = self.purpose {
+            purpose.write(object);
         }
         if let Some(LastBackend { pool, address, attempts }) = self.backend {
             object.label(key!("pool"), pool);

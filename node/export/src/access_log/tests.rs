@@ -23,7 +23,7 @@ fn line(buffer: &AccessLogBuffer, node: &str) {
         accepted: None,
         first_byte: None,
         waf: None,
-        api: None,
+        purpose: None,
         personal: None,
     });
     buffer.flush();

@@ -1,4 +1,4 @@
-//! Metrics of consumers, operations, usage records and evidence.
+//! Metrics of consumers, operations, content rules, usage records and evidence.
 
 use std::sync::atomic::Ordering;
 
@@ -25,10 +25,17 @@ pub(super) fn write(
     let operations = {
         let mut operations = accounting.operations();
         operations.expire(now);
-        operations.forget(has_successor);
+        operations.forget(&has_successor);
         operations.clone()
     };
     operations.write(page);
+    let rules = {
+        let mut rules = accounting.rules();
+        rules.expire(now);
+        rules.forget(has_successor);
+        rules.clone()
+    };
+    rules.write(page);
     if let Some(queue) = accounting.usage.get() {
         write_usage(queue, page);
     }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::outcome::{Class, Outcome};
-use graticule_node_policy::policy::{ConsumerName, Tenant};
+use graticule_node_policy::policy::{ConsumerName, Labels, Life, Tenant, TenantId};
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::{NodeState, UsageQueue};
-use graticule_node_telemetry::metrics::ConsumerRequests;
+use graticule_node_telemetry::metrics::{ConsumerRequests, RuleRequests};
 use graticule_node_telemetry::usage::{Amounts, ModelAmounts, UsageKey};
 use tokio::sync::Notify;
 
@@ -35,6 +35,8 @@ pub struct Meter {
     queue: Option<Arc<UsageQueue>>,
     finished: RefCell<Counters<ConsumerRequests>>,
     operations: RefCell<OperationCounters>,
+    /// Has at most one entry for each request between two flushes.
+    rules: RefCell<BTreeMap<RuleKey, RuleRequests>>,
     usage: RefCell<Counters<Amounts>>,
     /// The tokens since the last flush. Only documents name providers and models, which limits the keys.
     models: RefCell<BTreeMap<UsageKey, Amounts>>,
@@ -43,6 +45,8 @@ pub struct Meter {
     is_idle: Cell<bool>,
     used: Notify,
 }
+
+type RuleKey = (TenantId, Life, Option<Arc<Labels>>);
 
 /// The usage of one request whose response has begun. Its bytes count while they pass, so that a crash
 /// does not lose those of a long stream.
@@ -67,6 +71,7 @@ impl Meter {
             clock,
             finished: RefCell::default(),
             operations: RefCell::default(),
+            rules: RefCell::default(),
             usage: RefCell::default(),
             models: RefCell::default(),
             uploads: RefCell::default(),
@@ -131,6 +136,13 @@ impl Meter {
         self.wake();
     }
 
+    /// Counts a finished request of a content rule for the metrics. `labels` is `None` if they must not be recorded here.
+    pub(super) fn count_rule(&self, tenant: &Tenant, labels: Option<&Arc<Labels>>, outcome: &Outcome) {
+        let key = (tenant.id.clone(), tenant.life.clone(), labels.cloned());
+        self.rules.borrow_mut().entry(key).or_default().count(outcome);
+        self.wake();
+    }
+
     /// Hands the counts over periodically, while there are any.
     pub async fn run(self: Rc<Self>) {
         loop {
@@ -156,6 +168,9 @@ impl Meter {
         let operations = self.operations.take();
         if !operations.is_empty() {
             operations.add_to(&mut self.shared.accounting.operations(), self.clock.now());
+        }
+        for ((tenant, life, labels), requests) in self.rules.take() {
+            self.shared.accounting.rules().add(tenant, life, labels, &requests, self.clock.now());
         }
         if let Some(queue) = &self.queue {
             self.uploads.borrow_mut().count();

@@ -23,7 +23,6 @@ use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
 use graticule_node_telemetry::usage::Amounts;
 
-use super::api_record::ApiRecord;
 use super::meter::{BackendBytes, MeteredRequest};
 use super::recorder::RequestRecorder;
 use super::slots::Slot;
@@ -40,6 +39,7 @@ mod evidence;
 mod export;
 mod fetches;
 mod logging;
+mod purpose;
 mod summary;
 
 pub(crate) use call_log::CallLog;
@@ -62,8 +62,8 @@ pub(crate) struct RequestRecord {
     consumer_fault: Option<&'static str>,
     /// The outcome can change while an upload is sent.
     pub(crate) waf: OnceCell<Rc<RefCell<WafOutcome>>>,
-    /// Set if the request's route has a description.
-    pub(crate) api: OnceCell<Box<ApiRecord>>,
+    /// Set if the request's route has a description, or its content rule has labels.
+    purpose: OnceCell<Box<purpose::PurposeRecord>>,
     protocol: Protocol,
     started_at: Moment,
     accepted: Option<Moment>,
@@ -156,7 +156,7 @@ impl RequestRecord {
             is_spilled: false,
             consumer_fault: None,
             waf: OnceCell::new(),
-            api: OnceCell::new(),
+            purpose: OnceCell::new(),
             protocol,
             started_at,
             accepted: None,
@@ -430,17 +430,6 @@ impl RequestRecord {
         }
     }
 
-    /// Counts a request to an API, whose operation tells its purpose.
-    #[cold]
-    fn count_operation(&mut self) {
-        if let Some(status) = self.api.get().and_then(|call| call.refusal.get()) {
-            self.refused_as_invalid(status);
-        }
-        if let Some((call, tenant)) = self.api.get().zip(self.tenant()) {
-            self.recorder.meter.count_operation(tenant, call, self.recorded().is_some(), &self.outcome);
-        }
-    }
-
     fn tenant(&self) -> Option<&Tenant> {
         let (active, summary) = self.decision.as_ref()?;
         active.policy.tenant(summary.tenant?).map(Arc::as_ref)
@@ -520,8 +509,8 @@ impl Drop for RequestRecord {
             self.outcome.reason = Some(reason);
             self.outcome.complete = false;
         }
-        if self.api.get().is_some() {
-            self.count_operation();
+        if self.purpose.get().is_some() {
+            self.count_purpose();
         }
         let now = self.recorder.clock.now();
         let outcome = self.final_outcome(now);

@@ -146,7 +146,7 @@ impl RequestRecorder {
             accepted: None,
             first_byte: None,
             waf: None,
-            api: None,
+            purpose: None,
             personal: None,
         }
     }

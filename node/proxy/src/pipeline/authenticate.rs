@@ -37,6 +37,6 @@ pub(super) async fn authenticate(
 #[inline]
 fn check(edge: &mut EdgeRequest, routed: &Routed, needs_access: bool) -> Result<(), GateStop> {
     let EdgeRequest { gateway, facts, body, gate, record, .. } = edge;
-    let is_unchecked = gate.adopt(gateway, &routed.snapshot, &routed.explained.rationale, facts);
+    let is_unchecked = gate.adopt(gateway, &routed.snapshot, &routed.explained.rationale, facts, record);
     if is_unchecked && needs_access { gate.authorize(gateway, facts, &body.stream, record) } else { Ok(()) }
 }

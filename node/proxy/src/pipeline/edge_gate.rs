@@ -82,6 +82,7 @@ impl EdgeGate {
         snapshot: &Snapshot,
         rationale: &Rationale,
         facts: &mut RequestFacts,
+        record: &mut RequestRecord,
     ) -> bool {
         let tenant =
             rationale.tenant.and_then(|index| Some((index, snapshot.policy.tenant(index)?.gate.as_deref()?)));
@@ -93,6 +94,11 @@ impl EdgeGate {
         let state = self.0.get_or_insert_with(|| {
             let cookies = outdated.map(|outdated| outdated.outcome.cookies.take()).unwrap_or_default();
             let routes = gate.match_request(&facts.content());
+            if let Some(labels) = gate.rule(&routes).and_then(|rule| rule.labels.as_ref())
+                && let Some(tenant) = snapshot.policy.tenant(tenant)
+            {
+                record.set_labels(tenant, labels);
+            }
             Box::new(GateState {
                 active: gateway.snapshots.active(snapshot),
                 tenant,
@@ -139,7 +145,7 @@ impl EdgeGate {
             return Err(GateStop::Refuse(Reason::BadRequest));
         }
         if let Some(api) = gate.openapi(&state.routes) {
-            record.api = Box::new(ApiRecord::new(api, &facts.request)).into();
+            record.set_api(ApiRecord::new(api, &facts.request));
         }
         let evidence = if state.is_selected {
             Evidence::Selected

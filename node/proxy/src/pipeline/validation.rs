@@ -65,7 +65,7 @@ pub(super) async fn check(
     request: &UpstreamRequest,
 ) -> Result<Option<Response<ResponseBody>>, Reason> {
     let api = &rules.api;
-    let record = guarded.record.api.get_or_init(|| Box::new(ApiRecord::new(api, request)));
+    let record = guarded.record.api_or_init(|| ApiRecord::new(api, request));
     let blocks = api.table.blocks();
     if !blocks && record.validation.borrow().is_some() {
         return Ok(None);

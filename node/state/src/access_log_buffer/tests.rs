@@ -34,7 +34,7 @@ fn entry(node: &str) -> Entry<'_> {
         accepted: None,
         first_byte: None,
         waf: None,
-        api: None,
+        purpose: None,
         personal: None,
     }
 }

@@ -1,10 +1,13 @@
 //! The policies of content rules: which rules apply to a request, and how they add to its routes.
 
+use std::sync::Arc;
+
 use graticule_node_http::headers::{Headers, KnownName};
 use graticule_node_http::path;
 use http::Method;
 
 use super::explanation::{APPLIES, Explanation, Phase};
+use super::labels::RuleLabels;
 use super::url_rewrite::UrlRewrite;
 use super::{AccessRule, Ask, Consumers, Gate, GateRoute, MatchedRoutes, POLICIES, RequestLimits, Respond};
 use crate::condition::{Content, ContentCondition};
@@ -18,6 +21,7 @@ pub struct GateRule {
     pub condition: ContentCondition,
     /// Its own tables, under the prefix of its paths.
     pub tables: GateRoute,
+    pub labels: Option<Arc<RuleLabels>>,
     /// Its `path_regex` in any letter case, if it may keep clients out.
     pub(crate) caseless_regex: Option<Regex>,
     pub(crate) rewrite: Option<UrlRewrite>,

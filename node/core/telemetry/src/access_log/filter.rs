@@ -71,7 +71,7 @@ mod tests {
             accepted: None,
             first_byte: None,
             waf: None,
-            api: None,
+            purpose: None,
             personal: None,
         };
         let admits = |[tenant, region, outcome]: [&str; 3], entry: Entry<'_>| {

@@ -53,7 +53,7 @@ fn line(personal: Option<PersonalData<'_>>) -> String {
         accepted: Some(Duration::from_millis(3)),
         first_byte: None,
         waf: None,
-        api: None,
+        purpose: None,
         personal,
     };
     let mut out = Vec::new();

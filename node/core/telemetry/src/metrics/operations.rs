@@ -1,14 +1,11 @@
 //! Counts requests by the operation of an API, with a limited number of labels.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_base::validation_outcome::ValidationResult;
-use graticule_node_policy::policy::{Life, TenantId};
-use graticule_node_shared::Moment;
 
+use super::bounded_series::{BoundedSeries, Counts};
 use super::{Exposition, Kind, TenantSeries};
 
 /// Numbers of finished requests.
@@ -25,7 +22,9 @@ impl OperationRequests {
             self.by_result[result as usize] += 1;
         }
     }
+}
 
+impl Counts for OperationRequests {
     fn add(&mut self, more: &Self) {
         let sums = self.by_class.iter_mut().flatten().chain(&mut self.by_result);
         sums.zip(more.by_class.iter().flatten().chain(&more.by_result)).for_each(|(sum, more)| *sum += more);
@@ -33,73 +32,20 @@ impl OperationRequests {
 }
 
 /// An operation of one of a tenant's APIs.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OperationLabel {
     pub api: Box<str>,
     /// `None` for the requests that match no operation.
     pub operation: Option<Arc<str>>,
 }
 
-/// The requests to APIs since the start of the node. Operations get labels in the order of their first requests, but
-/// a tenant never has more than it leaves free. The others share one.
-#[derive(Debug, Clone, Default)]
-pub struct OperationSeries {
-    tenants: BTreeMap<TenantId, TenantOperations>,
-    labels: usize,
-    rest: OperationRequests,
-}
-
-#[derive(Debug, Clone, Default)]
-struct TenantOperations {
-    life: Life,
-    /// With the time of the last request.
-    operations: BTreeMap<OperationLabel, (OperationRequests, Moment)>,
-}
+/// The requests to APIs since the start of the node.
+pub type OperationSeries = BoundedSeries<OperationLabel, OperationRequests>;
 
 impl OperationSeries {
-    /// Adds requests of a tenant. Without a label, they count for the shared one.
-    pub fn add(
-        &mut self,
-        tenant: TenantId,
-        life: Life,
-        label: Option<OperationLabel>,
-        requests: &OperationRequests,
-        now: Moment,
-    ) {
-        if self.tenants.get(&tenant).is_some_and(|own| own.life != life) {
-            self.forget(|id, _| *id == tenant);
-        }
-        let own = self.tenants.get(&tenant).map(|own| &own.operations);
-        let has_room = self.labels + own.map_or(0, BTreeMap::len) < LABELS_MAX;
-        let is_admitted = |label: &OperationLabel| has_room || own.is_some_and(|own| own.contains_key(label));
-        let Some(label) = label.filter(is_admitted) else { return self.rest.add(requests) };
-        let own =
-            self.tenants.entry(tenant).or_insert(TenantOperations { life, operations: BTreeMap::new() });
-        let (sum, last_request) = own.operations.entry(label).or_insert_with(|| {
-            self.labels += 1;
-            (OperationRequests::default(), now)
-        });
-        sum.add(requests);
-        *last_request = now;
-    }
-
-    /// Frees the labels of operations that have been idle for a day.
-    pub fn expire(&mut self, now: Moment) {
-        for own in self.tenants.values_mut() {
-            own.operations.retain(|_, (_, last_request)| now.since(*last_request) < IDLE_MAX);
-        }
-        self.forget(|_, _| false);
-    }
-
-    /// Forgets the operations of tenants that are erased or replaced.
-    pub fn forget(&mut self, is_gone: impl Fn(&TenantId, &Life) -> bool) {
-        self.tenants.retain(|tenant, own| !own.operations.is_empty() && !is_gone(tenant, &own.life));
-        self.labels = self.tenants.values().map(|own| own.operations.len()).sum();
-    }
-
     /// Adds the metric families, unless no API has had a request.
     pub fn write(&self, page: &mut Exposition) {
-        if self.tenants.is_empty() && self.rest == OperationRequests::default() {
+        if self.is_unused() {
             return;
         }
         let help = "Finished requests to APIs with a description, by operation and status class.";
@@ -123,10 +69,8 @@ impl OperationSeries {
     }
 
     fn labelled(&self) -> impl Iterator<Item = ([(&'static str, &str); 3], &OperationRequests)> {
-        let own = self.tenants.iter().flat_map(|(tenant, own)| {
-            own.operations.iter().map(move |(label, (requests, _))| {
-                ([tenant.as_str(), &*label.api, label.operation.as_deref().unwrap_or(UNKNOWN)], requests)
-            })
+        let own = self.admitted().map(|(tenant, label, requests)| {
+            ([tenant, &*label.api, label.operation.as_deref().unwrap_or(UNKNOWN)], requests)
         });
         own.chain([([TenantSeries::OTHER; 3], &self.rest)]).map(|([tenant, api, operation], requests)| {
             ([("tenant", tenant), ("api", api), ("operation", operation)], requests)
@@ -134,14 +78,14 @@ impl OperationSeries {
     }
 }
 
-const LABELS_MAX: usize = 1_000;
 const UNKNOWN: &str = "(unknown)";
-/// How long an operation without requests keeps its label.
-const IDLE_MAX: Duration = Duration::from_hours(24);
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_shared::Moment;
+
     use super::*;
+    use crate::metrics::bounded_series::{IDLE_MAX, LABELS_MAX};
 
     fn add(series: &mut OperationSeries, tenant: &str, life: &str, operation: usize) {
         let mut requests = OperationRequests::default();
@@ -158,7 +102,8 @@ mod tests {
                 add(&mut series, tenant, "first", operation);
             }
         }
-        let counts: Vec<_> = series.tenants.values().map(|own| own.operations.len()).collect();
+        let counts =
+            ["acme", "globex"].map(|id| series.admitted().filter(|(tenant, ..)| *tenant == id).count());
         assert_eq!(counts, [500, 250]);
         assert_eq!(series.rest.by_result[ValidationResult::Blocked as usize], 1_250);
         series.expire(Moment::default() + IDLE_MAX);

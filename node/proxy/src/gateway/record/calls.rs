@@ -47,7 +47,7 @@ impl RequestRecord {
         if is_unanswered && self.is_left_to_edge(tenant, head, receiving, outcome.reason) {
             return;
         }
-        let api = self.api.get();
+        let api = self.api();
         let is_cached = outcome.cache.is_some_and(|cache| cache.result.is_hit());
         let call = FinishedCall {
             tenant: index,

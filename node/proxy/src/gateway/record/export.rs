@@ -90,7 +90,7 @@ impl RequestRecord {
             client: head.client,
             method: head.request.method.to_string(),
             host: head.request.authority.host().to_owned(),
-            operation: self.api.get().and_then(|call| call.operation_name().cloned()),
+            operation: self.api().and_then(|call| call.operation_name().cloned()),
         });
     }
 

@@ -1,10 +1,12 @@
 //! Writes the line of a finished request to the access log, with as much as the tenant's rules permit here.
 
+use std::sync::Arc;
+
 use graticule_node_base::outcome::Outcome;
 use graticule_node_http::headers::{TraceId, X_REQUEST_ID, without_port};
 use graticule_node_policy::policy::{AddressMask, ConsumerName, PoolIndex, PoolName, Tenant};
 use graticule_node_shared::Moment;
-use graticule_node_telemetry::access_log::{ApiCall, LastBackend, ModelCalls, PersonalData};
+use graticule_node_telemetry::access_log::{ApiCall, LastBackend, ModelCalls, PersonalData, Purpose};
 
 use super::RequestRecord;
 use crate::message::UpstreamRequest;
@@ -57,11 +59,17 @@ impl RequestRecord {
         }
         let waf = self.waf.get().map(|outcome| outcome.borrow());
         let model_calls = self.model_calls();
-        let api = self.api.get().map(|call| (call, call.validation.borrow()));
-        let api = api.as_ref().map(|(call, validation)| ApiCall {
-            api: &call.api.table.name,
-            operation: call.operation_name().map(|name| &**name),
-            validation: validation.as_ref(),
+        let purpose = self
+            .purpose
+            .get()
+            .map(|_| (self.labels(), self.api().map(|call| (call, call.validation.borrow()))));
+        let purpose = purpose.as_ref().map(|(labels, api)| Purpose {
+            labels: labels.map(Arc::as_ref),
+            api: api.as_ref().map(|(call, validation)| ApiCall {
+                api: &call.api.table.name,
+                operation: call.operation_name().map(|name| &**name),
+                validation: validation.as_ref(),
+            }),
         });
         let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
         entry.regions[1] = self.region().map(|region| region.name.as_str());
@@ -73,7 +81,7 @@ impl RequestRecord {
         entry.tenant = Some(tenant.id.as_str());
         entry.backend = self.last_backend(tenant);
         entry.waf = waf.as_deref();
-        entry.api = api.as_ref();
+        entry.purpose = purpose.as_ref();
         entry.personal = self.personal_data(mask, model_calls.as_deref());
         self.recorder.write(&entry, now);
         self.witness_log_line();

@@ -181,8 +181,15 @@ impl RelayedGate {
         request: &mut UpstreamRequest,
         record: &mut RequestRecord,
     ) -> Result<(), Reason> {
-        if let Some(api) = self.own(snapshot).and_then(|(gate, routes)| gate.openapi(routes)) {
-            record.api = Box::new(ApiRecord::new(api, request)).into();
+        if let Some((gate, routes)) = self.own(snapshot) {
+            if let Some(api) = gate.openapi(routes) {
+                record.set_api(ApiRecord::new(api, request));
+            }
+            if let Some(labels) = gate.rule(routes).and_then(|rule| rule.labels.as_ref())
+                && let Some(tenant) = snapshot.policy.tenant(self.tenant)
+            {
+                record.set_labels(tenant, labels);
+            }
         }
         // The keys are removed below.
         let may_have_key = self.must_authorize || self.attestation.is_some_and(Attestation::may_have_key);

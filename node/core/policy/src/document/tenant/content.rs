@@ -447,7 +447,7 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
 
 const KEYS: &[Key] = &[
     keys("name path_prefix path path_regex scheme host_labels methods header query cookie"),
-    keys("pool split fail primary"),
+    keys("pool split fail primary labels"),
     keys("access ask cors headers lifts limits networks respond rewrite"),
 ];
 const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];

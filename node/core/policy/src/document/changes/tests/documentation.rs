@@ -352,6 +352,7 @@ const CASES: &[(&str, &[Case])] = &[
             &["rule for /part at hosts of 3 labels added", "rule for /part removed"]),
         Case("name", "\"/part\"", "'/part'\nname = 'a'", &["rule for /part: name a added"]),
         Case("primary", "\"/part\"", "'/part'\nprimary = true", &["rule for /part: primary true added"]),
+        Case("labels", "\"/part\"", "'/part'\nlabels.route = 'a'", &["rule for /part: labels added"]),
         Case("fail", "\"/part\"", "'/part'\nfail.weight = 1", &["rule for /part: fail added"]),
         Case("methods", "[\"GET\"]", "[\"PUT\", \"GET\"]", &[
             "rule for GET,PUT /api?v=2 with x-beta: 1 added",

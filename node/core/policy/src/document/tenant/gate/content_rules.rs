@@ -1,5 +1,7 @@
 //! Reads the policies of a tenant's content rules, which inherit nothing and turn nothing off.
 
+use std::sync::Arc;
+
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
@@ -7,7 +9,7 @@ use crate::digest::{Canonical, Digest};
 use crate::document::tenant::content::{RuleTable, canonical_condition};
 use crate::rules::route_policy::Section;
 use crate::rules::shared::GateReader;
-use crate::rules::{Consumers, GateRoute, GateRule, POLICIES, url_rewrite};
+use crate::rules::{Consumers, GateRoute, GateRule, POLICIES, RuleLabels, url_rewrite};
 
 /// Returns all rules if any has a policy, with the digest of their matches and policies.
 pub(super) fn read(
@@ -53,6 +55,7 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
     GateRule {
         condition: condition.clone(),
         tables,
+        labels: table.optional("labels", RuleLabels::read).map(|labels| Arc::new(labels.value)),
         caseless_regex: caseless_regex.clone(),
         rewrite: rewrite.and_then(|entry| {
             url_rewrite::read(reader.diagnostics, &entry.node, condition.path_regex.as_ref())
@@ -61,5 +64,6 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
     }
 }
 
-const KEYS: [&str; 10] =
-    ["access", "ask", "cors", "fail", "headers", "lifts", "limits", "networks", "respond", "rewrite"];
+const KEYS: [&str; 11] = [
+    "access", "ask", "cors", "fail", "headers", "labels", "lifts", "limits", "networks", "respond", "rewrite",
+];
