@@ -67,11 +67,12 @@ fn check_sockets(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), 
     let configured: Vec<_> = [config.ingress.http, config.admin.listen]
         .into_iter()
         .chain(https)
+        .chain(config.ingress.named_addresses())
         .chain(config.ingress.tcp.iter().copied())
         .collect();
     sockets.unused(&configured).map_or(Ok(()), |address| {
         Err(Failure::Failed(format!(
-            "the inherited socket {address} matches none of ingress.http, ingress.https, ingress.tcp and admin.listen; \
+            "the inherited socket {address} matches none of ingress.http, ingress.https, ingress.listeners, ingress.tcp and admin.listen; \
              correct ListenStream= in the socket unit"
         )))
     })

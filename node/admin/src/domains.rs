@@ -65,7 +65,8 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
     let reporter = Arc::clone(&acme);
     let finding = state.background.run(move || {
         let domains = report(&reporter, |tenant| {
-            tenant.claims.iter().any(|claim| claim.host.as_ref() == Some(&pattern))
+            tenant.listener.is_none()
+                && tenant.claims.iter().any(|claim| claim.host.as_ref() == Some(&pattern))
         })
         .domains;
         domains.into_iter().find(|domain| domain.host == pattern.to_string())

@@ -81,6 +81,7 @@ mod waf_blocks;
 mod webhooks;
 mod why;
 mod why_gate;
+mod why_listener;
 mod why_match;
 mod why_model;
 mod why_pool;

@@ -43,7 +43,7 @@ fn fault(state: &NameServer) -> Option<NameServerFault> {
         served.edges().iter().filter_map(|edge| policy.fleet.region_by_name(&edge.region)).collect();
     let lacks_addresses = |tenant: &&Arc<Tenant>| {
         let regions = Receiving::of(tenant).map(Receiving::key_regions);
-        tenant.id.is_dns_label()
+        tenant.has_dns_name()
             && regions.is_some_and(|regions| !regions.is_empty() && regions.intersection(public).is_empty())
     };
     let tenants: Vec<_> =

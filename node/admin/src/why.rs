@@ -16,8 +16,8 @@ use super::problems::decode_query;
 use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{
-    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_match, why_pool, why_portal,
-    why_primary, why_url,
+    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_listener, why_match,
+    why_pool, why_portal, why_primary, why_url,
 };
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
@@ -179,7 +179,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         plan: document.plan.as_ref().map(ToString::to_string),
         matched: Some(Box::new(why_match::find(document, &request.content(), &split, routed))),
         budgets,
-        stages,
+        stages: why_listener::stage(&snapshot.policy, document).into_iter().chain(stages).collect(),
         refused_backends,
         shared_pool,
         sources: pools::sources_of(&snapshot, tenant, state.clock.now()),
@@ -195,7 +195,12 @@ fn of_portal(
     query: &WhyQuery,
 ) -> Result<Why, Problem> {
     let request = Request::read(query).map_err(bad_query)?;
-    let mut decided = explain_portal(snapshot, tenant.portal_host.as_deref().unwrap_or_default(), query.ip);
+    let mut decided = explain_portal(
+        snapshot,
+        tenant.listener,
+        tenant.portal_host.as_deref().unwrap_or_default(),
+        query.ip,
+    );
     state.shared.confirmations.enforce(snapshot, &mut decided, &*state.clock);
     let last = match decided.decision {
         Decision::Refuse(Reason::TenantSuspended) => suspension(),
@@ -205,7 +210,11 @@ fn of_portal(
     let names = RegionNames { snapshot, own: &state.peers.region };
     Ok(Why {
         plan: tenant.plan.as_ref().map(ToString::to_string),
-        stages: unconfirmed_rules::stage(state, tenant).into_iter().chain([last]).collect(),
+        stages: why_listener::stage(&snapshot.policy, tenant)
+            .into_iter()
+            .chain(unconfirmed_rules::stage(state, tenant))
+            .chain([last])
+            .collect(),
         ..describe(&names, &tunnels, &decided, &request)
     })
 }

@@ -18,11 +18,12 @@ pub(super) struct Resolved {
 }
 
 /// Replaces a URL or host in `query` by the id of its tenant and its path. A word such as `localhost` is a host only
-/// if a tenant claims it by name, and none has it as its id.
+/// if a tenant claims it by name, and none has it as its id. The default listener comes first.
 pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<Resolved, Problem> {
     let written = query.tenant.as_str();
     let is_id = written.parse::<TenantId>().is_ok_and(|id| policy.tenant_by_id(&id).is_some());
-    let is_host = written.contains(['.', ':', '/']) || policy.claims.owner_of_host(written).is_some();
+    let is_host = written.contains(['.', ':', '/'])
+        || policy.claims.at_each().any(|claims| claims.owner_of_host(written).is_some());
     if is_id || !is_host {
         return Ok(Resolved { query: query.clone(), is_portal: false });
     }
@@ -47,7 +48,9 @@ pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<Resolved, Pro
         path::read(raw_path).map_err(|_| bad_query(format!("invalid path `{}`", shortened(raw_path))))?;
     let of_port = host.authority().port_u16().and_then(|port| policy.claims.owner_of_port(port));
     let headers = why_gate::headers(query).map_err(bad_query)?;
-    let owner = of_port.or_else(|| policy.claims.recognise(host.name(), &path.path, &headers));
+    let owner = of_port.or_else(|| {
+        policy.claims.at_each().find_map(|claims| claims.recognise(host.name(), &path.path, &headers))
+    });
     let Some(tenant) = owner.and_then(|index| policy.tenant(index)) else {
         let detail = format!(
             "no tenant matches the host `{}` with the path `{}`; if a header or a credential selects the tenant, give its id",

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_http::headers::{ClientAddressRule, NodeHeaders, RecentHosts};
-use graticule_node_policy::policy::TenantId;
+use graticule_node_config::config::NamedListener;
+use graticule_node_http::headers::{ClientAddressRule, HTTPS_PORT, NodeHeaders, RecentHosts};
+use graticule_node_policy::policy::{ListenerName, TenantId};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::InFlight;
 use graticule_node_state::NodeState;
@@ -15,7 +16,7 @@ use graticule_node_tls::certificates::Certificates;
 use tokio::sync::broadcast;
 
 use crate::body::BodyBuffers;
-use crate::ingress::Intake;
+use crate::ingress::{Intake, ListenerIndex};
 use crate::message::Response;
 use crate::relay::Tunnels;
 use crate::response_body::{EncoderSlots, ResponseBody};
@@ -86,9 +87,23 @@ pub struct GatewaySettings {
     pub certificates: Option<Certificates>,
     /// The value of `Alt-Svc` for the hosts that this node serves over HTTP/3; `None` if it serves none.
     pub alt_svc: Option<String>,
+    pub listeners: Vec<NamedListener>,
 }
 
 impl GatewaySettings {
+    #[inline]
+    pub(crate) fn listener_name(&self, index: Option<ListenerIndex>) -> Option<ListenerName> {
+        Some(self.listeners.get(usize::from(index?.0))?.name)
+    }
+
+    /// Returns the port for redirects to HTTPS at a listener, unless that is the default port.
+    pub(crate) fn https_port_at(&self, listener: Option<ListenerName>) -> Option<u16> {
+        let Some(named) = self.listeners.iter().find(|named| Some(named.name) == listener) else {
+            return self.https_port;
+        };
+        named.redirect_port.or(named.https.map(|address| address.port())).filter(|port| *port != HTTPS_PORT)
+    }
+
     /// Lets responses offer HTTP/3 at a UDP port, for an hour.
     pub fn offer_http3(&mut self, port: u16) {
         self.alt_svc = Some(format!("h3=\":{port}\"; ma=3600"));

@@ -91,7 +91,11 @@ pub trait Handler: ConnectionHandler {
 
     /// Returns the authorities to name to a client that requests this server name, or none, if it is asked for a
     /// certificate.
-    fn client_authorities(&self, _server_name: Option<&str>) -> Option<AuthorityNames> {
+    fn client_authorities(
+        &self,
+        _listener: Option<ListenerIndex>,
+        _server_name: Option<&str>,
+    ) -> Option<AuthorityNames> {
         None
     }
 }
@@ -101,6 +105,7 @@ pub trait Handler: ConnectionHandler {
 pub struct Client {
     /// The address of the peer, or the one in its PROXY header.
     pub address: IpAddr,
+    pub listener: Option<ListenerIndex>,
     /// The result of the TLS handshake, if the connection uses TLS.
     pub secured: Option<Rc<TlsInfo>>,
     /// Sends informational responses, if the connection supports them.
@@ -127,7 +132,12 @@ pub struct ListenerConfig {
     /// The networks of load balancers, whose connections begin with a PROXY header.
     pub proxy_protocol_networks: Arc<[IpNet]>,
     pub protocol: ListenerProtocol,
+    pub index: Option<ListenerIndex>,
 }
+
+/// The position of a named listener in the node's settings. Unlike the name, it does not enlarge an idle connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListenerIndex(pub u8);
 
 /// What the clients of a listener send.
 #[derive(Debug, Clone)]
@@ -179,6 +189,7 @@ struct Accepted {
     arrival: IncomingConnection,
     origin: Origin,
     protocol: ListenerProtocol,
+    listener: Option<ListenerIndex>,
 }
 
 enum Origin {
@@ -232,7 +243,9 @@ impl<H: Handler> Acceptor<H> {
         self.turn.set(self.turn.get().wrapping_add(1));
         let first = self.turn.get() % self.listeners.len().max(1);
         let (after, before) = self.listeners.split_at(first);
-        for ListenerConfig { listener, proxy_protocol_networks, protocol } in before.iter().chain(after) {
+        for ListenerConfig { listener, proxy_protocol_networks, protocol, index } in
+            before.iter().chain(after)
+        {
             if let Poll::Ready(accepted) = listener.poll_accept(cx) {
                 let is_load_balancer = |peer: SocketAddr| {
                     let address = peer.ip().to_canonical();
@@ -241,7 +254,7 @@ impl<H: Handler> Acceptor<H> {
                 return Poll::Ready(accepted.map(|arrival| {
                     let origin =
                         if is_load_balancer(arrival.peer) { Origin::LoadBalancer } else { Origin::Client };
-                    Accepted { arrival, origin, protocol: protocol.clone() }
+                    Accepted { arrival, origin, protocol: protocol.clone(), listener: *index }
                 }));
             }
         }
@@ -265,10 +278,17 @@ impl<H: Handler> Intake for Acceptor<H> {
         Some(ConnectionSlot { _permit: permit, _open: self.open.try_enter(u32::MAX) })
     }
 
-    fn terminate(self: Rc<Self>, arrival: IncomingConnection, closing: ShutdownSignal) {
-        let mut protocols = self.listeners.iter().map(|listener| &listener.protocol);
+    fn terminate(
+        self: Rc<Self>,
+        listener: Option<ListenerIndex>,
+        arrival: IncomingConnection,
+        closing: ShutdownSignal,
+    ) {
+        let mut protocols =
+            self.listeners.iter().filter(|config| config.index == listener).map(|config| &config.protocol);
         if let Some(protocol) = protocols.find(|protocol| matches!(protocol, ListenerProtocol::Tls(_))) {
-            let accepted = Accepted { arrival, origin: Origin::Tunnel(closing), protocol: protocol.clone() };
+            let accepted =
+                Accepted { arrival, origin: Origin::Tunnel(closing), protocol: protocol.clone(), listener };
             task::spawn_detached("forwarded connection", Rc::clone(&self.server).serve(accepted));
         }
     }

@@ -105,9 +105,14 @@ impl Check<'_> {
         let tenants = loaded.documents.tenants.iter().filter(|_| self.config.history.is_none());
         warnings.extend(tenants.filter_map(|tenant| tenant.approximate_budget_warning()).take(1));
         let ports: Vec<_> = self.config.ingress.tcp.iter().map(SocketAddr::port).collect();
+        let named: Vec<_> = self.config.ingress.listeners.iter().map(|listener| listener.name).collect();
         let has_https = self.config.ingress.https.is_some();
         warnings.extend(
-            loaded.documents.tenants.iter().flat_map(|tenant| tenant.listener_warnings(has_https, &ports)),
+            loaded
+                .documents
+                .tenants
+                .iter()
+                .flat_map(|tenant| tenant.listener_warnings(has_https, &ports, &named)),
         );
         if let Some(identity) = identity {
             let directory = self.config.backends.client_certificates.clone();

@@ -165,6 +165,7 @@ fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static s
         .into_iter()
         .chain(tcp)
         .chain(dns)
+        .chain(config.ingress.named_addresses().map(|listen| (Some(listen), "ingress.listeners")))
         .find(|(listen, _)| *listen == Some(address))
         .map(|(_, key)| key)
 }

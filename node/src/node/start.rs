@@ -80,7 +80,14 @@ impl Started {
         let addresses = self.addresses();
         let drain_control = self.drain_control();
         let config = &self.resources.config;
-        let others: Vec<_> = config.ingress.tcp.iter().chain(&config.waf.engines).copied().collect();
+        let others: Vec<_> = config
+            .ingress
+            .tcp
+            .iter()
+            .chain(&config.waf.engines)
+            .copied()
+            .chain(config.ingress.named_addresses())
+            .collect();
         self.resources.net.set_listeners(addresses, &others);
         let codec = codec.open(config.mesh.advertise.ip(), addresses.mesh.port());
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;

@@ -6,13 +6,15 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_config::config::NodeConfig;
+use graticule_node_config::config::{NamedListener, NodeConfig};
 use graticule_node_dns::server::{self as dns, DnsSettings};
 use graticule_node_link::tunnel::{
     Backlog, Congestion, EndpointGuard, MeshPort, RequestAcceptor, ShutdownReason, TunnelPurpose,
 };
 use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders, Reviewer, Witness};
-use graticule_node_proxy::ingress::{self, Http3Config, IngressLimits, ListenerConfig, ListenerProtocol};
+use graticule_node_proxy::ingress::{
+    self, Http3Config, IngressLimits, ListenerConfig, ListenerIndex, ListenerProtocol,
+};
 use graticule_node_proxy::relay::Tunnels;
 use graticule_node_proxy::upstream::{Connections, PoolContext};
 use graticule_node_runtime::task::{self, Task};
@@ -50,6 +52,8 @@ pub(super) struct WorkerSetup {
 pub(super) struct ClientListeners {
     pub(super) http: SocketAddr,
     pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
+    /// In the order of [`GatewaySettings::listeners`].
+    pub(super) named: Vec<(NamedListener, Option<Arc<ServerConfigs>>)>,
     /// `None` also for the further workers of a single thread.
     pub(super) http3: Option<Http3Config>,
     pub(super) announces_http3: bool,
@@ -126,13 +130,24 @@ impl ClientListeners {
         let mut add = |address, protocol| {
             let (listener, address) = listen(world, address, true)?;
             let proxy_protocol_networks = Arc::clone(&self.proxy_protocol_networks);
-            listeners.push(ListenerConfig { listener, proxy_protocol_networks, protocol });
+            listeners.push(ListenerConfig { listener, proxy_protocol_networks, protocol, index: None });
             Ok::<_, StartError>(address)
         };
         let http = add(self.http, ListenerProtocol::Http)?;
         let https = self.https.map(|(address, tls)| add(address, ListenerProtocol::Tls(tls))).transpose()?;
         for address in self.tcp {
             add(address, ListenerProtocol::Tcp)?;
+        }
+        for ((named, tls), position) in self.named.into_iter().zip(0..) {
+            let secured = named.https.zip(tls.map(ListenerProtocol::Tls));
+            for (address, protocol) in std::iter::once((named.http, ListenerProtocol::Http)).chain(secured) {
+                listeners.push(ListenerConfig {
+                    listener: listen(world, address, true)?.0,
+                    proxy_protocol_networks: named.proxy_protocol.as_slice().into(),
+                    protocol,
+                    index: Some(ListenerIndex(position)),
+                });
+            }
         }
         Ok((listeners, ClientAddresses { http, https }))
     }

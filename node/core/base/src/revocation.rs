@@ -19,7 +19,8 @@ pub enum Revocation {
     TenantSuspended,
     /// No tenant has its id, or one of another life has.
     TenantRemoved,
-    /// A TCP or TLS service no longer has its mode, port or host, or no longer admits the client's network.
+    /// A TCP or TLS service no longer has its mode, port or host, or no longer admits the client's network. Or a tenant
+    /// has another listener.
     Service,
     /// An operator has disconnected its tenant or consumer.
     Operator,

@@ -51,7 +51,7 @@ pub use evidence::EvidenceConfig;
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;
-pub use ingress::{IngressConfig, IngressLimits};
+pub use ingress::{IngressConfig, IngressLimits, NamedListener};
 pub use literal::{PathError, check_path, without_line_ends};
 pub use mesh::{HostAndPort, HostAndPortError, MeshConfig};
 pub use metrics::MetricsConfig;
@@ -250,6 +250,7 @@ impl NodeConfig {
             listeners: [self.admin.listen, self.ingress.http]
                 .into_iter()
                 .chain(https)
+                .chain(self.ingress.named_addresses())
                 .chain(self.ingress.tcp.iter().copied())
                 .chain(self.metrics.listen)
                 .chain(self.waf.engines.iter().copied())

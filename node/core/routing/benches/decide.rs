@@ -70,6 +70,7 @@ fn request(headers: &Headers) -> Request<'_> {
         arrival: graticule_node_routing::decide::ClientTransport::Cleartext,
         tried: RegionSet::EMPTY,
         declined: RegionSet::EMPTY,
+        listener: None,
         random: 0x7654_3210,
     }
 }
@@ -124,7 +125,15 @@ fn id(number: u32) -> String {
 
 fn claim(number: u32) -> Claim {
     let host = Some(HostPattern::Exact(format!("{}.example", id(number))));
-    Claim { host, path_prefix: None, header: None, credential: None, port: None, is_portal: false }
+    Claim {
+        host,
+        path_prefix: None,
+        header: None,
+        credential: None,
+        port: None,
+        is_portal: false,
+        listener: None,
+    }
 }
 
 fn pool() -> Pool {

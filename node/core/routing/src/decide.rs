@@ -15,8 +15,8 @@ use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_mesh::mesh::{Condition, MeshState, PeerState, TenantLookup};
 use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
 use graticule_node_policy::policy::{
-    AddressMask, ClientCountry, Content, FeedLists, Mode, Permission, Policy, PoolIndex, Residency, Tenant,
-    TenantId, TenantIndex, TrafficSplit, Whereabouts,
+    AddressMask, ClientCountry, Content, FeedLists, ListenerName, Mode, Permission, Policy, PoolIndex,
+    Residency, Tenant, TenantId, TenantIndex, TrafficSplit, Whereabouts,
 };
 use graticule_node_shared::{Moment, PeerId};
 use http::Method;
@@ -267,12 +267,17 @@ pub fn explain(
 }
 
 /// Like [`explain`], for the start page of the portal at `host`.
-pub fn explain_portal(snapshot: &Snapshot, host: &str, client: Option<IpAddr>) -> ExplainedDecision {
+pub fn explain_portal(
+    snapshot: &Snapshot,
+    listener: Option<ListenerName>,
+    host: &str,
+    client: Option<IpAddr>,
+) -> ExplainedDecision {
     let path = NormalizedPath { path: "/".into(), alternatives: Vec::new() };
     let headers = explained_headers();
     identify_and_route(
         snapshot,
-        &Request { host, client, ..Request::typical(&Method::GET, &path, &headers) },
+        &Request { host, listener, client, ..Request::typical(&Method::GET, &path, &headers) },
         true,
     )
 }
@@ -399,7 +404,9 @@ pub fn serves_connection(snapshot: &Snapshot, head: &ConnectionHead) -> Option<T
     let (tenant, document) = permitted_here(snapshot, &head.tenant, "/", head.client)?;
     let is_permitted =
         admits_connection(snapshot, document, &head.server_name, Some(head.addresses.source.ip()));
-    let is_same = document.mode == head.mode && !document.follows_version(head.tenant_version);
+    let is_same = document.mode == head.mode
+        && document.listener == head.listener
+        && !document.follows_version(head.tenant_version);
     (is_permitted && is_same && !document.suspended).then_some(tenant)
 }
 
@@ -551,6 +558,7 @@ impl<'a> Request<'a> {
             client: None,
             tried: RegionSet::EMPTY,
             declined: RegionSet::EMPTY,
+            listener: None,
             // The middle of the range gives the result that most requests get.
             random: u32::MAX / 2,
         }

@@ -9,7 +9,7 @@ use graticule_gossip_core::RegionName;
 use graticule_node_base::{RegionIndex, Revocation};
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_policy::policy::{
-    ClientCountry, Life, Mode, Policy, Receive, Residency, Tenant, TenantId, TenantIndex, Venue,
+    ClientCountry, Life, ListenerName, Mode, Policy, Receive, Residency, Tenant, TenantId, TenantIndex, Venue,
 };
 
 use crate::decide::{Snapshot, admits_connection, regions_by};
@@ -52,6 +52,7 @@ pub enum Edge<'a> {
 pub struct ForwardedConnection {
     pub tenant: TenantId,
     life: Life,
+    listener: Option<ListenerName>,
     /// Whether the tenant was suspended at the last review. Its clients may connect, to get their refusals.
     is_suspended: bool,
     /// The region that decrypts it.
@@ -64,6 +65,9 @@ impl OpenRequest<'_> {
     /// Returns its tenant in `snapshot`, or why it must end.
     pub fn review<'s>(&self, snapshot: &'s Snapshot) -> Result<&'s Tenant, Revocation> {
         let (index, tenant) = same_tenant(snapshot, &self.tenant.id, &self.tenant.life)?;
+        if tenant.listener != self.tenant.listener {
+            return Err(Revocation::Service);
+        }
         if self.is_portal {
             return self.review_visit(snapshot, tenant).map(|()| tenant);
         }
@@ -150,7 +154,7 @@ impl OpenRequest<'_> {
     }
 
     fn keeps_service(&self, snapshot: &Snapshot, index: TenantIndex, tenant: &Tenant) -> bool {
-        let claims = &snapshot.policy.claims;
+        let claims = snapshot.policy.claims.at(tenant.listener);
         let is_claimed = match self.edge {
             Edge::Here { port: Some(port), .. } if tenant.mode == Mode::Tcp => {
                 claims.owner_of_port(port) == Some(index)
@@ -165,12 +169,22 @@ impl OpenRequest<'_> {
 impl ForwardedConnection {
     pub fn new(tenant: &Tenant, receiver: RegionName, client: Option<IpAddr>) -> Self {
         let Tenant { id, life, .. } = tenant;
-        Self { tenant: id.clone(), life: life.clone(), is_suspended: tenant.suspended, receiver, client }
+        Self {
+            tenant: id.clone(),
+            life: life.clone(),
+            listener: tenant.listener,
+            is_suspended: tenant.suspended,
+            receiver,
+            client,
+        }
     }
 
     /// Returns why it must end under the documents of `snapshot`, if it must.
     pub fn review(&mut self, snapshot: &Snapshot) -> Result<(), Revocation> {
         let (_, tenant) = same_tenant(snapshot, &self.tenant, &self.life)?;
+        if tenant.listener != self.listener {
+            return Err(Revocation::Service);
+        }
         let receiver = snapshot.policy.fleet.region_by_name(&self.receiver);
         if let Some(regions) = receiving_regions(snapshot, tenant, self.client)
             && !receiver.is_some_and(|receiver| regions.contains(receiver))

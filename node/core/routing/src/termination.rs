@@ -7,7 +7,7 @@ use graticule_geo::Location;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{Condition, PeerState, TenantLookup};
-use graticule_node_policy::policy::{ClientCountry, Mode, Receive, Receiving, Tenant};
+use graticule_node_policy::policy::{ClientCountry, ListenerName, Mode, Receive, Receiving, Tenant};
 use graticule_node_shared::{Moment, PeerId};
 
 use crate::decide::Snapshot;
@@ -23,10 +23,17 @@ pub enum Termination<'s> {
 }
 
 /// `server_name` is in lower case. `client` is `None` for a proxy, whose requests name their own clients.
-pub fn decide<'s>(snapshot: &'s Snapshot, server_name: &str, client: Option<IpAddr>) -> Termination<'s> {
+pub fn decide<'s>(
+    snapshot: &'s Snapshot,
+    listener: Option<ListenerName>,
+    server_name: &str,
+    client: Option<IpAddr>,
+) -> Termination<'s> {
     let policy = &snapshot.policy;
     // Tenants that restrict decryption never share a host.
-    let Some(tenant) = policy.claims.owner_of_host(server_name).and_then(|index| policy.tenant(index)) else {
+    let Some(tenant) =
+        policy.claims.at(listener).owner_of_host(server_name).and_then(|index| policy.tenant(index))
+    else {
         return Termination::Here;
     };
     if tenant.mode == Mode::Tls {
@@ -42,9 +49,10 @@ pub fn decide<'s>(snapshot: &'s Snapshot, server_name: &str, client: Option<IpAd
     }
 }
 
-/// Like [`decide`] for QUIC, which is never forwarded, and cannot ask only some clients for a certificate.
+/// Like [`decide`] for QUIC, which is never forwarded, and cannot ask only some clients for a certificate. Only
+/// the default listener has it.
 pub fn serves_http3(snapshot: &Snapshot, server_name: &str, client: Option<IpAddr>) -> bool {
-    matches!(decide(snapshot, server_name, client), Termination::Here)
+    matches!(decide(snapshot, None, server_name, client), Termination::Here)
         && !snapshot.policy.client_authorities.are_used_at(server_name)
 }
 
@@ -141,7 +149,7 @@ mod tests {
             (format!("{EU}{}", route("allow = ['any']")), "de fr"),
             (format!("{EU}{}", route("allow = ['country:GB'], receive = 'allowed'")), "here"),
         ] {
-            let found = match decide(&in_us(&rules), "shop.example", None) {
+            let found = match decide(&in_us(&rules), None, "shop.example", None) {
                 Termination::Elsewhere(_, regions) => names(regions),
                 Termination::Here => "here".to_owned(),
                 Termination::Backend => "backend".to_owned(),
@@ -173,7 +181,7 @@ mod tests {
             without_backends,
             peer(13, Condition::Draining),
         ];
-        let Termination::Elsewhere(tenant, regions) = decide(&snapshot, "shop.example", None) else {
+        let Termination::Elsewhere(tenant, regions) = decide(&snapshot, None, "shop.example", None) else {
             panic!("decrypted here")
         };
         let order = |last: u8| {

@@ -69,7 +69,7 @@ pub(super) fn count(acme: &Acme, state: &State, now: u64) {
     let uploads = acme.uploads.served();
     for (name, host) in &state.inventory.hosts().wanted {
         let own = DomainState::of(state, name, host, now);
-        let is_uploaded = uploads.serves(name, matches!(own, DomainState::Valid | DomainState::File));
+        let is_uploaded = uploads.serves(None, name, matches!(own, DomainState::Valid | DomainState::File));
         counts[if is_uploaded { DomainState::Uploaded } else { own } as usize] += 1;
     }
     for (gauge, count) in acme.counts.domains.iter().zip(counts) {
@@ -99,17 +99,17 @@ pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
             {
                 let name = pattern.to_string();
                 let domain = match hosts.wanted.get(&name) {
-                    Some(host) => {
+                    Some(host) if tenant.listener.is_none() => {
                         regions.extend(host.regions.iter());
                         covered(state, &name, host, now).unwrap_or_else(|| managed(state, &name, host, now))
                     }
-                    None => unmanaged(state, tenant, pattern),
+                    _ => unmanaged(state, tenant, pattern),
                 };
                 let has_other = matches!(domain.state.as_str(), "valid" | "file");
-                let domain = match uploads.domain(&name) {
-                    Some(upload) if uploads.is_suspended(&name) => upload,
+                let domain = match uploads.domain(tenant.listener, &name) {
+                    Some(upload) if uploads.is_suspended(tenant.listener, &name) => upload,
                     // An order that fails now leaves the host without a certificate soon.
-                    Some(upload) if uploads.serves(&name, has_other) => {
+                    Some(upload) if uploads.serves(tenant.listener, &name, has_other) => {
                         Domain { error: domain.error, cause: domain.cause, ..upload }
                     }
                     Some(unusable) if domain.state == "unmanaged" => unusable,

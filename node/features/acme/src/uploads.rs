@@ -201,17 +201,22 @@ impl Uploads {
     pub fn domains(&self, tenant: Option<&str>) -> Vec<Domain> {
         let served = self.served();
         let selected = served.by_tenant.iter().filter(|(id, _)| tenant.is_none_or(|tenant| tenant == *id));
-        selected.flat_map(|(_, upload)| &upload.hosts).filter_map(|host| served.domain(host)).collect()
+        let hosts =
+            selected.flat_map(|(_, upload)| upload.hosts.iter().map(move |host| (upload.listener, host)));
+        hosts.filter_map(|(listener, host)| served.domain(listener, host)).collect()
     }
 
     /// Returns the tenants whose hosts have nothing but their upload, each with its expiry.
     pub fn irreplaceable(&self) -> Vec<(String, u64)> {
         let served = self.served();
-        let has_other =
-            |host: &String| self.certificates.as_ref().is_none_or(|all| all.covers_without_uploads(host));
-        let resources = served.by_tenant.values().map(|upload| &upload.resource);
-        let needed = resources.filter(|upload| upload.has_key && !upload.hosts.iter().all(has_other));
-        needed.map(|upload| (upload.tenant.clone(), upload.expires)).collect()
+        let has_other = |listener, host: &String| {
+            self.certificates.as_ref().is_none_or(|all| all.covers_without_uploads(listener, host))
+        };
+        let needed = served.by_tenant.iter().filter(|(_, upload)| {
+            upload.resource.has_key
+                && !upload.resource.hosts.iter().all(|host| has_other(upload.listener, host))
+        });
+        needed.map(|(tenant, upload)| (tenant.clone(), upload.resource.expires)).collect()
     }
 
     /// Returns the tenants whose uploads cover none of their hosts, each with its expiry.

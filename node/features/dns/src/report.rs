@@ -61,7 +61,7 @@ pub fn describe_zone(
     let mut records = Vec::new();
     // A name has one CNAME, also if several tenants match it.
     let mut names = BTreeSet::new();
-    for tenant in policy.tenants.iter().filter(|tenant| is_selected(tenant)) {
+    for tenant in policy.tenants.iter().filter(|tenant| tenant.has_dns_name() && is_selected(tenant)) {
         let Some(target) = zone.name_of(&tenant.id) else { continue };
         let mut add = |name: String, value: String| {
             if !name.ends_with(&suffix) && names.insert(name.clone()) {

@@ -161,7 +161,7 @@ impl KeyNames {
         // This finds the names below a wildcard that a tenant claims.
         let mut owned = BTreeMap::<TenantIndex, BTreeSet<HeldKey>>::new();
         for name in self.supplied.iter().chain(&self.automatic) {
-            if let Some(owner) = policy.claims.owner_of_host(name) {
+            for owner in policy.claims.at_each().filter_map(|claims| claims.owner_of_host(name)) {
                 owned.entry(owner).or_default().insert(HeldKey { host: name.clone(), is_shared: false });
             }
         }

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use std::{fmt, io};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use graticule_node_policy::policy::{AuthorityNames, PresentedCertificate};
+use graticule_node_policy::policy::{AuthorityNames, ListenerName, PresentedCertificate};
 use graticule_node_runtime::world::{Disk, World};
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -27,6 +27,7 @@ mod challenges;
 mod issued;
 mod key_possession;
 mod layout;
+mod listener;
 mod pair;
 mod table;
 mod uploaded;
@@ -35,6 +36,7 @@ pub use challenges::{ACME_TLS_ALPN, Challenges};
 pub use issued::{IssuedCertificates, IssuedChain, WildcardExceptions, new_key_and_request};
 use key_possession::KeyPossession;
 use layout::PairPaths;
+pub use listener::ListenerCertificates;
 use pair::Pair;
 use table::{CertificateTable, Contents, PairState};
 pub use uploaded::{PairError, PresentedUpload, UploadedCertificates, UploadedPair};
@@ -218,14 +220,14 @@ impl Certificates {
         &self.0.challenges
     }
 
-    /// Returns whether there is a certificate for this server name.
-    pub fn covers(&self, server_name: &str) -> bool {
-        self.find(Some(server_name)).is_some()
+    /// Returns whether there is a certificate for this server name at a listener.
+    pub fn covers_at(&self, listener: Option<ListenerName>, server_name: &str) -> bool {
+        self.find(listener, Some(server_name)).is_some()
     }
 
     /// Returns whether there is a certificate for this server name that was not uploaded.
-    pub fn covers_without_uploads(&self, server_name: &str) -> bool {
-        self.find_without_uploads(Some(server_name)).is_some()
+    pub fn covers_without_uploads(&self, listener: Option<ListenerName>, server_name: &str) -> bool {
+        self.find_without_uploads(listener, Some(server_name)).is_some()
     }
 
     /// Returns whether the directory has a certificate for this server name, and it needs no other.
@@ -243,21 +245,32 @@ impl Certificates {
         self.0.uploaded.store((!uploaded.held.is_empty()).then(|| Arc::new(uploaded)));
     }
 
-    fn find(&self, server_name: Option<&str>) -> Option<Arc<CertifiedKey>> {
+    /// Uploaded and automatic certificates belong to tenants, and so to one listener. Files serve all.
+    fn find(&self, listener: Option<ListenerName>, server_name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let uploaded = self.0.uploaded.load();
-        let upload = uploaded.as_deref().and_then(|all| all.find(server_name?.trim_end_matches('.')));
+        let upload =
+            uploaded.as_deref().and_then(|all| all.at(listener)?.find(server_name?.trim_end_matches('.')));
         match upload {
             Some(upload) if !upload.is_last_resort => Some(Arc::clone(&upload.certified)),
-            _ => self.find_without_uploads(server_name).or_else(|| Some(Arc::clone(&upload?.certified))),
+            _ => self
+                .find_without_uploads(listener, server_name)
+                .or_else(|| Some(Arc::clone(&upload?.certified))),
         }
     }
 
-    fn find_without_uploads(&self, server_name: Option<&str>) -> Option<Arc<CertifiedKey>> {
+    fn find_without_uploads(
+        &self,
+        listener: Option<ListenerName>,
+        server_name: Option<&str>,
+    ) -> Option<Arc<CertifiedKey>> {
         let Inner { current, issued, .. } = &*self.0;
         let files = current.load();
         let Some(host) = server_name.map(|name| name.trim_end_matches('.')) else {
             return files.find(None).cloned();
         };
+        if listener.is_some() {
+            return files.find(Some(host)).cloned();
+        }
         if issued.is_sealed(host)
             && !files.has_name(host)
             && let Some(own) = issued.exact(host)
@@ -403,7 +416,7 @@ fn configure(
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.find(hello.server_name())
+        self.find(None, hello.server_name())
     }
 }
 
@@ -412,7 +425,7 @@ struct WithoutUploads(Certificates);
 
 impl ResolvesServerCert for WithoutUploads {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.0.find_without_uploads(hello.server_name())
+        self.0.find_without_uploads(None, hello.server_name())
     }
 }
 

@@ -85,6 +85,7 @@ impl TestNode {
             admin_port: 0,
             certificates: None,
             alt_svc: None,
+            listeners: Vec::new(),
             client_address: ClientAddressRule {
                 header: ClientAddressHeader::XForwardedFor,
                 trusted: Vec::new(),
@@ -128,6 +129,7 @@ impl TestNode {
         let (phase, phases) = watch::channel(Phase::Serving);
         let serving = ingress::run(
             vec![ListenerConfig {
+                index: None,
                 listener,
                 proxy_protocol_networks: Arc::default(),
                 protocol: ingress::ListenerProtocol::Http,

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_policy::policy::{ModelTarget, Policy, Tenant};
+use graticule_node_policy::policy::{ListenerName, ModelTarget, Policy, Tenant};
 use graticule_node_state::{AppliedRule, EvidenceQueue, Handling, Tally, TallyBatch};
 use tokio::time::timeout;
 
@@ -54,8 +54,15 @@ impl Witness {
     /// Counts a request that is refused before a rule is selected, for the tenant that owns the first of `hosts` with
     /// an owner.
     #[cold]
-    pub(crate) fn count_unrouted(&self, policy: &Arc<Policy>, hosts: [Option<&str>; 2], arrival: Handling) {
-        let owner = hosts.into_iter().flatten().find_map(|host| policy.claims.owner_of_host(host));
+    pub(crate) fn count_unrouted(
+        &self,
+        policy: &Arc<Policy>,
+        listener: Option<ListenerName>,
+        hosts: [Option<&str>; 2],
+        arrival: Handling,
+    ) {
+        let owner =
+            hosts.into_iter().flatten().find_map(|host| policy.claims.at(listener).owner_of_host(host));
         if let Some(tenant) = owner.and_then(|owner| policy.tenant(owner)) {
             self.count_refusal(policy, tenant, AppliedRule::Unmatched, arrival);
         }

@@ -21,7 +21,7 @@ use super::reset_watch::ResetWatch;
 use super::server::{LAST_REQUEST_GRACE, Server};
 use super::stage::{Stage, Stages, Wakeup};
 use super::stream::{Opening, Version, sniff};
-use super::{Accepted, Client, Handler, ListenerProtocol, OpaqueConnection, Origin};
+use super::{Accepted, Client, Handler, ListenerIndex, ListenerProtocol, OpaqueConnection, Origin};
 
 mod multiplexed;
 mod persistent;
@@ -34,6 +34,7 @@ struct NewConnection {
     addresses: ConnectionAddresses,
     /// The port of the listener.
     port: u16,
+    listener: Option<ListenerIndex>,
     close_mode: Arc<dyn CloseMode>,
     origin: Origin,
     protocol: ListenerProtocol,
@@ -58,11 +59,20 @@ impl<H: Handler> Server<H> {
             arrival: IncomingConnection { stream, peer, local, reset, close_mode },
             origin,
             protocol,
+            listener,
         } = accepted;
         let reset = ResetWatch::new(reset, Arc::clone(&close_mode).reset_source());
         let addresses = ConnectionAddresses::new(peer, local);
         let accepted_at = self.ticker.now();
-        let new = NewConnection { addresses, port: local.port(), close_mode, origin, protocol, accepted_at };
+        let new = NewConnection {
+            addresses,
+            port: local.port(),
+            listener,
+            close_mode,
+            origin,
+            protocol,
+            accepted_at,
+        };
         Stages::new(self.await_first_bytes(stream, new), reset)
     }
 
@@ -91,7 +101,7 @@ impl<H: Handler> Server<H> {
 
     /// Reads the PROXY header, if there is one, and selects the next stage by the listener's protocol.
     async fn open(self: Rc<Self>, mut stream: Stream, new: NewConnection) -> Option<Stage> {
-        let NewConnection { mut addresses, port, close_mode, origin, protocol, accepted_at } = new;
+        let NewConnection { mut addresses, port, listener, close_mode, origin, protocol, accepted_at } = new;
         let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, self.shutdown.clone());
         monitor.count_first_deadline_from(accepted_at);
         let mut is_reencrypted = false;
@@ -117,7 +127,8 @@ impl<H: Handler> Server<H> {
             }
         }
         if let ListenerProtocol::Http = protocol {
-            let client = Client { address: addresses.source.ip(), secured: None, informational: None };
+            let client =
+                Client { address: addresses.source.ip(), listener, secured: None, informational: None };
             let session = Session::new(self, client, close_mode, None);
             return Some(Stage::active(|| session.serve_by_first_bytes(stream, monitor)));
         }
@@ -126,6 +137,7 @@ impl<H: Handler> Server<H> {
             close_mode,
             addresses,
             port,
+            listener,
             server_name: None,
             hello: Bytes::new(),
             shutdown: self.shutdown.clone(),

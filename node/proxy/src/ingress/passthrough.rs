@@ -10,17 +10,23 @@ use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream};
 use graticule_node_shared::{InFlightGuard, Moment};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::ListenerIndex;
 use crate::shutdown_notice::ShutdownSignal;
 
 /// Decides about whole connections. By default, every TLS connection is decrypted here, and no other one is served.
 pub trait ConnectionHandler: 'static {
     /// Returns whether this node may decrypt a connection.
-    fn terminates(&self, _server_name: &str, _client: IpAddr) -> bool {
+    fn terminates(&self, _listener: Option<ListenerIndex>, _server_name: &str, _client: IpAddr) -> bool {
         true
     }
 
     /// Completes when it no longer may.
-    fn stops_terminating(&self, _server_name: &str, _client: IpAddr) -> impl Future<Output = ()> {
+    fn stops_terminating(
+        &self,
+        _listener: Option<ListenerIndex>,
+        _server_name: &str,
+        _client: IpAddr,
+    ) -> impl Future<Output = ()> {
         std::future::pending()
     }
 
@@ -66,6 +72,7 @@ pub struct OpaqueConnection {
     pub addresses: ConnectionAddresses,
     /// The port of the listener. A load balancer may have another one.
     pub port: u16,
+    pub listener: Option<ListenerIndex>,
     /// `None` at a port of `ingress.tcp`.
     pub server_name: Option<String>,
     /// The bytes that were taken from the stream to find the server name.
@@ -79,8 +86,13 @@ pub trait Intake {
     /// Counts a connection of the worker. Returns `None` if it has too many.
     fn reserve(&self) -> Option<ConnectionSlot>;
 
-    /// Serves a connection as the HTTPS listener does, but never forwards it again. `closing` ends it gracefully.
-    fn terminate(self: Rc<Self>, connection: IncomingConnection, closing: ShutdownSignal);
+    /// Serves a connection as the HTTPS port of `listener` does, but never forwards it again. `closing` ends it gracefully.
+    fn terminate(
+        self: Rc<Self>,
+        listener: Option<ListenerIndex>,
+        connection: IncomingConnection,
+        closing: ShutdownSignal,
+    );
 }
 
 /// Counts a connection for the worker's limit, and for its drain, until this is dropped.

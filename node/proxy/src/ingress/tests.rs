@@ -187,6 +187,7 @@ fn serve_secured<H: Handler>(
     });
     let serving = super::run(
         vec![ListenerConfig {
+            index: None,
             listener,
             proxy_protocol_networks,
             protocol: tls.map_or(super::ListenerProtocol::Http, super::ListenerProtocol::Tls),

@@ -20,7 +20,7 @@ use graticule_node_routing::termination::{self, Termination};
 use graticule_node_shared::Moment;
 
 use crate::gateway::Gateway;
-use crate::ingress::{ConnectionHandler, Intake, OpaqueConnection, Transport};
+use crate::ingress::{ConnectionHandler, Intake, ListenerIndex, OpaqueConnection, Transport};
 use crate::relay::{ConnectionOffer, ConnectionReceiver};
 
 mod head;
@@ -29,12 +29,23 @@ mod recorded;
 mod service;
 
 impl ConnectionHandler for Gateway {
-    fn terminates(&self, server_name: &str, client: IpAddr) -> bool {
-        passthrough::terminates(self, &self.snapshot(), server_name, client)
+    fn terminates(&self, listener: Option<ListenerIndex>, server_name: &str, client: IpAddr) -> bool {
+        let listener = self.settings.listener_name(listener);
+        passthrough::terminates(self, &self.snapshot(), listener, server_name, client)
     }
 
-    async fn stops_terminating(&self, server_name: &str, client: IpAddr) {
-        self.snapshots.until(|snapshot| !passthrough::terminates(self, snapshot, server_name, client)).await;
+    async fn stops_terminating(&self, listener: Option<ListenerIndex>, server_name: &str, client: IpAddr) {
+        self.snapshots
+            .until(|snapshot| {
+                !passthrough::terminates(
+                    self,
+                    snapshot,
+                    self.settings.listener_name(listener),
+                    server_name,
+                    client,
+                )
+            })
+            .await;
     }
 
     fn serves_http3(&self, server_name: &str, client: IpAddr) -> bool {
@@ -62,8 +73,12 @@ impl ConnectionHandler for Gateway {
 
     async fn pass_through(&self, connection: OpaqueConnection) {
         let client = connection.addresses.source.ip();
+        let listener = self.settings.listener_name(connection.listener);
         let is_service = connection.server_name.as_deref().is_none_or(|name| {
-            matches!(passthrough::termination(self, &self.snapshot(), name, client), Termination::Backend)
+            matches!(
+                passthrough::termination(self, &self.snapshot(), listener, name, client),
+                Termination::Backend
+            )
         });
         if is_service {
             Box::pin(service::serve_at_edge(self, connection)).await;
@@ -75,7 +90,7 @@ impl ConnectionHandler for Gateway {
     fn challenge(&self, server_name: &str) -> Option<Arc<rustls::ServerConfig>> {
         // The backends of a TLS service answer their own challenges.
         let config = self.settings.certificates.as_ref()?.challenges().tls_config(server_name)?;
-        (!matches!(termination::decide(&self.snapshot(), server_name, None), Termination::Backend))
+        (!matches!(termination::decide(&self.snapshot(), None, server_name, None), Termination::Backend))
             .then_some(config)
     }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use graticule_node_http::headers::{self, ClientAddressHeader, ClientAddressRule};
 use graticule_node_http::path;
 use graticule_node_mesh::framing::RequestHead;
-use graticule_node_policy::policy::{ClientCountry, TenantIndex};
+use graticule_node_policy::policy::{ClientCountry, TenantId, TenantIndex};
 use graticule_node_routing::decide::{Decision, Snapshot};
 use graticule_node_state::{AppliedRule, Handling};
 
@@ -77,10 +77,10 @@ pub(super) fn connection_routed(
 }
 
 /// Counts an HTTPS connection that is forwarded. It is open until the result is dropped.
-pub(super) fn connection_forwarded(gateway: &Gateway, server_name: &str) -> Option<Rc<RuleCounters>> {
+pub(super) fn connection_forwarded(gateway: &Gateway, id: &TenantId) -> Option<Rc<RuleCounters>> {
     let witness = gateway.witness.as_ref()?;
     let policy = &gateway.snapshot().policy;
-    let tenant = policy.tenant(policy.claims.owner_of_host(server_name)?)?;
+    let tenant = policy.tenant(policy.tenant_by_id(id)?)?;
     let counters = witness.counters(policy, tenant, AppliedRule::Unmatched);
     counters.count(Handling::ConnectionForwarded);
     Some(counters)
@@ -113,6 +113,7 @@ pub(super) fn unrouted(gateway: &Gateway, client: &Client, request: Option<&Clie
     let server_name = client.secured.as_ref().and_then(|tls| tls.server_name.as_deref());
     witness.count_unrouted(
         &gateway.snapshot().policy,
+        gateway.settings.listener_name(client.listener),
         [host, server_name],
         arrival(client.secured.is_some()),
     );
@@ -120,7 +121,7 @@ pub(super) fn unrouted(gateway: &Gateway, client: &Client, request: Option<&Clie
 
 #[cold]
 fn owner(snapshot: &Snapshot, facts: &RequestFacts) -> Option<TenantIndex> {
-    let claims = &snapshot.policy.claims;
+    let claims = snapshot.policy.claims.at(facts.listener);
     claims.owner_of_host(facts.host()).or_else(|| claims.owner_of_host(facts.tls()?.server_name.as_deref()?))
 }
 

@@ -14,7 +14,7 @@ use graticule_node_http::path;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::{Caller, EdgeCaching};
-use graticule_node_policy::policy::{Content, Gate, Tenant};
+use graticule_node_policy::policy::{Content, Gate, ListenerName, Tenant};
 use graticule_node_routing::decide::ClientTransport;
 use http::uri::PathAndQuery;
 use http::{Method, Version};
@@ -47,6 +47,7 @@ pub(super) struct RequestFacts {
     behind_tls: Option<bool>,
     /// How the client has connected, if the request stands for a whole connection.
     opaque: Option<OpaqueTransport>,
+    pub(super) listener: Option<ListenerName>,
     /// The client's address, if it is known.
     pub(super) client: Option<IpAddr>,
     trace: TraceContext,
@@ -231,6 +232,7 @@ pub(super) fn client_request(
         tls: client.secured.clone(),
         behind_tls,
         opaque: None,
+        listener: gateway.settings.listener_name(client.listener),
         matched_path,
         alternatives,
         host,
@@ -246,6 +248,7 @@ pub(super) fn connection(
     gateway: &Gateway,
     addresses: ConnectionAddresses,
     port: u16,
+    listener: Option<ListenerName>,
     server_name: Option<&str>,
 ) -> Result<RequestFacts, Reason> {
     let mut headers = Headers::new();
@@ -275,6 +278,7 @@ pub(super) fn connection(
         tls: None,
         behind_tls: None,
         opaque: Some(server_name.map_or(OpaqueTransport::Tcp { port }, |_| OpaqueTransport::Tls)),
+        listener,
         matched_path: None,
         alternatives: Vec::new(),
         host,
@@ -310,6 +314,16 @@ pub(super) fn is_for_another_life(tenant: &Tenant, head: &RequestHead) -> bool {
         Some(life) => tenant.life.name().map(str::as_bytes) != Some(life),
         None => tenant.follows_version(head.tenant_version),
     }
+}
+
+/// Returns whether the tenant has a named listener at which the request has not arrived. An edge with an earlier document
+/// takes it for a tenant of another.
+#[inline]
+pub(super) fn is_from_another_listener(tenant: &Tenant, head: &RequestHead) -> bool {
+    tenant
+        .listener
+        .as_ref()
+        .is_some_and(|name| tenant_header::listener(&head.headers) != Some(name.as_str().as_bytes()))
 }
 
 pub(super) fn is_readiness_check(settings: &GatewaySettings, request: &ClientRequest<Upload>) -> bool {

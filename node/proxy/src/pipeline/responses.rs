@@ -144,7 +144,7 @@ pub(super) fn text(status: StatusCode, body: Bytes) -> Response<ResponseBody> {
 pub(super) fn redirect(settings: &GatewaySettings, facts: &RequestFacts) -> Response<ResponseBody> {
     let host = facts.host();
     let target = &facts.request.target;
-    let port = settings.https_port.map_or_else(String::new, |port| format!(":{port}"));
+    let port = settings.https_port_at(facts.listener).map_or_else(String::new, |port| format!(":{port}"));
     let mut response = Response::new(ResponseBody::own(Bytes::new()));
     *response.status_mut() = StatusCode::PERMANENT_REDIRECT;
     // `OPTIONS *` is about the whole server, whose URI has no path (RFC 9112, section 3.2.4).

@@ -7,11 +7,12 @@ use graticule_node_config::config::NodeConfig;
 use graticule_node_dns::server::DnsSettings;
 use graticule_node_dns_core::RateLimiter;
 use graticule_node_link::tunnel::Congestion;
+use graticule_node_policy::policy::ListenerName;
 use graticule_node_proxy::gateway::{GatewaySettings, Recorders};
 use graticule_node_proxy::ingress::{GroupMember, Http3Config, IngressLimits};
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_state::Phase;
-use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::certificates::ListenerCertificates;
 use rand::RngExt;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -32,12 +33,15 @@ pub(super) async fn start(
     recorders: impl Fn() -> Recorders,
     phases: watch::Receiver<Phase>,
 ) -> Result<StartedWorkers, StartError> {
-    let tls = resources
-        .certificates
-        .as_ref()
-        .map(Certificates::server_configs)
-        .transpose()
-        .map_err(StartError::tls)?;
+    let tls_at = |listener| {
+        let configs = certificates_at(resources, listener).map(ListenerCertificates::server_configs);
+        configs.transpose().map_err(StartError::tls)
+    };
+    let tls = tls_at(None)?;
+    let mut named = Vec::new();
+    for listener in &resources.config.ingress.listeners {
+        named.push((listener.clone(), tls_at(Some(listener.name))?));
+    }
     let mut started = StartedWorkers { running: Vec::new(), clients: exclusive_addresses(resources)? };
     let dns = dns_settings(resources)?;
     let mut http3 = http3_configs(resources)?.into_iter();
@@ -45,6 +49,7 @@ pub(super) async fn start(
         let listeners = ClientListeners {
             http: started.clients.http,
             https: started.clients.https.zip(tls.clone()),
+            named: named.clone(),
             http3: http3.next(),
             announces_http3: resources.config.ingress.http3,
             redirect_port: resources.config.ingress.redirect_port,
@@ -61,13 +66,21 @@ pub(super) async fn start(
     Ok(started)
 }
 
+/// Returns `None` if the node has no HTTPS.
+fn certificates_at(resources: &Resources, listener: Option<ListenerName>) -> Option<ListenerCertificates> {
+    let shared = Arc::clone(&resources.shared);
+    let is_concealed = move |host: &str| shared.snapshot().policy.claims.is_only_elsewhere(listener, host);
+    Some(ListenerCertificates::new(resources.certificates.clone()?, listener, is_concealed))
+}
+
 /// Returns the configured addresses for clients. Fails if another process listens on one of them.
 fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<ClientAddresses, StartError> {
     let http = config.ingress.http;
     let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
+    let others = config.ingress.named_addresses().chain(config.ingress.tcp.iter().copied());
     // Workers bind with `SO_REUSEPORT`, so another such process could take some clients. A bind without
     // it fails then.
-    for address in std::iter::once(http).chain(https).chain(config.ingress.tcp.iter().copied()) {
+    for address in std::iter::once(http).chain(https).chain(others) {
         drop(worker::listen(world, address, false)?);
     }
     Ok(ClientAddresses { http, https })
@@ -75,9 +88,9 @@ fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<Cl
 
 /// Returns the configuration of each worker that listens for HTTP/3. Fails if another process uses the port.
 fn http3_configs(resources: &Resources) -> Result<Vec<Http3Config>, StartError> {
-    let Resources { world, config, certificates, threads, .. } = resources;
+    let Resources { world, config, threads, .. } = resources;
     let (true, Some((address, _)), Some(certificates)) =
-        (config.ingress.http3, &config.ingress.https, certificates)
+        (config.ingress.http3, &config.ingress.https, certificates_at(resources, None))
     else {
         return Ok(Vec::new());
     };
@@ -195,6 +208,7 @@ pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
         admin_port: config.admin.listen.port(),
         certificates: None,
         alt_svc: None,
+        listeners: config.ingress.listeners.clone(),
         worker,
         name: config.name.clone(),
         ready_path: config.ingress.ready_path.clone(),

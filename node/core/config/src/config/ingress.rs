@@ -9,12 +9,13 @@ use std::time::Duration;
 use graticule_node_http::headers::{ClientAddressHeader, ClientAddressRule};
 use graticule_node_http::path as request_paths;
 use graticule_node_http::path::NormalizedPath;
+use graticule_node_policy::policy::ListenerName;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::network_readers::ListenAddress;
 use graticule_node_reader::network_readers::network;
 use graticule_node_reader::settings::{combined, default, optional, section, settings};
-use graticule_node_reader::table_reader::Table;
-use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{boolean, count, duration, expecting, list, size, text, values};
 use http::HeaderName;
 use http::uri::PathAndQuery;
@@ -37,6 +38,8 @@ settings! {
         tcp: Vec<SocketAddr> = combined(tcp) => "tcp";
         /// The addresses at which the node answers DNS queries for the fleet's zone, over UDP and TCP.
         dns: Vec<SocketAddr> = combined(dns) => "dns";
+        /// The further listeners, each of which serves only the tenants that name it.
+        listeners: Vec<NamedListener> = combined(listeners) => "listeners";
         /// The addresses at which clients on the internet reach this node.
         public: Vec<IpAddr> = default(Vec::new(), values(16, expecting("an IP address without a port")));
         /// The port in redirects from HTTP to HTTPS; `None` for the port of `https`, or 443 without it.
@@ -46,7 +49,7 @@ settings! {
         ready_path: Option<String> = optional(ready_path);
         /// Networks whose connections begin with a PROXY protocol header, which contains the client's
         /// address.
-        proxy_protocol: Vec<IpNet> = default(Vec::new(), networks("lets every client choose its address"));
+        proxy_protocol: Vec<IpNet> = default(Vec::new(), networks(CHOSEN_ADDRESS));
         /// The trusted proxies, and the header in which they send the client's address.
         client_address: ClientAddressRule = combined(client_address) => "trusted client_address";
         /// Limits for clients.
@@ -92,6 +95,58 @@ settings! {
     }
 }
 
+/// `[ingress.listeners.NAME]`. Its keys mean the same as those of [`IngressConfig`], and inherit nothing from them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NamedListener {
+    pub name: ListenerName,
+    pub http: SocketAddr,
+    pub https: Option<SocketAddr>,
+    pub redirect_port: Option<u16>,
+    pub proxy_protocol: Vec<IpNet>,
+}
+
+impl IngressConfig {
+    /// Returns the addresses of all named listeners.
+    pub fn named_addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.listeners.iter().flat_map(|listener| std::iter::once(listener.http).chain(listener.https))
+    }
+}
+
+fn listeners(ingress: &Table<'_>) -> Vec<NamedListener> {
+    let diagnostics = ingress.diagnostics();
+    let mut addresses = Vec::new();
+    let read = |entry: &Entry| {
+        let name = name(diagnostics, entry);
+        let table = Table::open(diagnostics, &entry.node, LISTENER_KEYS)?;
+        let http = table.required("http", address);
+        let https = table.optional("https", address);
+        if ingress.entry("https").is_none()
+            && let Some(at) = &https
+        {
+            diagnostics.error_with(at.location, "`https` without `ingress.https`", "set that too");
+        }
+        addresses.extend(http.iter().chain(&https).cloned());
+        let redirect_port = table.optional("redirect_port", count(1..=u16::MAX)).map(|at| at.value);
+        let proxy_protocol = table.or("proxy_protocol", Vec::new(), networks(CHOSEN_ADDRESS));
+        let https = https.map(|at| at.value);
+        Some(NamedListener { name: name?, http: http?.value, https, redirect_port, proxy_protocol })
+    };
+    let written =
+        at_most(diagnostics, ingress.or("listeners", &[][..], entries), NAMED_LISTENERS_MAX, "listeners");
+    let listeners = written.iter().filter_map(read).collect();
+    for at in addresses.iter().filter(|at| at.value.port() == 0) {
+        diagnostics.error_with(at.location, "a named listener cannot have the port 0", "choose a free port");
+    }
+    distinct_listeners(ingress, addresses, [listed(ingress, "tcp"), listed(ingress, "dns")].concat());
+    listeners
+}
+
+/// Returns a list of addresses whose errors are reported elsewhere.
+fn listed(table: &Table<'_>, key: &str) -> Vec<SocketAddr> {
+    let read = |entry: &Entry| values(TCP_LISTENERS_MAX, address)(&Diagnostics::new(""), &entry.node);
+    table.entry(key).and_then(read).unwrap_or_default()
+}
+
 fn https(table: &Table<'_>) -> Option<(SocketAddr, Option<PathBuf>)> {
     let listen = table.optional("https", address);
     let certificates = table.optional("certificates", path);
@@ -132,10 +187,7 @@ fn dns(table: &Table<'_>) -> Vec<SocketAddr> {
             "resolvers use the port 53",
         );
     }
-    let tcp = table
-        .entry("tcp")
-        .and_then(|entry| values(TCP_LISTENERS_MAX, address)(&Diagnostics::new(""), &entry.node));
-    distinct_listeners(table, written, tcp.unwrap_or_default())
+    distinct_listeners(table, written, listed(table, "tcp"))
 }
 
 /// Workers share their ports, so the system would not refuse a second listener at one address.
@@ -238,6 +290,9 @@ fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddres
 }
 
 const HTTP_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8080);
+const LISTENER_KEYS: &[Key] = &[key("http", "\"10.0.0.1:8081\""), keys("https redirect_port proxy_protocol")];
+const CHOSEN_ADDRESS: &str = "lets every client choose its address";
+const NAMED_LISTENERS_MAX: usize = 32;
 const TCP_LISTENERS_MAX: usize = 256;
 const DNS_LISTENERS_MAX: usize = 16;
 const NETWORKS_MAX: usize = 256;

@@ -91,7 +91,9 @@ impl NodeConfig {
 
     /// Counts the workers' own sockets, and the connections to WAF engines.
     fn fixed_descriptors(&self, workers: u64) -> u64 {
-        let listeners = (self.ingress.tcp.len() + 2 * self.ingress.dns.len()) as u64;
+        let listeners = (self.ingress.named_addresses().count()
+            + self.ingress.tcp.len()
+            + 2 * self.ingress.dns.len()) as u64;
         let inspections = self.waf.engines.len() as u64 * self.waf.requests_max.map_or(workers, u64::from);
         workers * (DESCRIPTORS_PER_WORKER + listeners) + inspections
     }

@@ -44,6 +44,16 @@ pub fn life(headers: &Headers) -> Option<&[u8]> {
     headers.get(NAME)?.strip_prefix(b"@")
 }
 
+/// Tells a serving node at which named listener a relayed request has arrived.
+pub fn add_listener(headers: &mut Headers, listener: &str) {
+    headers.append(NAME, format!("listener {listener}").as_str());
+}
+
+/// Returns what [`add_listener`] has added.
+pub fn listener(headers: &Headers) -> Option<&[u8]> {
+    headers.get_all(NAME).find_map(|line| line.strip_prefix(b"listener "))
+}
+
 pub const NAME: &str = "x-graticule-tenant";
 /// The epoch of the tenant's primary, in the requests that only the primary may serve.
 pub const EPOCH: &str = "x-graticule-epoch";

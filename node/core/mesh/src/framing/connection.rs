@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use bytes::{BufMut, Bytes, BytesMut};
 use graticule_node_base::Reason;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
-use graticule_node_policy::policy::{ClientCountry, Mode, TenantId};
+use graticule_node_policy::policy::{ClientCountry, ListenerName, Mode, TenantId};
 
 use super::FramingError;
 use super::body::{BodyLength, BodyProgress};
@@ -63,6 +63,8 @@ pub struct ConnectionHead {
     pub addresses: ConnectionAddresses,
     /// In lower case; empty with [`Mode::Tcp`].
     pub server_name: String,
+    /// The listener to which the client has connected. The default one is not written.
+    pub listener: Option<ListenerName>,
 }
 
 impl ConnectionHead {
@@ -76,7 +78,8 @@ impl ConnectionHead {
             encode_address(self.addresses.source, out);
             encode_address(self.addresses.destination, out);
             put_short(self.tenant.as_str().as_bytes(), "tenant", out)?;
-            put_short(self.server_name.as_bytes(), "server name", out)
+            put_short(self.server_name.as_bytes(), "server name", out)?;
+            self.listener.map_or(Ok(()), |name| put_short(name.as_str().as_bytes(), "listener", out))
         })
     }
 
@@ -95,6 +98,7 @@ impl ConnectionHead {
             addresses: ConnectionAddresses::new(decode_address(&mut payload)?, decode_address(&mut payload)?),
             tenant: decode_tenant(&mut payload)?,
             server_name: decode_server_name(&mut payload)?,
+            listener: decode_listener(&mut payload)?,
         })
     }
 }
@@ -180,6 +184,15 @@ fn decode_server_name(payload: &mut Payload) -> Result<String, FramingError> {
     name.map(str::to_owned).ok_or(FramingError::Malformed("server name"))
 }
 
+fn decode_listener(payload: &mut Payload) -> Result<Option<ListenerName>, FramingError> {
+    let length = if payload.left() == 0 { 0 } else { usize::from(payload.u8()?) };
+    if length == 0 {
+        return Ok(None);
+    }
+    let name = str::from_utf8(payload.slice(length)?).ok().and_then(|name| name.parse().ok());
+    name.map(Some).ok_or(FramingError::Malformed("listener"))
+}
+
 const HEAD_BYTES_MAX: usize = 4_096;
 
 #[cfg(test)]
@@ -199,6 +212,7 @@ mod tests {
                 ([0x2001, 0xdb8, 0, 0, 0, 0, 0, 1], 443),
             ),
             server_name: "shop.example".to_owned(),
+            listener: None,
         };
         let mut bytes = BytesMut::new();
         head.encode(&mut bytes).unwrap();
@@ -231,6 +245,17 @@ mod tests {
                 Err(FramingError::Truncated)
             );
         }
+    }
+
+    #[test]
+    fn named_listener_follows_the_released_fields() {
+        let head = ConnectionHead { listener: "office".parse().ok(), ..stream().0 };
+        let mut bytes = BytesMut::new();
+        head.encode(&mut bytes).unwrap();
+        assert!(bytes.ends_with(b"shop.example\x06office"));
+        encode_end(&mut bytes);
+        let frames = decode(ConnectionDecoder::of_opener(), &bytes).unwrap();
+        assert_eq!(frames[0], ConnectionFrame::Head(Box::new(head)));
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl LoadedDocuments {
                 let help = "remove the certificate and its key; this node forwards connections without them";
                 diagnostics.warn(location, fault.to_string(), help);
             }
-            _ if has_acme && document.acme && can_order => {}
+            _ if has_acme && document.acme && document.listener.is_none() && can_order => {}
             CertificateProblem::NoneAlone | CertificateProblem::NoneRedirected => {
                 diagnostics.warn(location, fault.to_string(), help);
             }

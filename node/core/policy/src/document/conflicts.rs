@@ -10,8 +10,8 @@ use super::Documents;
 use super::tenant::{ExclusiveHosts, Family, TenantDocument};
 use crate::digest::Canonical;
 use crate::policy::{
-    ClientAuthorities, CredentialMatch, Digest, HostPattern, MatchConflict, Policy, Tenant, TenantId,
-    TenantIndex, TenantMatch, TenantMatcher,
+    ClientAuthorities, CredentialMatch, Digest, HostPattern, ListenerName, MatchConflict, Policy, Tenant,
+    TenantId, TenantIndex, TenantMatch, TenantMatcher,
 };
 
 /// The parts of a tenant's document that can conflict with other tenants.
@@ -113,22 +113,23 @@ pub(super) fn shared_hosts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     if tenants.iter().all(|tenant| tenant.exclusive_hosts.is_none()) {
         return Vec::new();
     }
-    let mut hosts = Hosts::new();
+    let mut by_listener = BTreeMap::<Option<ListenerName>, Hosts<'_>>::new();
     for (at, tenant) in tenants.iter().enumerate() {
         for claim in tenant.claims {
             if let Some(host) = &claim.value.host {
+                let hosts = by_listener.entry(claim.value.listener).or_default();
                 hosts.entry(reversed_labels(host)).or_default().push((at, claim));
             }
         }
     }
     let exclusive = tenants.iter().enumerate().filter_map(|(at, tenant)| Some((at, tenant.exclusive_hosts?)));
-    exclusive.filter_map(|(at, exclusive)| shared_host(tenants, &hosts, at, exclusive)).collect()
+    exclusive.filter_map(|(at, exclusive)| shared_host(tenants, &by_listener, at, exclusive)).collect()
 }
 
 /// Returns the first reason why tenant `at` does not have its hosts to itself.
 fn shared_host(
     tenants: &[Claimant<'_>],
-    hosts: &Hosts<'_>,
+    by_listener: &BTreeMap<Option<ListenerName>, Hosts<'_>>,
     at: usize,
     exclusive: ExclusiveHosts,
 ) -> Option<Conflict> {
@@ -157,6 +158,7 @@ fn shared_host(
         let is_exception = |other: usize, below: &TenantMatch| {
             is_sibling(other) && below.host.as_ref().is_some_and(|host| tenants[other].claims_whole(host))
         };
+        let hosts = by_listener.get(&claim.value.listener)?;
         let (first, other_host) = overlapping(hosts, host, at, is_fallback, is_exception)?;
         let other = &tenants[first].id.value;
         let own = &tenant.id.value;

@@ -422,6 +422,7 @@ const KEYS: &[FormatRow] = &[
     (7, "content", "labels:labels"),
     (7, "labels", "namespace ingress route service services:free"),
     (7, "tenant", "spill"),
+    (7, "tenant", "listener"),
     (7, "tenant", "primary:primary"),
     (7, "primary", "region pool cells requests read_after_write"),
     (7, "content", "primary"),

@@ -53,7 +53,10 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
             providers::warn_about_unusable_models(models, &tenant, fleet.fleet(), diagnostics);
         }
     }
-    if let Some(zone) = fleet.fleet().dns.as_ref().filter(|_| !tenant.id.is_dns_label()) {
+    if tenant.listener.is_none()
+        && !tenant.id.is_dns_label()
+        && let Some(zone) = &fleet.fleet().dns
+    {
         let message =
             format!("the id `{}` is no DNS label, so the tenant has no name in `{}`", tenant.id, zone.name);
         diagnostics.warn(document.id.location, message, "use only letters and digits, and `-` between them");
@@ -135,6 +138,7 @@ impl Resolver<'_> {
             expose_region: document.expose_region,
             redirect_http: document.redirect_http,
             informational: document.informational,
+            listener: document.listener,
             idempotency_keys: document.idempotency_keys,
             spill: document.spill,
             primary: document.primary.as_ref().map(|written| {

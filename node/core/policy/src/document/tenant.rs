@@ -9,8 +9,8 @@ use graticule_node_reader::toml_tree::Node;
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, BudgetLimit, Digest, DocumentVersion, HostPattern, HostProof, Life, Mode, OwnerName,
-    PlanName, Pool, PoolName, TenantId, TenantMatch,
+    AddressMask, Budget, BudgetLimit, Digest, DocumentVersion, HostPattern, HostProof, Life, ListenerName,
+    Mode, OwnerName, PlanName, Pool, PoolName, TenantId, TenantMatch,
 };
 
 pub(super) mod adjustable;
@@ -218,7 +218,10 @@ impl TenantDocument {
     pub fn has_claims_of(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|document| document.claims.iter().map(|claim| &claim.value));
         let is_exclusive = |document: &Self| document.exclusive_hosts().is_some();
-        own.eq(others) && is_exclusive(self) == is_exclusive(other) && self.family() == other.family()
+        own.eq(others)
+            && self.listener == other.listener
+            && is_exclusive(self) == is_exclusive(other)
+            && self.family() == other.family()
     }
 
     /// Returns the files of certificate authorities that the pools name.
@@ -245,8 +248,17 @@ impl TenantDocument {
     }
 
     /// Returns a warning for each service that clients cannot reach at a node with these listeners.
-    pub fn listener_warnings(&self, has_https: bool, tcp_ports: &[u16]) -> Vec<Diagnostic> {
+    pub fn listener_warnings(
+        &self,
+        has_https: bool,
+        tcp_ports: &[u16],
+        named: &[ListenerName],
+    ) -> Vec<Diagnostic> {
         let diagnostics = self.diagnostics();
+        if let Some(name) = self.listener.filter(|name| !named.contains(name)) {
+            let help = format!("add `[ingress.listeners.{name}]` if clients connect to it");
+            diagnostics.warn(self.id.location, format!("this node has no listener `{name}`"), help);
+        }
         if self.mode.value == Mode::Tls && !has_https {
             diagnostics.warn(
                 self.mode.location,

@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::tenant_matcher::{TenantMatch, TenantMatcher, suffixes};
-use crate::names::HostPattern;
+use crate::names::{HostPattern, ListenerName};
 use crate::rules::Gate;
 
-/// The authorities of all consumers with certificates, by the hosts of their tenants.
+/// The authorities of all consumers with certificates, by the hosts of their tenants. Lookups see only the default
+/// listener.
 #[derive(Debug, Clone, Default)]
 pub struct ClientAuthorities {
     exact: BTreeMap<Box<str>, AuthorityNames>,
     wildcard: BTreeMap<Box<str>, AuthorityNames>,
     /// Those of tenants that have a claim without a host.
     any_host: Option<AuthorityNames>,
+    by_listener: BTreeMap<ListenerName, ClientAuthorities>,
 }
 
 /// The distinguished names of authorities, by which a client selects one of its certificates.
@@ -37,6 +39,10 @@ impl ClientAuthorities {
             let mut own = AuthorityNames::default();
             own.extend(gate.consumers.with_certificates().flat_map(|(_, trusted)| &trusted.names));
             for claim in claims {
+                let index = match claim.listener {
+                    Some(name) => index.by_listener.entry(name).or_default(),
+                    None => &mut index,
+                };
                 let names = match &claim.host {
                     Some(HostPattern::Exact(host)) => index.exact.entry(host.as_str().into()).or_default(),
                     Some(HostPattern::Wildcard(suffix)) => {
@@ -48,6 +54,11 @@ impl ClientAuthorities {
             }
         }
         index
+    }
+
+    /// Returns the index of one listener; `None` if no client of a named one is asked.
+    pub fn at(&self, listener: Option<ListenerName>) -> Option<&Self> {
+        listener.map_or(Some(self), |name| self.by_listener.get(&name))
     }
 
     /// Returns whether a tenant that serves this host (lower case) has consumers with certificates.
@@ -128,6 +139,7 @@ mod tests {
             credential: None,
             port: None,
             is_portal: false,
+            listener: None,
             host: tenants[at].0.parse().ok(),
             path_prefix: graticule_node_http::path_prefix::PathPrefix::new(&format!("/{at}")),
             header: None,

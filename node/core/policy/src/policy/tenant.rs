@@ -9,9 +9,9 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life, Mode,
-    Models, Permission, PlanName, Pool, PoolIndex, PoolName, Portal, Primary, RequestLimits, Residency,
-    Route, TenantId, TenantMatch, TrafficSplit, WrittenResidency,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life,
+    ListenerName, Mode, Models, Permission, PlanName, Pool, PoolIndex, PoolName, Portal, Primary,
+    RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit, WrittenResidency,
 };
 
 /// The validated document of one tenant.
@@ -50,6 +50,8 @@ pub struct TenantSettings {
     /// How long a node may serve it without confirming that its documents are current.
     pub unconfirmed_max: Option<Duration>,
     pub mode: Mode,
+    /// The only listener at which clients reach it.
+    pub listener: Option<ListenerName>,
     /// Whether nodes with `[acme]` order certificates for its hosts.
     pub acme: bool,
     /// Where it may be served, for requests that no route matches.
@@ -165,6 +167,7 @@ impl Tenant {
             suspended: false,
             unconfirmed_max: None,
             mode: Mode::Http,
+            listener: None,
             acme: true,
             residency: Residency::for_all_clients(permission),
             routes: Arc::default(),
@@ -208,6 +211,11 @@ impl Tenant {
     /// Returns whether both are versions of one tenant: they have the same id and the same life.
     pub fn is_same_life(&self, other: &Self) -> bool {
         self.id == other.id && self.life == other.life
+    }
+
+    /// Returns whether the fleet's zone, which has the addresses of the default listeners, has a name for it.
+    pub fn has_dns_name(&self) -> bool {
+        self.listener.is_none() && self.id.is_dns_label()
     }
 
     /// Returns whether DNS has proven that it owns a host.

@@ -3,11 +3,11 @@
 //! If several claims match a request, the most specific one wins: an exact host before a wildcard, a
 //! longer wildcard before a shorter one, any host before none; then the longest path prefix; then a
 //! claim with a credential, one with a header, and one with neither. Equal claims are a conflict, which is detected when the index
-//! is built.
+//! is built. Each listener has its own index.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use graticule_node_base::text::TextHasher;
 use graticule_node_http::headers::Headers;
@@ -19,7 +19,7 @@ mod credential;
 mod scope;
 
 use crate::condition::HeaderMatch;
-use crate::names::HostPattern;
+use crate::names::{HostPattern, ListenerName};
 use credential::Search;
 pub use credential::{CredentialMatch, SelectedBy};
 use scope::Scope;
@@ -36,6 +36,8 @@ pub struct TenantMatch {
     pub port: Option<u16>,
     /// Whether it is the host of the tenant's portal, which no other claim may share. Only together with an exact `host`.
     pub is_portal: bool,
+    /// The listener of its tenant.
+    pub listener: Option<ListenerName>,
 }
 
 /// The owner of a request.
@@ -68,6 +70,7 @@ impl TenantMatch {
     /// Returns whether some host, or the port of a TCP service, matches both claims.
     pub fn shares_host_with(&self, other: &Self) -> bool {
         match (&self.host, &other.host) {
+            _ if self.listener != other.listener => false,
             (Some(own), Some(other)) => own == other || own.includes(other) || other.includes(own),
             _ => self.port == other.port,
         }
@@ -83,6 +86,7 @@ impl TenantMatch {
         let credentials = self.credential.as_ref().zip(other.credential.as_ref());
         has_both_headers
             && self.port == other.port
+            && self.listener == other.listener
             && credentials.is_none_or(|(own, other)| own.overlaps(other))
             && (self.includes_path_of(other) || other.includes_path_of(self))
     }
@@ -94,6 +98,7 @@ impl TenantMatch {
         self == other
             || has_keys(self)
                 && has_keys(other)
+                && self.listener == other.listener
                 && self.host == other.host
                 && self.path_prefix == other.path_prefix
     }
@@ -109,6 +114,8 @@ impl TenantMatch {
 type Hosts = HashMap<Box<str>, Scope, BuildHasherDefault<TextHasher>>;
 
 /// An index of all tenants' claims. A lookup takes a few hash lookups, and allocates only to decode a token.
+///
+/// Lookups see only the tenants of the default listener; [`at`](Self::at) returns the index of another.
 #[derive(Debug, Clone, Default)]
 pub struct TenantMatcher {
     /// Clones share it, because it has an entry for most tenants.
@@ -116,6 +123,7 @@ pub struct TenantMatcher {
     wildcard: Hosts,
     any_host: Scope,
     ports: BTreeMap<u16, Scope>,
+    by_listener: Arc<BTreeMap<ListenerName, TenantMatcher>>,
 }
 
 /// A tenant, and the position of one `[[match]]` in its document.
@@ -130,13 +138,33 @@ impl TenantMatcher {
     pub fn build<C: AsRef<[TenantMatch]>>(
         tenants: impl IntoIterator<Item = (TenantIndex, C)>,
     ) -> Result<Self, Vec<MatchConflict>> {
-        let mut index = Self::default();
+        let mut of_default = Vec::new();
+        let mut of_named = BTreeMap::<ListenerName, Vec<_>>::new();
+        for (tenant, claims) in tenants {
+            let listener = claims.as_ref().first().and_then(|claim| claim.listener);
+            match listener {
+                Some(listener) => of_named.entry(listener).or_default().push((tenant, claims)),
+                None => of_default.push((tenant, claims)),
+            }
+        }
         let mut conflicts = Vec::new();
-        let tenants: Vec<_> = tenants.into_iter().collect();
+        let mut index = Self::of_listener(&of_default, &mut conflicts);
+        let named =
+            of_named.iter().map(|(name, tenants)| (*name, Self::of_listener(tenants, &mut conflicts)));
+        index.by_listener = Arc::new(named.collect());
+        conflicts.sort_by_key(|conflict| conflict.second);
+        if conflicts.is_empty() { Ok(index) } else { Err(conflicts) }
+    }
+
+    fn of_listener<C: AsRef<[TenantMatch]>>(
+        tenants: &[(TenantIndex, C)],
+        conflicts: &mut Vec<MatchConflict>,
+    ) -> Self {
+        let mut index = Self::default();
         let mut portals = Vec::new();
         let mut exact = Hosts::default();
         exact.reserve(tenants.len());
-        for (tenant, claims) in &tenants {
+        for (tenant, claims) in tenants {
             for (at, claim) in claims.as_ref().iter().enumerate() {
                 let second = MatchPosition { tenant: *tenant, claim: at as u32 };
                 if let Err(first) = index.scope(&mut exact, claim).insert(claim, second) {
@@ -147,12 +175,35 @@ impl TenantMatcher {
             }
         }
         for (position, portal) in portals {
-            conflicts.extend(MatchConflict::at_portal(position, portal, &exact, &tenants));
+            conflicts.extend(MatchConflict::at_portal(position, portal, &exact, tenants));
         }
-        conflicts.sort_by_key(|conflict| conflict.second);
         exact.shrink_to_fit();
         index.exact = Arc::new(exact);
-        if conflicts.is_empty() { Ok(index) } else { Err(conflicts) }
+        index
+    }
+
+    /// Returns the index of one listener.
+    #[inline]
+    pub fn at(&self, listener: Option<ListenerName>) -> &Self {
+        listener.map_or(self, |name| self.named(name))
+    }
+
+    #[cold]
+    fn named(&self, name: ListenerName) -> &Self {
+        static EMPTY: LazyLock<TenantMatcher> = LazyLock::new(TenantMatcher::default);
+        self.by_listener.get(&name).unwrap_or(&EMPTY)
+    }
+
+    /// Returns the indexes of all listeners, that of the default one first.
+    pub fn at_each(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.by_listener.values())
+    }
+
+    /// Returns whether `host` (lower case) is claimed, but only at other listeners.
+    pub fn is_only_elsewhere(&self, listener: Option<ListenerName>, host: &str) -> bool {
+        !self.by_listener.is_empty()
+            && !self.at(listener).has_host(host)
+            && self.at_each().any(|index| index.has_host(host))
     }
 
     /// Returns the tenant that claims a request for `host` (lower case, without port) and `path`
@@ -273,7 +324,8 @@ impl std::fmt::Display for TenantMatch {
         if let Some(header) = &self.header {
             write!(f, ", header `{}: {}`", header.name, header.value.to_str().unwrap_or("..."))?;
         }
-        self.credential.iter().try_for_each(|credential| write!(f, ", {credential}"))
+        self.credential.iter().try_for_each(|credential| write!(f, ", {credential}"))?;
+        self.listener.map_or(Ok(()), |listener| write!(f, " at listener `{listener}`"))
     }
 }
 

@@ -88,6 +88,7 @@ pub fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
         credential: None,
         port: None,
         is_portal: false,
+        listener: None,
     };
     let claims = tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), vec![claim(tenant)]));
     Policy {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use graticule_node_base::RegionSet;
 use graticule_node_http::headers::Headers;
-use graticule_node_policy::policy::{ClientCountry, Content, Mode, TenantId};
+use graticule_node_policy::policy::{ClientCountry, Content, ListenerName, Mode, TenantId};
 use http::Method;
 
 /// The properties of a request that decisions depend on. The body is never read to decide.
@@ -22,6 +22,8 @@ pub struct Request<'a> {
     pub headers: &'a Headers,
     /// The security of the connection to the client.
     pub arrival: ClientTransport<'a>,
+    /// The listener to which the client has connected.
+    pub listener: Option<ListenerName>,
     /// The client's address; `None` if it is unknown.
     pub client: Option<IpAddr>,
     /// Regions in which this request has already failed.

@@ -17,9 +17,10 @@ pub(super) fn recognise<'p>(
     request: &Request<'_>,
     rationale: &mut Rationale,
 ) -> Result<(TenantIndex, &'p Tenant), Reason> {
-    let claimant = |path: &str| policy.claims.identify(request.host, path, request.headers);
+    let claims = policy.claims.at(request.listener);
+    let claimant = |path: &str| claims.identify(request.host, path, request.headers);
     let found = match request.arrival {
-        ClientTransport::Tcp { port } => policy.claims.owner_of_port(port).map(Recognition::Tenant),
+        ClientTransport::Tcp { port } => claims.owner_of_port(port).map(Recognition::Tenant),
         _ => claimant(request.path),
     };
     let is_ambiguous = request.alternatives.iter().any(|path| claimant(path) != found);
@@ -43,7 +44,7 @@ pub(super) fn recognise<'p>(
 /// The edge answers such a request itself.
 #[cold]
 fn tenant_of_calling_portal(policy: &Policy, request: &Request<'_>) -> Option<TenantIndex> {
-    let index = policy.claims.owner_of_host(origin_host(request.headers)?)?;
+    let index = policy.claims.at(request.listener).owner_of_host(origin_host(request.headers)?)?;
     let tenant = policy.tenant(index)?;
     let has_host =
         tenant.api_hosts().any(|host| matches!(host, HostPattern::Exact(name) if name == request.host));
@@ -58,9 +59,10 @@ pub(super) fn check_server_name(
     host: &str,
     arrival: ClientTransport<'_>,
 ) -> Result<(), Reason> {
+    let listener = || policy.tenant(tenant)?.listener;
     match arrival {
         ClientTransport::Secured { server_name: Some(name) }
-            if name != host && !policy.claims.allows_host(name, tenant) =>
+            if name != host && !policy.claims.at(listener()).allows_host(name, tenant) =>
         {
             Err(Reason::Misdirected)
         }

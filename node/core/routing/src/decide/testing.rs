@@ -56,6 +56,7 @@ pub fn request<'a>(host: &'a str, headers: &'a Headers) -> Request<'a> {
         client: None,
         tried: RegionSet::EMPTY,
         declined: RegionSet::EMPTY,
+        listener: None,
         random: 0,
     }
 }

@@ -92,7 +92,8 @@ impl Hosts {
         if let Some(host) = self.wanted.get(host) {
             return !host.regions.contains(region);
         }
-        let owner = self.policy.claims.owner_of_host(host).and_then(|index| self.policy.tenant(index));
+        let owners =
+            self.policy.claims.at_each().filter_map(|claims| self.policy.tenant(claims.owner_of_host(host)?));
         // The key of a removed wildcard serves nobody, and must not stay where it covers a restricted host.
         let covered = host.strip_prefix("*.").into_iter().flat_map(|parent| {
             self.policy.tenants.iter().filter(move |tenant| {
@@ -101,7 +102,7 @@ impl Hosts {
                 hosts.any(|(_, rest)| rest == parent)
             })
         });
-        owner.into_iter().chain(covered).any(|tenant| {
+        owners.chain(covered).any(|tenant| {
             tenant.mode != Mode::Http
                 || restricted_regions(&self.policy, tenant).is_some_and(|regions| !regions.contains(region))
         })
@@ -112,6 +113,8 @@ impl Hosts {
 pub fn why_unmanaged(fleet: &Fleet, tenant: &Tenant, host: &HostPattern) -> Option<&'static str> {
     Some(if tenant.mode != Mode::Http {
         "its backends terminate TLS"
+    } else if tenant.listener.is_some() {
+        "the tenant has a `listener`, and a CA would publish its hosts"
     } else if !tenant.acme {
         "the tenant has `acme = false`"
     } else if matches!(host, HostPattern::Wildcard(_)) && !(fleet.dns.is_some() && tenant.id.is_dns_label()) {

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_policy::policy::{Mode, Policy, PresentedCertificate, Tenant, TenantId, misplaced_keys};
+use graticule_node_policy::policy::{
+    ListenerName, Mode, Policy, PresentedCertificate, Tenant, TenantId, misplaced_keys,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::copy_set::{BUCKETS, CopySet, Fetch, Offered, Page};
@@ -285,12 +287,21 @@ impl UploadStore {
         found.map(|(tenant, certificate)| self.own_hosts(tenant, &certificate.names)).unwrap_or_default()
     }
 
+    /// Returns the listener whose clients get an upload.
+    pub fn listener(&self, upload: &Upload) -> Option<ListenerName> {
+        self.tenant(&upload.tenant)?.listener
+    }
+
     /// Returns the hosts directly below these wildcards that their tenants do not have to themselves.
-    pub fn foreign_hosts(&self, wildcards: &BTreeMap<String, &str>) -> Vec<String> {
+    pub fn foreign_hosts(
+        &self,
+        listener: Option<ListenerName>,
+        wildcards: &BTreeMap<String, &str>,
+    ) -> Vec<String> {
         if wildcards.is_empty() {
             return Vec::new();
         }
-        let foreign = claimed_hosts(&self.policy).filter(|(tenant, host)| {
+        let foreign = claimed_hosts(&self.policy, listener).filter(|(tenant, host)| {
             let owner = parent_of(host).and_then(|domain| wildcards.get(domain));
             owner.is_some_and(|owner| *owner != tenant.id.as_str())
         });
@@ -370,7 +381,8 @@ impl UploadStore {
         let tenant = self.tenant(&upload.tenant).filter(|tenant| upload.belongs_to(tenant))?;
         let regions = self.key_regions(tenant);
         let is_given_away = upload.certificate.as_ref().is_some_and(|certificate| {
-            let is_claimed = |name: &String| self.policy.claims.owner_of_host(name).is_some();
+            let is_claimed =
+                |name: &String| self.policy.claims.at(tenant.listener).owner_of_host(name).is_some();
             certificate.names.iter().any(is_claimed) && self.own_hosts(tenant, &certificate.names).is_empty()
         });
         if is_given_away || upload.certificate.is_none() || !regions.contains(&self.region) {
@@ -388,7 +400,9 @@ impl UploadStore {
         let below_wildcards =
             claimed.filter(|host| parent_of(host).is_some_and(is_covered)).map(ToString::to_string);
         let candidates = names.iter().cloned().chain(below_wildcards);
-        candidates.filter(|host| self.policy.claims.owner_of_host(host) == index).collect()
+        candidates
+            .filter(|host| self.policy.claims.at(tenant.listener).owner_of_host(host) == index)
+            .collect()
     }
 
     fn key_regions(&self, tenant: &Tenant) -> Regions {

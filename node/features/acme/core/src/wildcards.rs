@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_policy::policy::{HostPattern, Policy, Receiving, Tenant, TenantId};
+use graticule_node_policy::policy::{HostPattern, ListenerName, Policy, Receiving, Tenant, TenantId};
 
 /// The wildcards that are ordered under one policy, and their exceptions.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub(crate) struct Cover<'w> {
 impl Wildcards {
     pub(crate) fn of(policy: &Policy, is_ordered: impl Fn(&str) -> bool) -> Self {
         let mut wildcards = Self { sealed: sealed_hosts(policy), ..Self::default() };
-        for (tenant, host) in claimed_hosts(policy) {
+        for (tenant, host) in claimed_hosts(policy, None) {
             let HostPattern::Wildcard(domain) = host else { continue };
             let name = host.to_string();
             let is_of_plans = policy.plan_domains.contains(domain);
@@ -57,7 +57,7 @@ impl Wildcards {
         if wildcards.by_domain.is_empty() {
             return wildcards;
         }
-        for (tenant, host) in claimed_hosts(policy) {
+        for (tenant, host) in claimed_hosts(policy, None) {
             let wildcard = parent_of(host).and_then(|domain| wildcards.by_domain.get_mut(domain));
             match wildcard.filter(|wildcard| wildcard.tenant != tenant.id) {
                 Some(wildcard) if wildcard.is_platforms => wildcard.has_dependants = true,
@@ -90,7 +90,8 @@ impl Wildcards {
 }
 
 fn sealed_hosts(policy: &Policy) -> BTreeSet<String> {
-    let restricted = policy.tenants.iter().filter(|tenant| Receiving::of(tenant).is_some());
+    let restricted =
+        policy.tenants.iter().filter(|tenant| tenant.listener.is_none() && Receiving::of(tenant).is_some());
     let mut by_parent = BTreeMap::<&str, Vec<(&TenantId, &str)>>::new();
     for tenant in restricted {
         for host in tenant.claims.iter().filter_map(|claim| claim.host.as_ref()) {
@@ -103,7 +104,7 @@ fn sealed_hosts(policy: &Policy) -> BTreeSet<String> {
         return BTreeSet::new();
     }
     let mut shared: BTreeSet<_> = policy.plan_domains.iter().map(String::as_str).collect();
-    for (tenant, host) in claimed_hosts(policy) {
+    for (tenant, host) in claimed_hosts(policy, None) {
         let domain = parent_of(host).unwrap_or(host.name());
         if by_parent
             .get(domain)
@@ -117,8 +118,11 @@ fn sealed_hosts(policy: &Policy) -> BTreeSet<String> {
     hosts.map(|(_, host)| (*host).to_owned()).collect()
 }
 
-pub(crate) fn claimed_hosts(policy: &Policy) -> impl Iterator<Item = (&Tenant, &HostPattern)> {
-    policy.tenants.iter().flat_map(|tenant| {
+pub(crate) fn claimed_hosts(
+    policy: &Policy,
+    listener: Option<ListenerName>,
+) -> impl Iterator<Item = (&Tenant, &HostPattern)> {
+    policy.tenants.iter().filter(move |tenant| tenant.listener == listener).flat_map(|tenant| {
         tenant.claims.iter().filter_map(move |claim| Some((&**tenant, claim.host.as_ref()?)))
     })
 }

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use graticule_node_acme_core::{LostKeys, Upload, UploadStore};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::CertificateResource;
+use graticule_node_policy::policy::ListenerName;
 
 #[derive(Debug, Default)]
 pub(crate) struct Served {
     pub(super) by_tenant: BTreeMap<String, Arc<Description>>,
-    by_host: BTreeMap<String, Arc<Description>>,
+    by_host: BTreeMap<Option<ListenerName>, BTreeMap<String, Arc<Description>>>,
     /// The hosts that need no orders.
     pub(super) suspended: Arc<BTreeSet<String>>,
     /// When the state of an upload changes next.
@@ -21,6 +22,7 @@ pub(crate) struct Served {
 pub(super) struct Description {
     pub(super) resource: CertificateResource,
     pub(super) stage: Stage,
+    pub(super) listener: Option<ListenerName>,
     /// The hosts that it serves, or would serve with its key.
     pub(super) hosts: Vec<String>,
     /// When orders begin again.
@@ -51,29 +53,34 @@ impl Served {
                 &*description;
             let times = upload.deadlines().into_iter().flatten().chain([*expires]);
             served.valid_until = times.filter(|time| *time > now).fold(served.valid_until, u64::min);
-            if *has_key && *stage == Stage::Active {
+            if *has_key && *stage == Stage::Active && description.listener.is_none() {
                 suspended.extend(hosts.iter().cloned());
             }
             if *has_key || *stage == Stage::KeyLost || !upload.regions.contains(store.region()) {
-                served.by_host.extend(hosts.iter().map(|host| (host.clone(), Arc::clone(&description))));
+                let by_host = served.by_host.entry(description.listener).or_default();
+                by_host.extend(hosts.iter().map(|host| (host.clone(), Arc::clone(&description))));
             }
             served.by_tenant.insert(upload.tenant.clone(), description);
         }
         Self { suspended: Arc::new(suspended), ..served }
     }
 
+    fn find(&self, listener: Option<ListenerName>, host: &str) -> Option<&Description> {
+        self.by_host.get(&listener)?.get(host).map(Arc::as_ref)
+    }
+
     /// Returns whether clients of a host get its upload, given whether it has another valid certificate.
-    pub(crate) fn serves(&self, host: &str, has_other: bool) -> bool {
+    pub(crate) fn serves(&self, listener: Option<ListenerName>, host: &str, has_other: bool) -> bool {
         let last = if has_other { Stage::Expiring } else { Stage::Ending };
-        self.by_host.get(host).is_some_and(|upload| upload.stage <= last)
+        self.find(listener, host).is_some_and(|upload| upload.stage <= last)
     }
 
-    pub(crate) fn is_suspended(&self, host: &str) -> bool {
-        self.by_host.get(host).is_some_and(|upload| upload.stage == Stage::Active)
+    pub(crate) fn is_suspended(&self, listener: Option<ListenerName>, host: &str) -> bool {
+        self.find(listener, host).is_some_and(|upload| upload.stage == Stage::Active)
     }
 
-    pub(crate) fn domain(&self, host: &str) -> Option<Domain> {
-        let Description { resource, stage, renews, .. } = &**self.by_host.get(host)?;
+    pub(crate) fn domain(&self, listener: Option<ListenerName>, host: &str) -> Option<Domain> {
+        let Description { resource, stage, renews, .. } = self.find(listener, host)?;
         let (label, error) = match stage {
             Stage::Active | Stage::Expiring | Stage::Ending => ("uploaded", None),
             Stage::KeyLost => {
@@ -129,6 +136,6 @@ impl Description {
             has_key: upload.key.is_some(),
             ..CertificateResource::default()
         };
-        Some(Self { resource, stage, hosts, renews })
+        Some(Self { resource, stage, listener: store.listener(upload), hosts, renews })
     }
 }

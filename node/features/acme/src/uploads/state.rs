@@ -117,7 +117,7 @@ impl State {
         let served = Served::of(&self.store, &self.lost_keys, now);
         self.published_until = served.valid_until;
         let mut presented = UploadedCertificates::default();
-        let mut wildcards = BTreeMap::new();
+        let mut by_listener = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (tenant, upload) in &served.by_tenant {
             let Some(certified) = self.keys.get(tenant) else { continue };
             let file = format!("the uploaded certificate of tenant {tenant}");
@@ -126,13 +126,16 @@ impl State {
                 certified: Arc::clone(certified),
                 is_last_resort: upload.stage >= Stage::Ending,
             };
+            let wildcards = by_listener.entry(upload.listener).or_default();
             for host in &upload.resource.hosts {
-                presented.by_name.insert(host.clone(), Some(entry.clone()));
+                presented.at_mut(upload.listener).by_name.insert(host.clone(), Some(entry.clone()));
                 wildcards.extend(host.strip_prefix("*.").map(|domain| (domain.to_owned(), tenant.as_str())));
             }
         }
-        for host in self.store.foreign_hosts(&wildcards) {
-            presented.by_name.entry(host).or_default();
+        for (listener, wildcards) in by_listener {
+            for host in self.store.foreign_hosts(listener, &wildcards) {
+                presented.at_mut(listener).by_name.entry(host).or_default();
+            }
         }
         Some((served, presented))
     }

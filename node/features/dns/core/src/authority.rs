@@ -182,11 +182,11 @@ impl ServedZone {
         &self.edges.all
     }
 
-    /// Returns `None` if there is no such tenant.
+    /// Returns `None` if there is no such tenant at the default listener.
     pub fn explain(&self, id: &TenantId, client: Option<IpAddr>) -> Option<Explanation<'_>> {
         let policy = &self.zone.policy;
-        let profile =
-            Profile::of(policy.tenant(policy.tenant_by_id(id)?)?, policy, all_regions(&policy.fleet));
+        let tenant = policy.tenant(policy.tenant_by_id(id)?).filter(|tenant| tenant.listener.is_none())?;
+        let profile = Profile::of(tenant, policy, all_regions(&policy.fleet));
         let location = client.map_or(Location::Unknown, |address| self.locator.locate(address));
         Some(self.edges.explain(&policy.fleet, &profile, location))
     }

@@ -63,7 +63,7 @@ impl Zone {
         zone.tenants.reserve(policy.tenants.len());
         let mut shared = FxHashMap::default();
         let all = all_regions(&policy.fleet);
-        for tenant in policy.tenants.iter().filter(|tenant| tenant.id.is_dns_label()) {
+        for tenant in policy.tenants.iter().filter(|tenant| tenant.has_dns_name()) {
             let profile = Profile::of(tenant, policy, all);
             let next = zone.profiles.len();
             let at = match profile.receivers {

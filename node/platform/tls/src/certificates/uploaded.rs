@@ -1,10 +1,10 @@
 //! Certificates that tenants have uploaded: reads them, and keeps them for handshakes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
-use graticule_node_policy::policy::PresentedCertificate;
+use graticule_node_policy::policy::{ListenerName, PresentedCertificate};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
@@ -16,6 +16,8 @@ use crate::identity::{IdentityError, LeafCertificate, PairFiles};
 pub struct UploadedCertificates {
     /// By host or wildcard. `None` keeps a wildcard from serving the host of another tenant.
     pub by_name: HashMap<String, Option<PresentedUpload>>,
+    /// Those for named listeners, without `held`.
+    pub by_listener: BTreeMap<ListenerName, UploadedCertificates>,
     /// All names of the certificates whose keys this node has.
     pub held: Vec<PresentedCertificate>,
 }
@@ -54,6 +56,17 @@ pub struct PairError {
 }
 
 impl UploadedCertificates {
+    pub fn at_mut(&mut self, listener: Option<ListenerName>) -> &mut Self {
+        match listener {
+            Some(name) => self.by_listener.entry(name).or_default(),
+            None => self,
+        }
+    }
+
+    pub(super) fn at(&self, listener: Option<ListenerName>) -> Option<&Self> {
+        listener.map_or(Some(self), |name| self.by_listener.get(&name))
+    }
+
     pub(super) fn find(&self, host: &str) -> Option<&PresentedUpload> {
         let wildcard = || self.by_name.get(&format!("*.{}", host.split_once('.')?.1));
         self.by_name.get(host).or_else(wildcard)?.as_ref()

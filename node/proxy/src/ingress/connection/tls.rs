@@ -27,11 +27,12 @@ impl<H: Handler> Server<H> {
         monitor: Rc<ConnectionMonitor>,
     ) -> Option<Stage> {
         let address = connection.addresses.source.ip();
+        let listener = connection.listener;
         let close_mode = connection.close_mode.clone();
         let TlsConnection { stream, mut secured, is_http2 } =
             self.secure(connection, &origin, configs, monitor).await?;
         secured.is_reencrypted = is_reencrypted;
-        let client = Client { address, secured: Some(Rc::new(secured)), informational: None };
+        let client = Client { address, listener, secured: Some(Rc::new(secured)), informational: None };
         let closing = if let Origin::Tunnel(closing) = origin { closing } else { ShutdownSignal::default() };
         if self.shutdown.has_started() {
             closing.begin();
@@ -61,12 +62,17 @@ impl<H: Handler> Server<H> {
         monitor.await_handshake();
         let hello =
             self.handshake_step(&monitor, Box::pin(handshake::read_hello(&mut connection.stream))).await?;
-        if let Some(config) = hello.challenged_name().and_then(|name| self.handler.challenge(name)) {
+        let listener = connection.listener;
+        if listener.is_none()
+            && let Some(config) = hello.challenged_name().and_then(|name| self.handler.challenge(name))
+        {
             self.handshake_step(&monitor, Box::pin(hello.answer_challenge(connection.stream, config))).await;
             return None;
         }
         let server_name = hello.server_name.as_deref();
-        if server_name.is_some_and(|name| !self.handler.terminates(name, connection.addresses.source.ip())) {
+        if server_name
+            .is_some_and(|name| !self.handler.terminates(listener, name, connection.addresses.source.ip()))
+        {
             if !matches!(origin, Origin::Tunnel(_)) {
                 (connection.server_name, connection.hello) = hello.into_name_and_bytes();
                 drop(monitor);
@@ -74,7 +80,7 @@ impl<H: Handler> Server<H> {
             }
             return None;
         }
-        let authorities = self.handler.client_authorities(server_name);
+        let authorities = self.handler.client_authorities(listener, server_name);
         let making = Box::pin(handshake::make(hello, connection.stream, configs, authorities));
         let mut connection = self.handshake_step(&monitor, making).await?;
         self.handler.secured(Transport::Tcp);
@@ -104,7 +110,7 @@ impl<H: Handler> Server<H> {
         let server_name =
             client.secured.as_ref().and_then(|tls| tls.server_name.as_deref()).unwrap_or_default();
         let misplaced = async {
-            self.handler.stops_terminating(server_name, client.address).await;
+            self.handler.stops_terminating(client.listener, server_name, client.address).await;
             closing.begin();
             Box::pin(tokio::time::sleep(MISPLACED_GRACE)).await;
         };

@@ -110,6 +110,7 @@ impl<'a, H: Handler> Session<'a, H> {
         drop(monitor.begin(false));
         let mut session = Self {
             client: Client {
+                listener: None,
                 address: driver.address(),
                 secured: Some(Rc::new(secured)),
                 informational: None,

@@ -31,7 +31,8 @@ impl Connection {
             reset: Box::pin(std::future::pending()),
             close_mode: Arc::new(WithoutReset),
         };
-        let accepted = Accepted { arrival, origin: Origin::Client, protocol: ListenerProtocol::Http };
+        let accepted =
+            Accepted { arrival, origin: Origin::Client, protocol: ListenerProtocol::Http, listener: None };
         Self { client, stages: Rc::clone(&server).serve(accepted), server }
     }
 
@@ -171,8 +172,12 @@ fn silent_socket_stays_parked() {
         let arrival = poll_fn(|cx| listener.poll_accept(cx)).await.unwrap();
         let limits = limits_with(|limits| limits.sniff_timeout = Duration::from_hours(1));
         let server = Rc::new(Server::new(limits, Rc::new(Sizes::default()), ShutdownSignal::default()));
-        let mut stages =
-            server.serve(Accepted { arrival, origin: Origin::Client, protocol: ListenerProtocol::Http });
+        let mut stages = server.serve(Accepted {
+            arrival,
+            origin: Origin::Client,
+            protocol: ListenerProtocol::Http,
+            listener: None,
+        });
         assert!(timeout(SECOND / 10, &mut stages).await.is_err());
         assert!(stages.stage_bytes() <= PARKED_BYTES_MAX, "{}", stages.stage_bytes());
     });

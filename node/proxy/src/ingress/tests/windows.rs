@@ -39,6 +39,7 @@ impl Ingress {
                 arrival,
                 origin: crate::ingress::Origin::Client,
                 protocol: crate::ingress::ListenerProtocol::Http,
+                listener: None,
             };
             task::spawn_detached("served", Box::pin(Rc::clone(&server).serve(accepted)));
         };

@@ -20,5 +20,6 @@ pub(super) fn of(
         client,
         addresses: connection.addresses,
         server_name: connection.server_name.clone().unwrap_or_default(),
+        listener: tenant.listener,
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{Reason, RegionSet, Revocation};
 use graticule_node_mesh::framing::ConnectionHead;
-use graticule_node_policy::policy::{ClientCountry, TenantId};
+use graticule_node_policy::policy::{ClientCountry, ListenerName, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::review::ForwardedConnection;
 use graticule_node_routing::termination::{self, Termination};
@@ -21,7 +21,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::head;
 use crate::gateway::Gateway;
-use crate::ingress::{Intake, OpaqueConnection};
+use crate::ingress::{Intake, ListenerIndex, OpaqueConnection};
 use crate::pipeline::evidence;
 use crate::relay::{ConnectionAttempt, ConnectionOffer, ConnectionStream, open_connection};
 use crate::splice::{Pipe, Side, Socket, splice};
@@ -29,10 +29,11 @@ use crate::splice::{Pipe, Side, Socket, splice};
 pub(super) fn termination<'s>(
     gateway: &Gateway,
     snapshot: &'s Snapshot,
+    listener: Option<ListenerName>,
     server_name: &str,
     client: IpAddr,
 ) -> Termination<'s> {
-    termination::decide(snapshot, server_name, unless_proxy(gateway, client))
+    termination::decide(snapshot, listener, server_name, unless_proxy(gateway, client))
 }
 
 pub(super) fn unless_proxy(gateway: &Gateway, client: IpAddr) -> Option<IpAddr> {
@@ -40,8 +41,14 @@ pub(super) fn unless_proxy(gateway: &Gateway, client: IpAddr) -> Option<IpAddr> 
 }
 
 /// Returns whether this node decrypts the connections of a client to a server name.
-pub(super) fn terminates(gateway: &Gateway, snapshot: &Snapshot, server_name: &str, client: IpAddr) -> bool {
-    match termination(gateway, snapshot, server_name, client) {
+pub(super) fn terminates(
+    gateway: &Gateway,
+    snapshot: &Snapshot,
+    listener: Option<ListenerName>,
+    server_name: &str,
+    client: IpAddr,
+) -> bool {
+    match termination(gateway, snapshot, listener, server_name, client) {
         Termination::Here => true,
         // Until a node there is upgraded, this one serves the routes that it may receive, as earlier releases do.
         Termination::Elsewhere(_, regions) => has_only_earlier_releases(gateway, snapshot, regions),
@@ -68,8 +75,7 @@ pub(super) async fn forward(gateway: &Gateway, mut connection: OpaqueConnection)
         return;
     };
     counters.connections_forwarded.fetch_add(1, Ordering::Relaxed);
-    let _open =
-        connection.server_name.as_deref().and_then(|name| evidence::connection_forwarded(gateway, name));
+    let _open = evidence::connection_forwarded(gateway, &terms.tenant);
     let stream = WriteTimeoutStream::new(connection.stream, gateway.settings.body_timeout);
     let client = Socket::new(Box::new(stream), Some(connection.close_mode));
     if client.write(answer).await.is_ok() {
@@ -148,10 +154,12 @@ struct Receiver {
 async fn find_receiver(gateway: &Gateway, connection: &OpaqueConnection) -> Option<Receiver> {
     let server_name = connection.server_name.as_deref()?;
     let client = connection.addresses.source.ip();
+    let listener = gateway.settings.listener_name(connection.listener);
     let clock = &*gateway.world.clock;
     let choose = |tried: &[PeerId]| {
         let snapshot = gateway.snapshot();
-        let Termination::Elsewhere(tenant, regions) = termination(gateway, &snapshot, server_name, client)
+        let Termination::Elsewhere(tenant, regions) =
+            termination(gateway, &snapshot, listener, server_name, client)
         else {
             return None;
         };
@@ -192,7 +200,7 @@ async fn find_receiver(gateway: &Gateway, connection: &OpaqueConnection) -> Opti
     None
 }
 
-/// Serves a forwarded connection, if this node's own documents let it decrypt it, and it has the key.
+/// Serves a forwarded connection, if this node's own documents let it decrypt it, and it has the listener and the key.
 pub(super) async fn receive(
     gateway: &Gateway,
     intake: &Weak<dyn Intake>,
@@ -206,11 +214,16 @@ pub(super) async fn receive(
     if confirmed_time_left(gateway, &head.tenant) == Some(Duration::ZERO) {
         return offer.refuse(Reason::RulesUnconfirmed).await;
     }
+    let mut named = gateway.settings.listeners.iter();
+    let position = named.position(|named| Some(named.name) == head.listener && named.https.is_some());
+    if head.listener.is_some() && position.is_none() {
+        return offer.refuse(Reason::Misdirected).await;
+    }
     if !gateway
         .settings
         .certificates
         .as_ref()
-        .is_some_and(|certificates| certificates.covers(&head.server_name))
+        .is_some_and(|certificates| certificates.covers_at(head.listener, &head.server_name))
     {
         counters.rejections.count(Rejection::UnknownServerName);
         return offer.refuse(Reason::Misdirected).await;
@@ -219,7 +232,7 @@ pub(super) async fn receive(
     let Some(intake) = intake.upgrade() else { return };
     counters.connections_received.fetch_add(1, Ordering::Relaxed);
     let (pipe, connection) = Pipe::open(head.addresses);
-    intake.terminate(connection, client.closing.clone());
+    intake.terminate(position.map(|at| ListenerIndex(at as u8)), connection, client.closing.clone());
     splice(&client, &pipe, IDLE_MAX).await;
 }
 
@@ -228,11 +241,12 @@ fn agrees(gateway: &Gateway, head: &ConnectionHead) -> bool {
     let owner = snapshot
         .policy
         .claims
+        .at(head.listener)
         .owner_of_host(&head.server_name)
         .and_then(|index| snapshot.policy.tenant(index));
     owner.is_some_and(|tenant| tenant.id == head.tenant)
         && matches!(
-            termination(gateway, &snapshot, &head.server_name, head.addresses.source.ip()),
+            termination(gateway, &snapshot, head.listener, &head.server_name, head.addresses.source.ip()),
             Termination::Here
         )
 }

@@ -34,8 +34,14 @@ use crate::upstream::BackendConnection;
 /// Serves a client's connection to its end. One that is refused is reset, because its protocol is unknown.
 pub(super) async fn serve_at_edge(gateway: &Gateway, connection: OpaqueConnection) {
     connection.close_mode.set_reset(true);
-    let facts =
-        parse::connection(gateway, connection.addresses, connection.port, connection.server_name.as_deref());
+    let listener = gateway.settings.listener_name(connection.listener);
+    let facts = parse::connection(
+        gateway,
+        connection.addresses,
+        connection.port,
+        listener,
+        connection.server_name.as_deref(),
+    );
     let Ok((facts, record)) = begin_record(gateway, Protocol::Tcp, facts).await else { return };
     let failover = Failover::new(gateway.random.next_u32());
     let mut edge =
@@ -75,7 +81,13 @@ async fn admit_forwarded(
     edge: Rc<RegionName>,
 ) -> Result<(BackendConnection, Box<RequestRecord>), Reason> {
     let server_name = Some(head.server_name.as_str()).filter(|name| !name.is_empty());
-    let facts = parse::connection(gateway, head.addresses, head.addresses.destination.port(), server_name);
+    let facts = parse::connection(
+        gateway,
+        head.addresses,
+        head.addresses.destination.port(),
+        head.listener,
+        server_name,
+    );
     let (facts, mut record) = begin_record(gateway, Protocol::Tunnel, facts).await?;
     let snapshot = gateway.snapshot();
     let revocable = record.slot().revocable();

@@ -10,13 +10,17 @@ use crate::message::Response;
 use crate::pipeline::parse::RequestFacts;
 use crate::response_body::ResponseBody;
 
-/// Sets `Alt-Svc` in the response to a parsed request, if this node speaks HTTP/3.
+/// Sets `Alt-Svc` in the response to a parsed request, if this node speaks HTTP/3. Named listeners do not.
 #[inline]
 pub(super) fn add(gateway: &Gateway, facts: &RequestFacts, response: &mut Response<ResponseBody>) {
     if let Some(offer) = &gateway.settings.alt_svc
         && let Some(tls) = facts.tls()
     {
-        let value = value(gateway, offer, &tls, facts.host(), facts.client);
+        let value = if facts.listener.is_some() {
+            CLEAR
+        } else {
+            value(gateway, offer, &tls, facts.host(), facts.client)
+        };
         response.headers_mut().insert(ALT_SVC, value);
     }
 }
@@ -28,8 +32,11 @@ pub(super) fn add_unparsed(gateway: &Gateway, client: &Client, response: &mut Re
     {
         let host = tls.server_name.as_deref().unwrap_or_default();
         let is_misdirected = response.status() == http::StatusCode::MISDIRECTED_REQUEST;
-        let value =
-            if is_misdirected { CLEAR } else { value(gateway, offer, tls, host, Some(client.address)) };
+        let value = if is_misdirected || client.listener.is_some() {
+            CLEAR
+        } else {
+            value(gateway, offer, tls, host, Some(client.address))
+        };
         response.headers_mut().insert(ALT_SVC, value);
     }
 }

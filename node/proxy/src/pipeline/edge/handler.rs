@@ -14,7 +14,7 @@ use super::abandoned::GuardedResponse;
 use super::immediate::{self, FutureResponse, refuse_overloaded};
 use super::serve;
 use crate::gateway::Gateway;
-use crate::ingress::{Client, Handler, Upload};
+use crate::ingress::{Client, Handler, ListenerIndex, Upload};
 use crate::message::{ClientRequest, Response};
 use crate::pipeline::{evidence, parse};
 use crate::response_body::ResponseBody;
@@ -61,9 +61,17 @@ impl Handler for Gateway {
         self.snapshot().policy.preserves_header_case
     }
 
-    fn client_authorities(&self, server_name: Option<&str>) -> Option<AuthorityNames> {
+    fn client_authorities(
+        &self,
+        listener: Option<ListenerIndex>,
+        server_name: Option<&str>,
+    ) -> Option<AuthorityNames> {
         let policy = &self.snapshot().policy;
-        policy.client_authorities.for_server_name(&policy.claims, server_name.unwrap_or_default())
+        let listener = self.settings.listener_name(listener);
+        policy
+            .client_authorities
+            .at(listener)?
+            .for_server_name(policy.claims.at(listener), server_name.unwrap_or_default())
     }
 }
 

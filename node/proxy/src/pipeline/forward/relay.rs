@@ -100,7 +100,11 @@ impl RelayAttempt<'_> {
             let request = attested.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
             tenant_header::add_life(&mut request.headers, life);
         }
-        if self.facts.request.is_deduplicated || rationale.is_portal || rationale.spilled_to().is_some() {
+        if self.facts.request.is_deduplicated
+            || rationale.is_portal
+            || rationale.spilled_to().is_some()
+            || self.facts.listener.is_some()
+        {
             self.announce(rationale, protects_identity, &mut attested);
         }
         let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
@@ -146,8 +150,8 @@ impl RelayAttempt<'_> {
         Ok(response)
     }
 
-    /// Tells the peer that the request is for the portal, that this node relies on its `Idempotency-Key`, or that it is
-    /// spilled. Without `removes_marks`, the peer would pass the line on to its backend.
+    /// Tells the peer that the request is for the portal, that this node relies on its `Idempotency-Key`, that it is
+    /// spilled, or its listener. Without `removes_marks`, the peer would pass the line on to its backend.
     #[cold]
     fn announce(&self, rationale: &Rationale, removes_marks: bool, outgoing: &mut Option<UpstreamRequest>) {
         let request = outgoing.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
@@ -155,6 +159,9 @@ impl RelayAttempt<'_> {
             portal::announce(&mut request.headers);
         } else if self.facts.request.is_deduplicated {
             idempotency::announce(&mut request.headers);
+        }
+        if removes_marks && let Some(listener) = &self.facts.listener {
+            tenant_header::add_listener(&mut request.headers, listener.as_str());
         }
         if removes_marks && rationale.spilled_to().is_some() {
             spill::announce(&mut request.headers);

@@ -16,7 +16,7 @@ use graticule_node_state::AppliedRule;
 
 use super::gate::RelayedGate;
 use crate::gateway::{DecisionSummary, Gateway, HeldHead, Origin, RequestRecord, SharedSnapshot, Slot};
-use crate::pipeline::parse::is_for_another_life;
+use crate::pipeline::parse::{is_for_another_life, is_from_another_listener};
 use crate::pipeline::regional::CacheDuty;
 use crate::pipeline::spill::{self, Offer};
 use crate::pipeline::{cache, evidence, firewall, idempotency, portal, primary};
@@ -94,7 +94,7 @@ pub(super) fn relayed(
     let (_, pool) = if completed.is_some() { select(&relayed)? } else { selected? };
     let is_portal_here =
         document.portal_host.is_some() && document.is_portal_host(headers::without_port(&head.authority));
-    if is_portal_here || is_for_another_life(document, head) {
+    if is_portal_here || is_for_another_life(document, head) || is_from_another_listener(document, head) {
         return Err(Reason::PolicySkew);
     }
     idempotency::check_relayed(document, head, &path.path)?;
@@ -187,7 +187,9 @@ fn for_portal(
 ) -> Result<AdmittedRelay, Reason> {
     let tenant =
         serve_portal(&snapshot, &head.tenant, headers::without_port(&head.authority), head.client, client)?;
-    if snapshot.policy.tenant(tenant).is_none_or(|document| is_for_another_life(document, head)) {
+    if snapshot.policy.tenant(tenant).is_none_or(|document| {
+        is_for_another_life(document, head) || is_from_another_listener(document, head)
+    }) {
         return Err(Reason::PolicySkew);
     }
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;

@@ -76,7 +76,9 @@ impl<'p> PlanClaim<'p> {
         let has_whole_host = is_host_of_id || claimed.is_exclusive && own.host.is_some();
         let mut others =
             ids.iter().filter(|id| *id != claimed.id && is_id(id)).filter_map(|id| self.for_id(id));
-        others.any(|other| {
+        others.any(|mut other| {
+            // A plan reserves its hosts at all listeners.
+            other.listener = claimed.claim.listener;
             other.shares_host_with(claimed.claim) && (has_whole_host || other.overlaps(claimed.claim))
         })
     }

@@ -125,6 +125,7 @@ mod tests {
                 credential: None,
                 port: None,
                 is_portal: false,
+                listener: None,
             })
         };
         assert_eq!(described(Some("a.example"), "/shop", None), "host a.example/shop");

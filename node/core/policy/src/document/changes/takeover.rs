@@ -221,6 +221,7 @@ mod tests {
             credential: None,
             port: None,
             is_portal: false,
+            listener: None,
             host: None,
             path_prefix: PathPrefix::new(path),
             header: header.map(|value| {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::document::TenantDocument;
 use crate::document::tenant::ADDRESSES;
-use crate::policy::{AddressMask, ModelTarget, RequestLimits};
+use crate::policy::{AddressMask, ListenerName, ModelTarget, RequestLimits};
 
 /// Returns the differences between two versions of a tenant.
 pub(super) fn differences(
@@ -61,6 +61,13 @@ fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Difference
         let [before, after] =
             limits.map(|limit| limit.map_or_else(|| "unlimited".to_owned(), shown_duration));
         found.add(effect, "unconfirmed_max", &format!("{after} instead of {before}"));
+    }
+    if old.listener != new.listener {
+        // The default listener is taken to be the one that everybody reaches.
+        let effect = if old.listener.is_none() { Effect::Narrows } else { Effect::Widens };
+        let [before, after] = [&old.listener, &new.listener]
+            .map(|name| name.as_ref().map_or(ListenerName::DEFAULT, ListenerName::as_str));
+        found.add(effect, "listener", &format!("{after} instead of {before}"));
     }
     if old.mode.value != new.mode.value {
         // Either nodes begin to decrypt, or request policies cease to apply.

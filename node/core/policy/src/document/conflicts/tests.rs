@@ -169,7 +169,7 @@ proptest! {
         };
         let overlap = hosts.iter().map(|host| host.trim_end_matches('.')).any(|host| matches(&first_host, host) && matches(&second_host, host));
         let claim = |host: &str| Located {
-            value: TenantMatch { host: Some(host.parse().unwrap()), path_prefix: None, header: None, credential: None, port: None, is_portal: false },
+            value: TenantMatch { host: Some(host.parse().unwrap()), path_prefix: None, header: None, credential: None, port: None, is_portal: false, listener: None },
             location: Location::Document,
         };
         let id = |id: &str| Located { value: id.parse().unwrap(), location: Location::Document };

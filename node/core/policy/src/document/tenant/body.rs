@@ -15,7 +15,8 @@ use super::values::OwnValue;
 use super::{ByRegion, GateDocument, PortalDocument, RawContentRule, RouteRules, Rules, budgets, pool};
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, Digest, FixedResponse, GateRoute, Mode, Pool, PoolName, RequestLimits, SpillScope,
+    AddressMask, Budget, Digest, FixedResponse, GateRoute, ListenerName, Mode, Pool, PoolName, RequestLimits,
+    SpillScope,
 };
 use crate::regex::Regex;
 use crate::rules::limits;
@@ -29,6 +30,7 @@ pub struct TenantBody {
     pub(in crate::document) suspended: bool,
     pub(in crate::document) unconfirmed_max: Option<Duration>,
     pub(in crate::document) mode: Located<Mode>,
+    pub(in crate::document) listener: Option<ListenerName>,
     pub(in crate::document) acme: bool,
     pub(in crate::document) residency: Rules,
     pub(in crate::document) routes: Vec<RouteRules>,
@@ -174,6 +176,9 @@ impl TenantBody {
         }
         if let Some(limit) = self.unconfirmed_max {
             canonical = canonical.text("unconfirmed_max").number(limit.as_millis() as u64);
+        }
+        if let Some(name) = &self.listener {
+            canonical = canonical.text("listener").text(name.as_str());
         }
         if !self.acme {
             canonical = canonical.text("no_acme");

@@ -52,6 +52,7 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Located<TenantMatch>> {
             credential: None,
             port: None,
             is_portal: false,
+            listener: None,
         });
         if claims.iter().all(|other| other.value != claim.value) {
             claims.push(claim);
@@ -108,6 +109,7 @@ fn read_match(diagnostics: &Diagnostics, node: &Node, id: &str) -> Vec<Located<T
         credential: credential.clone(),
         port,
         is_portal: false,
+        listener: None,
     };
     match hosts(&table) {
         _ if partly_wrong => Vec::new(),

@@ -15,6 +15,12 @@ pub(super) fn read(document: &Table<'_>) -> Located<Mode> {
     if mode.value != Mode::Http {
         report_http_keys(document, mode.value);
     }
+    if mode.value == Mode::Tcp
+        && let Some(entry) = document.entry("listener")
+    {
+        let help = "leave it out; the address of its port in `ingress.tcp` decides who reaches it";
+        document.diagnostics().error_with(entry.location, "a TCP service has no `listener`", help);
+    }
     mode
 }
 
@@ -148,7 +154,7 @@ fn entries(node: &Node) -> &[Entry] {
 }
 
 const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp", Mode::Tcp)];
-const TENANT_KEYS: &str = "version id mode plan suspended unconfirmed_max match domains proofs residency networks pools budgets record primary";
+const TENANT_KEYS: &str = "version id mode listener plan suspended unconfirmed_max match domains proofs residency networks pools budgets record primary";
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
 const CUSTOMER_KEYS: &str = "owner metadata within_plan values top_ups billing_change portal_epoch";

@@ -140,6 +140,7 @@ impl PortalDocument {
             credential: None,
             port: None,
             is_portal: true,
+            listener: None,
         };
         Some(Located { value: claim, location: *location })
     }

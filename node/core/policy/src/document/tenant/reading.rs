@@ -21,8 +21,8 @@ use super::{
 };
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, OwnerName, PlanName, PoolName,
-    RequestLimits, SpillScope, Tenant, TenantId, TenantMatch,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, ListenerName, OwnerName, PlanName,
+    PoolName, RequestLimits, SpillScope, Tenant, TenantId, TenantMatch,
 };
 use crate::regex::{Regex, RegexReader};
 use crate::rules::shared::files::{Files, UsedFiles};
@@ -117,6 +117,7 @@ pub(in crate::document) fn read(
     }
     let unconfirmed_max = unconfirmed::read(&table, origin.plan.map_or(&[], |plan| &plan.entries));
     let mode = mode::read(&table);
+    let listener = table.optional("listener", parsed).map(|name| name.value);
     #[cfg(test)]
     crate::document::formats::assert_listed(Some(tree), diagnostics);
     let exclusive_hosts = exclusive_hosts(&mode, residency.as_ref(), &routes);
@@ -125,6 +126,7 @@ pub(in crate::document) fn read(
             plan: origin.plan.cloned(),
             signed_by: origin.signed_by.cloned(),
             mode,
+            listener,
             residency,
             routes,
             pools: pools.unnamed,
@@ -164,7 +166,7 @@ pub(in crate::document) fn read(
     {
         protections::check(body, &identity.claims, table, &route_tables, &rule_tables, origin.plan_body);
     }
-    TenantParseResult { exclusive_hosts, files, ..identity.with_body(body, origin, diagnostics) }
+    TenantParseResult { exclusive_hosts, files, ..identity.with_body(body, listener, origin, diagnostics) }
 }
 
 /// Reads `id`, `version` and `match` of a document whose other keys are known to result in `body`.
@@ -177,7 +179,12 @@ pub(in crate::document) fn read_with_body(
     let Some(table) = Table::open(diagnostics, tree, &KEYS) else { return TenantParseResult::default() };
     TenantParseResult {
         exclusive_hosts: exclusive_hosts(&body.mode, Some(&body.residency), &body.routes),
-        ..Identity::read(&table, true, origin).with_body(Some(Arc::clone(body)), origin, diagnostics)
+        ..Identity::read(&table, true, origin).with_body(
+            Some(Arc::clone(body)),
+            body.listener,
+            origin,
+            diagnostics,
+        )
     }
 }
 
@@ -251,6 +258,7 @@ impl Identity {
     fn with_body(
         mut self,
         body: Option<Arc<TenantBody>>,
+        listener: Option<ListenerName>,
         origin: &Origin<'_>,
         diagnostics: &Diagnostics,
     ) -> TenantParseResult {
@@ -266,6 +274,9 @@ impl Identity {
         {
             let claim = portal.claim(&id.value, &self.claims, diagnostics);
             self.claims.extend(claim);
+        }
+        for claim in &mut self.claims {
+            claim.value.listener = listener;
         }
         let unproven = proofs::take_unproven(&mut self.claims, &self.proofs);
         let claims: Arc<[_]> = self.claims.into();
@@ -406,7 +417,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys(
             "mode acme plan suspended weight named_pools content expose_region redirect_http informational limits budgets record models",
         ),
-        keys("forward_http"),
+        keys("forward_http listener"),
         keys("domains proofs"),
         keys("owner metadata within_plan values top_ups billing_change"),
         keys("unconfirmed_max"),

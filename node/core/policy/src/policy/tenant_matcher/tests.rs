@@ -14,6 +14,7 @@ fn claim(text: &str) -> TenantMatch {
         credential: None,
         port: None,
         is_portal: false,
+        listener: None,
         host: part(0).map(|host| host.parse().unwrap()),
         path_prefix: part(1).map(|path| PathPrefix::new(path).unwrap()),
         header: part(2).map(|header| {

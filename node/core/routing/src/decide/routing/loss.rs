@@ -54,6 +54,7 @@ pub(in crate::decide) fn choose_after_loss(
         client: served.address,
         tried: RegionSet::from_iter([snapshot.here.region]),
         declined: RegionSet::EMPTY,
+        listener: None,
         random: served.random,
     };
     let input = RoutingInput {

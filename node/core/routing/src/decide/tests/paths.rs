@@ -109,6 +109,7 @@ fn request_without_host_matches_only_tenants_claimed_without_host() {
         credential: None,
         port: None,
         is_portal: false,
+        listener: None,
     };
     policy.claims = Claims::build([(TENANT, [claim])]).unwrap();
     assert_eq!(decide_path(&snapshot(policy, 0), "", "/a"), LOCAL);

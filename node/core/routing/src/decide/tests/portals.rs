@@ -27,7 +27,7 @@ fn node(here: usize, keys: &str) -> Snapshot {
 }
 
 fn visit(snapshot: &Snapshot) -> Decision {
-    let decided = explain_portal(snapshot, "dev.example", "192.0.2.1".parse().ok());
+    let decided = explain_portal(snapshot, None, "dev.example", "192.0.2.1".parse().ok());
     assert!(decided.rationale.is_portal);
     decided.decision
 }
@@ -39,7 +39,7 @@ fn portal_needs_no_pool_but_a_region_that_all_rules_permit() {
         Decision::Local { tenant: TENANT, pool: PoolIndex::PORTAL }
     );
     let mut outside = node(USA, PARTLY_IN_EU);
-    assert!(!explain_portal(&outside, "dev.example", None).rationale.record_here);
+    assert!(!explain_portal(&outside, None, "dev.example", None).rationale.record_here);
     Arc::make_mut(&mut outside.mesh).regions[GERMANY].peers[0].exceptions = exceptions(&["a"]);
     assert_eq!(visit(&outside), Decision::Relay { tenant: TENANT, region: region(GERMANY) });
     let disjoint = PARTLY_IN_EU.replace("'any'", "'country:US'");
@@ -86,8 +86,8 @@ fn cleartext_is_redirected_unless_the_host_is_local() {
 fn connection_is_decrypted_in_a_region_of_the_portal_if_any_rule_restricts_receiving() {
     let keys = PARTLY_IN_EU.replace("['any']", "['any']\nresidency.receive = 'allowed'");
     let snapshot = node(USA, &keys);
-    assert!(matches!(termination::decide(&snapshot, "a.example", None), Termination::Here));
-    let Termination::Elsewhere(_, regions) = termination::decide(&snapshot, "dev.example", None) else {
+    assert!(matches!(termination::decide(&snapshot, None, "a.example", None), Termination::Here));
+    let Termination::Elsewhere(_, regions) = termination::decide(&snapshot, None, "dev.example", None) else {
         panic!("the connection is not forwarded");
     };
     assert_eq!(regions, set(&[GERMANY, FRANCE]));

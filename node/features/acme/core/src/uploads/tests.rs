@@ -99,7 +99,7 @@ fn only_the_tenants_own_hosts_are_served() {
     let mut store = node("de", policy(&tenants));
     upload(&mut store, &["*.shop.example", "b.shop.example", "c.example", "nobody.example"]).unwrap();
     assert_eq!(store.hosts(store.get("shop").unwrap()), ["*.shop.example".to_owned()].into());
-    assert_eq!(store.foreign_hosts(&[("shop.example".to_owned(), "shop")].into()), ["b.shop.example"]);
+    assert_eq!(store.foreign_hosts(None, &[("shop.example".to_owned(), "shop")].into()), ["b.shop.example"]);
 }
 
 #[test]
