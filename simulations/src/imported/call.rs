@@ -1,12 +1,13 @@
 //! A request as a simulated client sends it: port, TLS, headers, and credentials that the stand-ins accept.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use graticule_node_policy::policy::{Credential, Mode, Receiving};
+use graticule_node_policy::policy::{Credential, ListenerName, Mode, Receiving};
 use http::request::Builder;
 use http::{Request, header};
 
@@ -19,7 +20,10 @@ use crate::plan::{HTTP_PORT, HTTPS_PORT, X_SIMULATED_HOST, service_port, tenant_
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
     pub(crate) request: TenantRequest,
-    pub(crate) port: u16,
+    /// The port at the default listener; see [`Call::edge_port`].
+    pub(super) port: u16,
+    /// The named listener of its tenant, with its port for HTTP. The next one is for HTTPS.
+    pub(super) listener: Option<(ListenerName, u16)>,
     /// Whether nodes pass the connection on without reading it.
     pub(crate) is_opaque: bool,
     /// The client's certificate and its key in DER.
@@ -53,8 +57,21 @@ impl Call {
             }
             None => HTTP_PORT,
         };
-        let mut call =
-            Self { request: request.clone(), port, is_opaque: tenant.mode != Mode::Http, identity: None };
+        let listener = tenant.listener.and_then(|own| {
+            let names: BTreeSet<_> =
+                directory.policy().tenants.iter().filter_map(|other| other.listener).collect();
+            names
+                .into_iter()
+                .zip((FIRST_LISTENER_PORT..HTTPS_PORT - 1).step_by(2))
+                .find(|(name, _)| *name == own)
+        });
+        let mut call = Self {
+            request: request.clone(),
+            port,
+            listener,
+            is_opaque: tenant.mode != Mode::Http,
+            identity: None,
+        };
         call.request.headers.push((X_SIMULATED_HOST.to_owned(), tenant_host(tenant.id.as_str())));
         if let Some(caller) = caller {
             call.authenticate(directory, caller, presented)?;
@@ -113,6 +130,11 @@ impl Call {
         Ok(())
     }
 
+    /// Returns the port to which the client connects.
+    pub(crate) fn edge_port(&self) -> u16 {
+        self.listener.map_or(self.port, |(_, http)| http + u16::from(self.port == HTTPS_PORT))
+    }
+
     /// Returns the name for the TLS handshake, or `None` if the connection has no TLS.
     pub(crate) fn server_name(&self) -> Option<&str> {
         (self.port == HTTPS_PORT).then(|| self.request.host.trim_matches(['[', ']']))
@@ -143,3 +165,6 @@ pub(super) fn password_user(consumer: &str) -> String {
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, api_key(None, consumer, Presented::Valid).as_bytes());
     format!("{SUBJECT_PREFIX}{consumer}:{{SHA}}{}", STANDARD.encode(hash))
 }
+
+/// No common TCP service has the ports from here on.
+const FIRST_LISTENER_PORT: u16 = 224;

@@ -133,7 +133,8 @@ impl TenantRequest {
         let is_own = if matched.credential.is_some() || tenant.mode == Mode::Tcp {
             matched.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(&self.path))
         } else {
-            let owner = directory.policy().claims.identify(&self.host, &self.path, &headers);
+            let owner =
+                directory.policy().claims.at(tenant.listener).identify(&self.host, &self.path, &headers);
             owner == Some(Recognition::Tenant(TenantIndex(self.tenant as u32)))
         };
         let content = self.content(&headers);

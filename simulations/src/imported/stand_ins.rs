@@ -71,6 +71,7 @@ pub(crate) fn stand_ins(
         documents,
         certificates: certificates(calls)?,
         tcp_ports: ports.collect(),
+        listeners: calls.iter().filter_map(|call| call.listener).collect(),
         has_providers: !directory.policy().fleet.providers.is_empty(),
         has_waf: gates.any(|gate| gate.all_routes().any(|route| route.waf.is_some())),
         backend_tls: keys::backend_tls()?,

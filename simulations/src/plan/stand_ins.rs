@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use graticule_node_policy::policy::ListenerName;
 use rustls::ServerConfig;
 
 use super::{ADMIN_PORT, HTTP_PORT, HTTPS_PORT, TenantPlan, tenant_path};
@@ -16,6 +17,8 @@ pub struct StandIns {
     pub(crate) certificates: Vec<(String, String)>,
     /// The ports of TCP services.
     pub(crate) tcp_ports: BTreeSet<u16>,
+    /// The HTTP port of each named listener. The next one is for HTTPS.
+    pub(crate) listeners: BTreeMap<ListenerName, u16>,
     pub(crate) has_providers: bool,
     /// Whether any tenant has a firewall.
     pub(crate) has_waf: bool,
@@ -26,12 +29,18 @@ impl StandIns {
     /// Returns the further keys of `[ingress]` in `node.toml`, and the tables that follow it.
     pub(super) fn ingress(&self) -> String {
         let tcp: Vec<_> = self.tcp_ports.iter().map(|port| format!("0.0.0.0:{port}")).collect();
+        let line = |(name, port): (&ListenerName, &u16)| {
+            format!("listeners.{name} = {{ http = '0.0.0.0:{port}', https = '0.0.0.0:{}' }}\n", port + 1)
+        };
+        let listeners = self.listeners.iter().map(line).collect::<Vec<_>>().concat();
         let waf = if self.has_waf {
             format!("\n[waf]\nengines = [\"127.0.0.1:{WAF_PORT}\"]\nrequests_max = 1024\n")
         } else {
             String::new()
         };
-        format!("https = \"0.0.0.0:{HTTPS_PORT}\"\ncertificates = \"{CERTIFICATES}\"\ntcp = {tcp:?}\n{waf}")
+        format!(
+            "https = \"0.0.0.0:{HTTPS_PORT}\"\ncertificates = \"{CERTIFICATES}\"\ntcp = {tcp:?}\n{listeners}{waf}"
+        )
     }
 
     /// Returns another version of a tenant's document, with the residency of `tenant` unless that is empty.

@@ -95,9 +95,10 @@ impl Coverage<'_> {
             simulated: plan, suspended, unconfirmed_max, mode, shared_pool, redirect_http, spill;
             irrelevant: written_residency, pool_regions, has_sessions, expose_region, informational,
                 idempotency_keys, addresses;
-            examined: acme, residency, routes, pools, weight, named, content, forward_http, primary, limits,
+            examined: listener, acme, residency, routes, pools, weight, named, content, forward_http, primary, limits,
                 budgets, gate, models, portal, backend_networks;
         }
+        self.name(listener.is_some(), "listener", "every node has it, and its clients reach every region");
         self.name(*acme, "acme", "no certificate has to be ordered or renewed");
         self.name(*weight > 1, "weight", "the shared pool has no queue");
         self.name(forward_http.is_some(), "forward_http", "no cleartext request is sent");
@@ -108,7 +109,7 @@ impl Coverage<'_> {
         keys! { Residency = residency; simulated: by_client, unknown, receive; examined: permission; }
         keys! { Permission = permission; simulated: tiers, all, providers, countries; }
         for claim in claims {
-            keys! { TenantMatch = claim; simulated: host, path_prefix, header, credential, port, is_portal; }
+            keys! { TenantMatch = claim; simulated: host, path_prefix, header, credential, port, is_portal, listener; }
         }
         for route in &**routes {
             keys! { Route = route; simulated: path_prefix, residency; }

@@ -166,7 +166,7 @@ impl SimulatedRequest<'_> {
             let mut client =
                 self.context.driver.client(edge, load.country).map_err(|error| error.to_string())?;
             if let Some(call) = self.context.scenario.call(load) {
-                client.to.set_port(call.port);
+                client.to.set_port(call.edge_port());
             }
             if load.resolves {
                 client.world = self
