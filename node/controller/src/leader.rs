@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_controller_core::model::{Kind, Name};
-use graticule_controller_core::{Addresses, Settings, Translation, translate};
+use graticule_controller_core::{Settings, Translation, translate};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
@@ -22,7 +22,6 @@ use crate::watch::Update;
 /// What stays the same while the process runs.
 pub(crate) struct Environment {
     pub(crate) settings: Settings,
-    pub(crate) addresses: Addresses,
     pub(crate) admin: Admin,
     pub(crate) client: kube::Client,
     pub(crate) health: Arc<Health>,
@@ -95,7 +94,7 @@ impl<'a> Leader<'a> {
         let began = Instant::now();
         let mut translation = translate(&cluster.resources, &self.environment.settings);
         self.tenants.follow(&self.translation, &mut translation);
-        let addresses = self.environment.addresses.resolve(&cluster.resources);
+        let addresses = self.environment.settings.addresses.resolve(&cluster.resources);
         self.reporting.follow(&self.translation, &translation, addresses);
         self.translation = translation;
         self.translation_due = None;

@@ -125,12 +125,12 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             allow_external_names: options.allow_external_names,
             http_port: options.http_port,
             https_port: options.https_port,
+            addresses: match options.publish_service {
+                Some(service) if options.publish_address.is_empty() => Addresses::OfService(service),
+                _ => Addresses::Fixed(options.publish_address),
+            },
             listeners: options.listeners.into_iter().collect(),
             ..Settings::default()
-        },
-        addresses: match options.publish_service {
-            Some(service) if options.publish_address.is_empty() => Addresses::OfService(service),
-            _ => Addresses::Fixed(options.publish_address),
         },
         admin,
         client,

@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use crate::gateway_api::{Gateway, Object};
 use crate::model::Name;
 use crate::report::Objection;
+use crate::resources::Resources;
 use crate::settings::Settings;
 
 /// Where routes are served.
@@ -29,8 +30,36 @@ impl Placement {
         }
     }
 
-    /// Places a Gateway. It cannot leave the named listener of its class.
+    /// Places a Gateway. Its `addresses` select a listener, which must be the one that annotations name, if any do.
     pub(crate) fn of_gateway(
+        gateway: &Object<Gateway>,
+        class: &Self,
+        resources: &Resources,
+        settings: &Settings,
+    ) -> Result<Self, Objection> {
+        let named = Self::by_annotations(gateway, class, settings);
+        let values = gateway.spec.addresses.iter().map(|address| &address.value);
+        let wanted: Vec<_> = values.filter(|value| !value.is_empty()).collect();
+        if wanted.is_empty() {
+            return named;
+        }
+        let is_named = class.listener.is_some() || annotation(&gateway.metadata).is_some();
+        let required = if is_named { Some(named?) } else { None };
+        let listeners = settings.listeners.iter().map(|(name, addresses)| (Some(*name), addresses));
+        for (listener, addresses) in listeners.chain([(None, &settings.addresses)]) {
+            let assigned = addresses.resolve(resources);
+            if required.as_ref().is_none_or(|required| required.listener == listener)
+                && wanted.iter().all(|address| assigned.contains(address))
+            {
+                return Ok(Self { listener, warning: class.warning.clone() });
+            }
+        }
+        let message = "`addresses` are not those of its listener at the nodes; give them to that listener's Service, or remove them";
+        Err(Objection::new("UnsupportedAddress", message))
+    }
+
+    /// A Gateway cannot leave the named listener of its class.
+    fn by_annotations(
         gateway: &Object<Gateway>,
         class: &Self,
         settings: &Settings,

@@ -24,6 +24,8 @@ pub struct Settings {
     pub https_port: u16,
     /// Whether a route that would be exposed, or that has a host of others, is refused. Otherwise, it gets a warning.
     pub enforces_isolation: bool,
+    /// Those of the default listener.
+    pub addresses: Addresses,
     /// The named listeners of the nodes.
     pub listeners: BTreeMap<ListenerName, Addresses>,
     /// The listener whose resources are being translated; see [`Settings::at`].
@@ -56,6 +58,7 @@ impl Default for Settings {
             http_port: 80,
             https_port: 443,
             enforces_isolation: true,
+            addresses: Addresses::Fixed(Vec::new()),
             listeners: BTreeMap::new(),
             listener: None,
         }

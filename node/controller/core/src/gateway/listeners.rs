@@ -45,13 +45,8 @@ impl<'a> ServedGateway<'a> {
         let spec = &gateway.spec;
         let placed = if spec.infrastructure.parameters_ref.is_some() {
             Err(Objection::new("InvalidParameters", "a Gateway cannot have parameters"))
-        } else if spec.addresses.iter().any(|address| !address.value.is_empty()) {
-            Err(Objection::new(
-                "UnsupportedAddress",
-                "a Gateway gets the addresses of its listener at the nodes; remove `addresses`",
-            ))
         } else {
-            class.clone().and_then(|class| Placement::of_gateway(gateway, &class, settings))
+            class.clone().and_then(|class| Placement::of_gateway(gateway, &class, resources, settings))
         };
         let listeners = spec.listeners.iter().map(|listener| {
             let accepted = check(listener, spec, settings);

@@ -118,3 +118,19 @@ fn long_host_has_a_valid_id_at_each_listener() {
     let [one, other] = ["one", "other"].map(|name| host.tenant_id_at(name.parse().ok()));
     assert!(one != other && one != host.tenant_id() && other.len() <= 63);
 }
+
+#[test]
+fn address_of_a_gateway_selects_its_listener() {
+    for (mut gateway, address, expected) in [
+        (json!({}), "10.0.0.1", "a.test__office"),
+        (json!({}), "192.0.2.1", "a.test"),
+        (json!({}), "10.0.0.2", ""),
+        (annotated("office"), "192.0.2.1", ""),
+    ] {
+        let mut cluster = with_office();
+        cluster.settings.addresses = Addresses::Fixed(vec!["192.0.2.1".to_owned()]);
+        gateway["spec"] = json!({"addresses": [{"value": address}]});
+        add_gateway(&mut cluster, "second", gateway);
+        assert_eq!(ids(&cluster).concat(), expected, "{address}");
+    }
+}
