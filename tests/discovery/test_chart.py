@@ -182,6 +182,9 @@ class Chart(Guided):
             ({"archive": {"credentials": True}}, "needs archive.url"),
             ({"archive": {"url": "s3://example"}, "settings": {"archive": {"url": "/mnt"}}}, "exclude each other"),
             ({"controller": {"awaitRestore": True}}, "only the first cluster"),
+            ({"listeners": {"mesh": {"ports": {"http": 8081, "https": 8444}}}}, "mesh"),
+            ({"listeners": {"a": {"ports": {"http": 8080, "https": 8444}}}}, "already uses 8080"),
+            ({"listeners": {"a": {"ports": {"http": 8081, "https": 8444}, "service": {"type": "LoadBalancer"}}}}, "public"),
             ({"http3": {"enabled": True}}, "needs HTTPS"),
             ({"http3": {"separateService": True}}, "needs http3.enabled"),
             ({"http3": {"serviceAnnotations": {"a": "b"}}}, "need http3.separateService"),
@@ -224,6 +227,18 @@ class Chart(Guided):
         self.assertEqual(pod["terminationGracePeriodSeconds"], 125)
         self.assertEqual(container["resources"]["requests"]["memory"], f"{256 + 128}Mi")
         self.assertTrue(created["Service", "other-eu-west-admin"]["publishNotReadyAddresses"])
+
+    def test_named_listener_has_its_own_service_and_class(self) -> None:
+        listeners = {"internal": {"ports": {"http": 8081, "https": 8444}}}
+        created = self.accepted({"controller": {"enabled": True}, "listeners": listeners})
+        (node,) = created["StatefulSet", "other-eu-west"]["template"]["spec"]["containers"]
+        ports = {port["name"]: port["containerPort"] for port in node["ports"]}
+        for suffix, expected in ("", ["LoadBalancer", 8080, 8443]), ("-internal", ["ClusterIP", 8081, 8444]):
+            service = created["Service", f"other-eu-west{suffix}"]
+            self.assertEqual([service["type"], *(ports[port["targetPort"]] for port in service["ports"])], expected)
+        (controller,) = created["Deployment", "other-eu-west-controller"]["template"]["spec"]["containers"]
+        self.assertRegex(" ".join(controller["args"]), r"--listener=internal=\S+/other-eu-west-internal")
+        self.assertIn(("IngressClass", "graticule-internal"), created)
 
     def test_pod_gets_the_secret_of_the_archive_and_time_to_save(self) -> None:
         values = {"archive": {"url": "s3://example", "secret": "own"}, "serviceAccount": {"annotations": {"a.example/role": "eu"}}}

@@ -37,6 +37,9 @@ controller:
   gatewayClass: auto
   # The addresses in statuses; by default those of the Service.
   publishAddresses: []
+  # `enforce` refuses internal routes without a listener, and routes for the hosts of other namespaces. `warn` serves them, with
+  # Events. `auto` warns after an upgrade from 0.4.0, and otherwise enforces.
+  isolation: auto
 
   # Plans with the keys of docs/reference/plans.md. The label `graticule.example/plan` of a namespace selects one.
   plans:
@@ -142,6 +145,17 @@ service:
   internalTrafficPolicy: ""
   trafficDistribution: ""
   sessionAffinity: ""
+
+# Further listeners by name, each with its own Service NAME-LISTENER. A route of one is reachable through no other.
+listeners: {}
+#  internal:
+#    # Required. The ports in the pod. The Service has service.httpPort and service.httpsPort.
+#    ports: { http: 8081, https: 8444 }
+#    # The other keys of `service`, of which it inherits none. The default type is ClusterIP.
+#    service: { type: LoadBalancer, annotations: { networking.gke.io/load-balancer-type: Internal } }
+#    # With the controller: its IngressClass and GatewayClass, by default CLASS-LISTENER. With "", the chart creates none.
+#    className: graticule-internal
+#    publishAddresses: []
 
 # With true, a cordon takes pods out of the Service, and an upgrade waits until it is lifted.
 unreadyWhileCordoned: false

@@ -50,7 +50,7 @@
   {{- fail "only the first cluster with controller.enabled begins a history; leave controller.awaitRestore out here" -}}
 {{- end -}}
 {{- range .Values.extraEnv -}}
-  {{- if regexMatch "^GRATICULE_(NAME|DATA|WORKERS|INGRESS__(HTTPS?|HTTP3|TCP|DNS|READY_PATH)|MESH__(LISTEN|ADVERTISE|CERTIFICATE|KEY)|(ADMIN|METRICS)__LISTEN|DRAIN__DEADLINE|ARCHIVE__URL)$" .name -}}
+  {{- if regexMatch "^GRATICULE_(NAME|DATA|WORKERS|INGRESS__(HTTPS?|HTTP3|TCP|DNS|LISTENERS.*|READY_PATH)|MESH__(LISTEN|ADVERTISE|CERTIFICATE|KEY)|(ADMIN|METRICS)__LISTEN|DRAIN__DEADLINE|ARCHIVE__URL)$" .name -}}
     {{- fail (printf "extraEnv: the pod must agree with %s; set it below `settings`" .name) -}}
   {{- end -}}
 {{- end -}}
@@ -78,6 +78,7 @@
   {{- fail "podMonitor cannot reach settings.metrics.listen" -}}
 {{- end -}}
 {{- if not (.Values.http3).skipUpgradeCheck }}{{ include "graticule.http3UpgradeCheck" . }}{{ end -}}
+{{- if .Values.listeners }}{{ include "graticule.listenerChecks" . }}{{ end -}}
 {{- if $hasController }}{{ include "graticule.controllerChecks" . }}{{ end -}}
 {{- end -}}
 

@@ -39,7 +39,8 @@ workers: {{ .Values.workers }}
 ingress:
   http: "{{ $any }}:{{ .Values.ports.http }}"
   ready_path: /.graticule/ready
-  {{- if or $hasController .Values.tlsSecrets (hasKey $own "acme") ($own.ingress).https ($own.ingress).certificates }}
+  {{- $hasHttps := or $hasController .Values.tlsSecrets (hasKey $own "acme") ($own.ingress).https ($own.ingress).certificates }}
+  {{- if $hasHttps }}
   https: "{{ $any }}:{{ .Values.ports.https }}"
   redirect_port: {{ .Values.service.httpsPort }}
   {{- end }}
@@ -48,6 +49,17 @@ ingress:
   {{- end }}
   {{- if .Values.tlsSecrets }}
   certificates: /etc/graticule/tls
+  {{- end }}
+  {{- with .Values.listeners }}
+  listeners:
+    {{- range $listener, $values := . }}
+    {{ quote $listener }}:
+      http: "{{ $any }}:{{ $values.ports.http }}"
+      {{- if $hasHttps }}
+      https: "{{ $any }}:{{ $values.ports.https }}"
+      redirect_port: {{ $.Values.service.httpsPort }}
+      {{- end }}
+    {{- end }}
   {{- end }}
 mesh:
   listen: "{{ $any }}:{{ $meshPort }}"

@@ -83,6 +83,12 @@ spec:
             {{- if $controller.allowAnyHost }}
             - --allow-any-host
             {{- end }}
+            {{- range $listener, $values := .Values.listeners }}
+            - --listener={{ $listener }}={{ join "," $values.publishAddresses | default (printf "%s/%s-%s" $.Release.Namespace $name $listener) }}
+            {{- end }}
+            {{- if has $controller.isolation (list "enforce" "warn") }}
+            - --isolation={{ $controller.isolation }}
+            {{- end }}
             {{- if $controller.allowExternalNames }}
             - --allow-external-names
             {{- end }}
@@ -106,30 +112,35 @@ spec:
       volumes:
         # The Job creates it when the history has begun.
         - { name: access, secret: { secretName: {{ $name }}-controller, defaultMode: 0440 } }
+{{- range $class, $listener := include "graticule.classes" . | fromJson }}
 {{- if $controller.ingressClass }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata:
-  name: {{ $controller.className }}
+  name: {{ quote $class }}
   labels: {{- include "graticule.componentLabels" $component | nindent 4 }}
-  {{- if $controller.defaultIngressClass }}
   annotations:
+    graticule.example/listener: {{ quote $listener }}
+    {{- if and $controller.defaultIngressClass (eq $listener "default") }}
     ingressclass.kubernetes.io/is-default-class: "true"
-  {{- end }}
+    {{- end }}
 spec:
   controller: {{ quote $controller.controllerName }}
 {{- end }}
 {{- $api := "gateway.networking.k8s.io/v1" }}
-{{- $hasCrd := or (.Capabilities.APIVersions.Has (print $api "/GatewayClass")) (.Capabilities.APIVersions.Has $api) }}
+{{- $hasCrd := or ($.Capabilities.APIVersions.Has (print $api "/GatewayClass")) ($.Capabilities.APIVersions.Has $api) }}
 {{- if ternary $controller.gatewayClass $hasCrd (kindIs "bool" $controller.gatewayClass) }}
 ---
 apiVersion: {{ $api }}
 kind: GatewayClass
 metadata:
-  name: {{ $controller.className }}
+  name: {{ quote $class }}
   labels: {{- include "graticule.componentLabels" $component | nindent 4 }}
+  annotations:
+    graticule.example/listener: {{ quote $listener }}
 spec:
   controllerName: {{ quote $controller.controllerName }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -15,8 +15,13 @@
   {{- /* Clients are told one port for both protocols. */ -}}
   {{- $_ := set $nodePorts "http3" ($nodePorts.http3 | default $nodePorts.https) -}}
 {{- end -}}
-{{- range $public }}
+{{- $named := list -}}
+{{- range include "graticule.namedListeners" . | fromJsonArray -}}
+  {{- $named = append $named (dict "suffix" (print "-" .name) "service" .service "annotations" .service.annotations "listeners" .ports "nodePorts" (.service.nodePorts | default dict)) -}}
+{{- end -}}
+{{- range concat $public $named }}
 {{- $service := .service }}
+{{- $nodePorts := dig "nodePorts" $nodePorts . }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,7 +47,7 @@ spec:
   selector: {{- include "graticule.selector" $ | nindent 4 }}
   ports:
     {{- range .listeners }}
-    - { name: {{ .name }}, port: {{ int .servicePort }}, targetPort: {{ .name }}
+    - { name: {{ .name }}, port: {{ int .servicePort }}, targetPort: {{ .target | default .name }}
       {{- with .protocol }}, protocol: {{ . }}{{ end }}
       {{- with get $nodePorts .name | default (get $nodePorts .port) }}, nodePort: {{ int . }}{{ end }} }
     {{- end }}

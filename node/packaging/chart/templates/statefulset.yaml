@@ -89,6 +89,11 @@ spec:
             {{- range include "graticule.listeners" . | fromJsonArray }}
             - { name: {{ .name }}, containerPort: {{ .port }}{{ with .protocol }}, protocol: {{ . }}{{ end }} }
             {{- end }}
+            {{- range include "graticule.namedListeners" . | fromJsonArray }}
+            {{- range .ports }}
+            - { name: {{ .target }}, containerPort: {{ .port }} }
+            {{- end }}
+            {{- end }}
             {{- with include "graticule.adminPort" . }}
             - { name: admin, containerPort: {{ . }} }
             {{- end }}
