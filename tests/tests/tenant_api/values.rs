@@ -149,7 +149,7 @@ fn controllers_own_their_tenants_and_stay_within_the_plan() {
             reply.has(status)["type"].as_str().unwrap().rsplit(':').next().unwrap().to_owned()
         };
         assert_eq!(kind(by(1, "PUT tenants/next", routed("next.shop.test")).await, 409), "match-taken");
-        assert_eq!(kind(by(0, "PUT tenants/next", with("plan", json!("trial"))).await, 409), "match-taken");
+        by(0, "PUT tenants/next?dry_run", with("plan", json!("trial"))).await.has(200);
 
         let same = by(1, "PUT tenants/www", routed("www.shop.test")).await.has(200);
         assert_eq!(
@@ -177,6 +177,9 @@ fn controllers_own_their_tenants_and_stay_within_the_plan() {
         }
         by(0, "PUT tenants/rest", with("match", json!([{ "path_prefix": "/" }]))).await.has(201);
         by(0, "PUT tenants/new", routed("new.test")).await.has(201);
+        by(1, "PUT tenants/far", routed("far.test")).await.has(201);
+        let below_rest = with("match", json!([{ "path_prefix": "/a" }]));
+        assert_eq!(kind(by(1, "PUT tenants/next", below_rest).await, 409), "match-taken");
         assert_eq!(by(0, "DELETE tenants/www", NONE).await.has(200)["existed"], true);
     });
 }

@@ -133,7 +133,7 @@ pub fn check_fallbacks_readable(
     node: &NodeName,
     format: DocumentFormat,
 ) -> Result<(), String> {
-    if format >= DocumentFormat::FALLBACKS {
+    if format >= DocumentFormat::NESTED_PLANS {
         return Ok(());
     }
     let after = Outcome::active(catalogue).with(change.documents());
@@ -149,7 +149,12 @@ pub fn check_fallbacks_readable(
     let claimed: Vec<_> = changed.iter().map(|tenant| tenant.claimed_requests()).collect();
     let all: Vec<_> = index.neighbours(&claimed).filter_map(read).chain(changed.iter().cloned()).collect();
     for fallback in all.iter().filter(|tenant| tenant.has_wildcard()) {
-        if let Some(tenant) = all.iter().find(|tenant| tenant.shares_exclusive_host_with(fallback)) {
+        let refused = all.iter().find(|tenant| {
+            let is_later = format < DocumentFormat::FALLBACKS
+                || tenant.is_sibling_of(fallback) && tenant.plan() != fallback.plan();
+            is_later && tenant.shares_exclusive_host_with(fallback)
+        });
+        if let Some(tenant) = refused {
             return Err(format!(
                 "`{node}` runs an earlier release, in which tenant `{}` cannot have its hosts to itself below the \
                  wildcard of tenant `{}`; upgrade all nodes first",
@@ -394,8 +399,7 @@ impl Proposal<'_> {
         };
         pairs.retain(|(to, from)| {
             !loaded.is_some_and(|(old, new)| {
-                are_siblings(to, from, new)
-                    || self.manages_both(to, from) && gains_only_proven_hosts(to, old, new)
+                yields(from, to, new) || self.manages_both(to, from) && gains_only_proven_hosts(to, old, new)
             })
         });
         let is_refused = |id| {
@@ -506,11 +510,11 @@ impl Proposal<'_> {
     }
 }
 
-/// Returns whether two tenants have the same owner and plan.
-fn are_siblings(one: &TenantId, other: &TenantId, loaded: &LoadedDocuments) -> bool {
+/// Returns whether `other` may take requests from `one`.
+fn yields(one: &TenantId, other: &TenantId, loaded: &LoadedDocuments) -> bool {
     let [one, other] =
         [one, other].map(|id| loaded.documents.tenants.iter().find(|tenant| tenant.id() == id));
-    one.zip(other).is_some_and(|(one, other)| one.is_sibling_of(other))
+    one.zip(other).is_some_and(|(one, other)| one.yields_to(other))
 }
 
 /// Returns whether DNS has proven the hosts of all claims that a tenant gains.

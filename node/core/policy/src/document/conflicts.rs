@@ -26,7 +26,7 @@ pub(super) struct Claimant<'d> {
     pub(super) exclusive_hosts: Option<ExclusiveHosts>,
     /// Whether it has no plan and is not managed by the tenant API, so that its wildcards are the platform's.
     pub(super) is_platform: bool,
-    /// Tenants with the same owner and plan are fallbacks for each other.
+    /// Siblings are fallbacks for each other.
     pub(super) family: Option<Family<'d>>,
 }
 
@@ -150,7 +150,7 @@ fn shared_host(
             });
         };
         // A fallback gets none of the requests for a host that is claimed as a whole.
-        let is_sibling = |other: usize| tenant.family.is_some() && tenant.family == tenants[other].family;
+        let is_sibling = |other: usize| Family::are_siblings(tenant.family, tenants[other].family);
         let is_fallback = |other: usize| {
             (is_decrypted && tenants[other].is_platform || claim.location.is_inherited() || is_sibling(other))
                 && tenant.claims_whole(host)

@@ -38,6 +38,9 @@ impl DocumentFormat {
     /// The first format in which a host with restricted receiving can be below the wildcard of a fallback.
     pub const FALLBACKS: Self = Self(6);
 
+    /// The first format in which such a host and its fallback can have different plans, if they have the same owner.
+    pub const NESTED_PLANS: Self = Self(7);
+
     /// The format that has added days, durations with several units, sizes with a unit, and prices as numbers.
     pub const SPELLINGS: Self = Self(6);
 

@@ -73,6 +73,7 @@ pub struct TenantDocument {
     pub(super) is_managed: bool,
     /// Whose tokens manage it.
     pub(super) owner: Option<OwnerName>,
+    is_within_plan: bool,
     /// A hash of its `metadata`.
     pub(super) metadata: Option<u64>,
     /// The sessions of its portal are valid only while this stays the same.
@@ -151,14 +152,22 @@ impl TenantDocument {
         self.body.plan.as_ref().map(|plan| &plan.name)
     }
 
-    /// Returns whether both have an owner, the same one, and the same plan or none. Such tenants may take requests from
-    /// each other.
+    /// Returns whether both have the same owner, and the same plan or `within_plan`.
     pub fn is_sibling_of(&self, other: &Self) -> bool {
-        self.family().is_some() && self.family() == other.family()
+        Family::are_siblings(self.family(), other.family())
+    }
+
+    /// Returns whether `other` may take requests from it without an operator. A controller's tenant for unknown hosts
+    /// yields to all, or it would keep every other owner from adding a host.
+    pub fn yields_to(&self, other: &Self) -> bool {
+        let has_host = |claim: &Located<TenantMatch>| claim.value.host.is_some();
+        let is_for_unknown_hosts =
+            self.owner.is_some() && self.is_within_plan && !self.claims.iter().any(has_host);
+        self.is_sibling_of(other) || is_for_unknown_hosts && other.claims.iter().all(has_host)
     }
 
     pub(super) fn family(&self) -> Option<Family<'_>> {
-        Some((self.owner.as_ref()?, self.plan()))
+        Some(Family { owner: self.owner.as_ref()?, plan: self.plan(), is_within_plan: self.is_within_plan })
     }
 
     /// Returns its quotas, with its values and top-ups.
@@ -331,8 +340,22 @@ impl TenantDocument {
     }
 }
 
-/// The owner and the plan of a tenant.
-pub(super) type Family<'d> = (&'d OwnerName, Option<&'d PlanName>);
+/// What decides whether a tenant with an owner may nest its hosts with those of another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Family<'d> {
+    owner: &'d OwnerName,
+    plan: Option<&'d PlanName>,
+    is_within_plan: bool,
+}
+
+impl Family<'_> {
+    /// The owner of tenants with `within_plan` is a controller, which chooses the plan of each host anyway.
+    pub(super) fn are_siblings(one: Option<Self>, other: Option<Self>) -> bool {
+        one.zip(other).is_some_and(|(one, other)| {
+            one.owner == other.owner && (one.plan == other.plan || one.is_within_plan && other.is_within_plan)
+        })
+    }
+}
 
 /// Merges all keys of a tenant into those of its plan, with its `values`. Reports what `within_plan` forbids.
 pub(super) fn merge_with_plan(text: &plan::PlanText, own: &Node, diagnostics: &Diagnostics) -> plan::Merged {

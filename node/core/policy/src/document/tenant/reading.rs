@@ -212,6 +212,7 @@ struct Identity {
     claims: Vec<Located<TenantMatch>>,
     proofs: Arc<[HostProof]>,
     owner: Option<OwnerName>,
+    is_within_plan: bool,
     metadata: Option<u64>,
     portal_epoch: u64,
 }
@@ -250,6 +251,9 @@ impl Identity {
             claims: if reads_claims { claim::read(table) } else { Vec::new() },
             proofs: proofs::read(table, origin.plan.is_some_and(|plan| plan.demands_proof)),
             owner: table.optional("owner", parsed).map(|owner| owner.value),
+            is_within_plan: table
+                .entry("within_plan")
+                .is_some_and(|entry| entry.node.as_boolean() == Some(true)),
             metadata: table.optional("metadata", metadata::read).map(|hash| hash.value),
             portal_epoch: table.or("portal_epoch", 0, integer(0..=i64::MAX)).unsigned_abs(),
         }
@@ -292,6 +296,7 @@ impl Identity {
                 life: origin.life.cloned(),
                 is_managed: origin.is_managed,
                 owner: self.owner,
+                is_within_plan: self.is_within_plan,
                 metadata: self.metadata,
                 portal_epoch: self.portal_epoch,
                 own_keys: origin.own_keys,
