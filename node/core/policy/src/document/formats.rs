@@ -71,6 +71,11 @@ impl DocumentFormat {
 
     /// Like [`unknown_key`](Self::unknown_key), for a parsed document of either kind.
     pub(super) fn unknown_key_in(self, tree: &Node) -> Option<String> {
+        if self.0 < 7
+            && let Some(key) = later_length(tree)
+        {
+            return Some(key.to_owned());
+        }
         self.search(kind_of(tree), tree)
     }
 
@@ -202,6 +207,15 @@ fn direction_with_template(headers: &Node) -> Option<&'static str> {
     ["request", "response"].into_iter().find(|key| {
         let mut rules = headers.get(key).and_then(Node::as_table).into_iter().flatten();
         rules.any(|rule| rule.node.get("template").is_some())
+    })
+}
+
+/// Returns the key of a tenant that has more items than formats before 7 permit.
+fn later_length(tenant: &Node) -> Option<&'static str> {
+    ["content", "named_pools"].into_iter().find(|key| match tenant.get(key).map(|node| &node.value) {
+        Some(Value::List(rules)) => rules.len() > 256,
+        Some(Value::Table(pools)) => pools.len() > 256,
+        _ => false,
     })
 }
 
@@ -498,6 +512,14 @@ mod tests {
             assert_eq!(unknown(format, text).as_deref(), Some(key));
             assert_eq!(unknown(format + 1, text), None);
         }
+    }
+
+    #[test]
+    fn more_than_256_rules_need_format_7() {
+        let rules = |count| "[[content]]\npool = 'a'\n".repeat(count);
+        assert_eq!(unknown(6, &rules(256)), None);
+        assert_eq!(unknown(6, &rules(257)).as_deref(), Some("content"));
+        assert_eq!(unknown(7, &rules(257)), None);
     }
 
     #[test]

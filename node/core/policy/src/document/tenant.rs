@@ -116,7 +116,7 @@ impl TenantDocument {
     pub(crate) const ROUTES_MAX: usize = 256;
 
     /// Maximum number of content rules of a tenant.
-    pub(crate) const CONTENT_RULES_MAX: usize = 256;
+    pub(crate) const CONTENT_RULES_MAX: usize = 1_024;
 
     /// Maximum number of budgets of a tenant.
     pub const BUDGETS_MAX: usize = 256;

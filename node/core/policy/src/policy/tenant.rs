@@ -304,7 +304,7 @@ impl Tenant {
     pub const WEIGHT_MAX: u32 = 1_000;
 
     /// Maximum number of pool names of a tenant.
-    pub const NAMED_POOLS_MAX: usize = 256;
+    pub const NAMED_POOLS_MAX: usize = 1_024;
 
     /// Returns the unnamed pool in `region`.
     pub fn pool(&self, region: RegionIndex) -> Option<&Pool> {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_http::path_prefix::PathPrefix;
+
 use super::differences::Difference;
 use super::versions::{Versions, paired};
 use super::{Effect, requests};
@@ -14,6 +16,10 @@ use crate::rules::route_policy::Comparison;
 /// that loses requests to another one.
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
     let [old, new] = [before, after].map(positions);
+    let moves: Vec<_> = new
+        .iter()
+        .map(|(title, at)| (old.get(title).copied(), *at, after.content[*at].condition.prefix()))
+        .collect();
     let mut found = Vec::new();
     for (title, versions) in paired(&old, &new) {
         let old_rule = versions.before().and_then(|at| policies(before, *at));
@@ -22,14 +28,14 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
         if let (Versions::Both(old_at, new_at), Some(rule)) = (versions, old_rule)
             && rule.restricts()
         {
-            let overtakes = |(other, at): (&String, &usize)| {
-                let prefixes = [&after.content[*at].condition.prefix(), &rule.tables.path_prefix];
+            let overtakes = |(was, at, prefix): &(Option<usize>, usize, PathPrefix)| {
+                let prefixes = [prefix, &rule.tables.path_prefix];
                 at < new_at
-                    && old.get(other).is_none_or(|was| was > old_at)
+                    && was.is_none_or(|was| was > *old_at)
                     && (prefixes[0].matches(prefixes[1].as_str())
                         || prefixes[1].matches(prefixes[0].as_str()))
             };
-            if new.iter().any(overtakes) {
+            if moves.iter().any(overtakes) {
                 found.push(Difference::new(Effect::Opens, format!("{title} loses requests to another rule")));
             }
         }
