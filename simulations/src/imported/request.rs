@@ -286,6 +286,7 @@ impl TenantRequest {
         let rules = routes.rule.iter().chain(&routes.similar_rules).filter_map(|index| gate.rule_at(*index));
         let tables = gate
             .applying(&routes, |depths| depths.access)
+            .take_while(|_| !gate.is_exempt_challenge(&routes))
             .map(|(index, _)| gate.route(index))
             .chain(rules.map(|rule| &rule.tables))
             .filter_map(|tables| tables.access.as_ref());

@@ -56,6 +56,13 @@ pub fn has_dot_segments(alternatives: &[String]) -> bool {
     alternatives.iter().flat_map(|form| form.split('/')).any(|segment| matches!(segment, "." | ".."))
 }
 
+/// Returns whether `path` is that of one HTTP-01 challenge, whose token is in base64url (RFC 8555, section 8.3).
+pub fn is_acme_token_path(path: &str) -> bool {
+    path.strip_prefix("/.well-known/acme-challenge/").is_some_and(|token| {
+        !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    })
+}
+
 /// Returns whether `path` is valid and already normalized.
 fn is_normalized(path: &str) -> bool {
     let mut bytes = path.bytes();

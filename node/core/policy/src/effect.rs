@@ -6,8 +6,8 @@
 pub enum Effect {
     /// It permits something that was not permitted before, or it is not certain that it does not.
     Widens,
-    /// It permits more of the requests of a content rule, but nothing that the tenant, its plan or its routes forbid.
-    /// Such a change needs no stages, but a rollback never makes one.
+    /// It permits more of the requests of a content rule, but nothing that the tenant, its plan or its routes forbid,
+    /// except one ACME challenge. Such a change needs no stages, but a rollback never makes one.
     Opens,
     /// It only forbids something.
     Narrows,

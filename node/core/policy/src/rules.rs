@@ -282,7 +282,7 @@ impl Gate {
             Some(access) if access.table.by_method.is_empty() => passes(&access.table.otherwise),
             Some(access) => access.table.rules(method).all(&passes),
         };
-        self.all_pass(routes, |depths| depths.access, permits)
+        (self.all_pass(routes, |depths| depths.access, permits) || self.is_exempt_challenge(routes))
             && (self.rules.is_empty() || self.restricting_rules(routes).all(|rule| permits(&rule.tables)))
     }
 
@@ -315,7 +315,10 @@ impl Gate {
     }
 
     fn route_ask<'g>(&'g self, routes: &'g MatchedRoutes) -> Option<&'g Ask> {
-        self.applying(routes, |depths| depths.ask).find_map(|(_, route)| Some(&route.ask.as_ref()?.table))
+        let ask = self
+            .applying(routes, |depths| depths.ask)
+            .find_map(|(_, route)| Some(&route.ask.as_ref()?.table))?;
+        (routes.rule.is_none() || !self.is_exempt_challenge(routes)).then_some(ask)
     }
 
     /// Returns the compression of a response. A route without it may protect secrets, so that is a restriction.

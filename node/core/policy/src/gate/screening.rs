@@ -54,7 +54,7 @@ pub fn screen(
     let permits = |route: &GateRoute| admits(route, request.client, feeds);
     let has_rules = !gate.rules.is_empty();
     // No route replaces the networks of another, so all have the same depth.
-    if !gate.all_pass(&routes, |_| 0, permits)
+    if !gate.all_pass(&routes, |_| 0, permits) && !gate.is_exempt_challenge(&routes)
         || has_rules && !gate.restricting_rules(&routes).all(|rule| permits(&rule.tables))
     {
         return Err(Reason::NetworkNotPermitted);

@@ -22,6 +22,8 @@ pub struct GateRule {
     /// Its own tables, under the prefix of its paths.
     pub tables: GateRoute,
     pub labels: Option<Arc<RuleLabels>>,
+    /// See [`Gate::is_exempt_challenge`].
+    pub(crate) is_acme_challenge: bool,
     /// Its `path_regex` in any letter case, if it may keep clients out.
     pub(crate) caseless_regex: Option<Regex>,
     pub(crate) rewrite: Option<UrlRewrite>,
@@ -200,6 +202,17 @@ impl Gate {
         self.rules.get(usize::from(position))
     }
 
+    /// Returns whether a request skips the `networks`, `access` and `ask` of its tenant and routes, because it is for a rule
+    /// with `acme_challenge`, and reaches that rule's pool with its own path. Callers ask only once one of these would stop it.
+    #[cold]
+    #[inline(never)]
+    pub fn is_exempt_challenge(&self, matched: &MatchedRoutes) -> bool {
+        let route = self.route(matched.exact);
+        self.rule(matched).is_some_and(|rule| rule.is_acme_challenge)
+            && route.rewrite.is_none()
+            && route.model.is_none()
+    }
+
     /// Returns the rule of a request and the similar ones.
     pub fn restricting_rules<'g>(
         &'g self,
@@ -289,6 +302,11 @@ fn has_one_authorizer<'g>(tables: impl Iterator<Item = &'g GateRoute>) -> bool {
 /// Adds the stages of a request's rules to those of its routes.
 pub(super) fn explain(explanation: &mut Explanation<'_>) {
     let (gate, matched) = (explanation.gate, explanation.routes);
+    if gate.is_exempt_challenge(matched) {
+        for name in ["networks", "access", "ask"] {
+            explanation.remove(name);
+        }
+    }
     for index in matched.rule.iter().chain(&matched.similar_rules) {
         let Some(rule) = gate.rule_at(*index) else { continue };
         let is_selected = matched.rule == Some(*index);

@@ -78,8 +78,13 @@ fn compare(title: &str, before: Option<&GateRule>, after: Option<&GateRule>) -> 
         };
         // The routes of a rewritten path restrict the request too, so a rule's rewrite bypasses none of them.
         let policy = POLICIES.iter().find(|policy| policy.key.name == key);
-        let effect = policy
-            .map_or(Effect::Neutral, |policy| (policy.key.effect)(Comparison { old, new, new_gate: None }));
+        let effect = match policy {
+            Some(policy) => (policy.key.effect)(Comparison { old, new, new_gate: None }),
+            None if key == "acme_challenge" => {
+                Effect::narrows_if(after.is_none_or(|rule| !rule.is_acme_challenge))
+            }
+            None => Effect::Neutral,
+        };
         found.push(Difference::new(effect.within_rule(), format!("{title}: {key} {change}")));
     }
     found

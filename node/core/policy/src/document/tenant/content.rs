@@ -448,7 +448,7 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
 const KEYS: &[Key] = &[
     keys("name path_prefix path path_regex scheme host_labels methods header query cookie"),
     keys("pool split fail primary labels"),
-    keys("access ask cors headers lifts limits networks respond rewrite"),
+    keys("access acme_challenge ask cors headers lifts limits networks respond rewrite"),
 ];
 const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];
 const QUERY_KEYS: &[Key] = &[key("name", "\"version\""), key("value", "\"2\""), keys("regex")];

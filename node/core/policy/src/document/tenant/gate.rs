@@ -16,6 +16,7 @@ use crate::rules::route_policy::PolicyKey;
 use crate::rules::shared::{GateReader, canonical_text};
 use crate::rules::{POLICIES, access, consumers, redirect_host, reserved_headers, tenant_policies};
 
+mod acme_challenge;
 mod cached_addresses;
 mod content_rules;
 mod replaced_headers;

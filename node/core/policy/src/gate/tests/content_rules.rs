@@ -230,6 +230,41 @@ fn mistakes_in_regular_expressions_are_reported() {
 }
 
 #[test]
+fn only_the_exact_challenge_skips_inherited_networks_and_authentication() {
+    use crate::document::testing::{AUTHORIZER, CONSUMERS};
+
+    let path = "/.well-known/acme-challenge/a-Z_9";
+    let rule = format!("path = '{path}', methods = ['GET'], acme_challenge = true");
+    let get = format!("GET {path}");
+    let private = "networks.allow = ['10.0.0.0/8']";
+    let rewriting = format!("{private}\nroute = [{{ path_prefix = '/.well-known', rewrite = '/a' }}]");
+    for gate in [with_rules(&rewriting, &[&rule]), with_rules("", &[&format!("{rule}, {private}")])] {
+        assert_eq!(outcome(&gate, &get, &[]), "network-not-permitted");
+    }
+    for keys in [private.to_owned(), format!("{CONSUMERS}access = 'consumers'")] {
+        let gate = crate::document::testing::gate(&document(&keys, &[&rule]));
+        assert_eq!(outcome(&gate, &get, &[]), "anonymous");
+        for line in
+            [format!("POST {path}"), format!("{get}/a"), format!("{get}0"), format!("GET /a/..{path}")]
+        {
+            assert_ne!(outcome(&gate, &line, &[]), "anonymous", "{line}");
+        }
+    }
+    let asking = format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/' }}");
+    let gate = crate::document::testing::gate(&document(&asking, &[&rule]));
+    let asks = |path| gate.ask(&gate.match_request(&request(path, &Headers::new()))).is_some();
+    assert_eq!([path, "/"].map(asks), [false, true]);
+    for wider in [
+        rule.replace("path =", "path_prefix ="),
+        rule.replace("a-Z_9", "a/b"),
+        rule.replace("'GET'", "'GET', 'PUT'"),
+        format!("{rule}, rewrite.path = '/a'"),
+    ] {
+        assert_rejected(&document("", &[&wider]), "more than one challenge");
+    }
+}
+
+#[test]
 fn lower_limit_counts() {
     let gate = with_rules("", &["limits = { body_bytes_max = 100, request_timeout = '1s' }"]);
     let routes = gate.match_request(&request("/", &Headers::new()));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
+use super::acme_challenge;
 use crate::digest::{Canonical, Digest};
 use crate::document::tenant::content::{RuleTable, canonical_condition};
 use crate::rules::route_policy::Section;
@@ -38,7 +39,7 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
     let RuleTable { condition, caseless_regex, table } = rule;
     let prefix = &condition.prefix();
     let mut tables = GateRoute { path_prefix: prefix.clone(), ..GateRoute::default() };
-    for (key, node) in policies(*table) {
+    for (key, node) in policies(*table).filter(|(key, _)| *key != "acme_challenge") {
         let directions = ["request", "response"].map(|direction| node.get(direction));
         if let Some(off) =
             directions.into_iter().flatten().chain([node]).find(|node| node.as_boolean() == Some(false))
@@ -56,6 +57,7 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
         condition: condition.clone(),
         tables,
         labels: table.optional("labels", RuleLabels::read).map(|labels| Arc::new(labels.value)),
+        is_acme_challenge: acme_challenge::read(table, condition),
         caseless_regex: caseless_regex.clone(),
         rewrite: rewrite.and_then(|entry| {
             url_rewrite::read(reader.diagnostics, &entry.node, condition.path_regex.as_ref())
@@ -64,6 +66,17 @@ fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_
     }
 }
 
-const KEYS: [&str; 11] = [
-    "access", "ask", "cors", "fail", "headers", "labels", "lifts", "limits", "networks", "respond", "rewrite",
+const KEYS: [&str; 12] = [
+    "access",
+    "acme_challenge",
+    "ask",
+    "cors",
+    "fail",
+    "headers",
+    "labels",
+    "lifts",
+    "limits",
+    "networks",
+    "respond",
+    "rewrite",
 ];
