@@ -250,6 +250,11 @@ class Chart(Guided):
         self.assertEqual(pod["terminationGracePeriodSeconds"], 65)
         self.assertNotRegex(render({"controller": {"enabled": True}}), "archive|awaitRestore", "release 0.4.0 rejects the keys")
 
+    def test_default_certificate_is_a_mounted_secret_or_self_signed(self) -> None:
+        self.assertIn("/etc/graticule/tls/default,", render({"tlsSecrets": ["shop"], "defaultTlsSecret": "shop"}))
+        self.assertIn('"default_certificate" = true', render({"controller": {"enabled": True}}))
+        self.assertNotIn("default_certificate", render({"controller": {"enabled": True}, "image": {"tag": "0.4.0"}}))
+
     def test_http3_has_the_ports_of_https_in_one_service_or_its_own(self) -> None:
         def ports(values: dict[str, object], name: str) -> list[tuple[int, str, int | None]]:
             service = {"httpsPort": 4443, "nodePorts": {"https": 30443}, "allocateLoadBalancerNodePorts": False}

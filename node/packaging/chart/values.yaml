@@ -108,6 +108,8 @@ ports:
 
 # Secrets of the type kubernetes.io/tls with server certificates. These, settings.acme or the controller turn on HTTPS.
 tlsSecrets: []
+# The one of tlsSecrets for all hosts without a certificate. Otherwise, with the controller, these get a self-signed one.
+defaultTlsSecret: ""
 
 # HTTP/3 on the UDP port of HTTPS. Clients are told service.httpsPort, or settings.ingress.redirect_port if that is set.
 http3:

@@ -34,6 +34,9 @@
     {{- fail (printf "settings.ingress: neither the Service nor the kubelet can reach %s; listen on 0.0.0.0 or [::]" .) -}}
   {{- end -}}
 {{- end -}}
+{{- if and .Values.defaultTlsSecret (not (has .Values.defaultTlsSecret (.Values.tlsSecrets | default list))) -}}
+  {{- fail "defaultTlsSecret must be one of tlsSecrets; add it there" -}}
+{{- end -}}
 {{- if and $config.ingress.http3 (not $config.ingress.https) -}}
   {{- fail "HTTP/3 needs HTTPS; set tlsSecrets, settings.acme or controller.enabled" -}}
 {{- end -}}

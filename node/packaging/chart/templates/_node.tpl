@@ -47,6 +47,10 @@ ingress:
   {{- if (.Values.http3).enabled }}
   http3: true
   {{- end }}
+  {{- /* The images of earlier releases reject the key. */}}
+  {{- if or .Values.defaultTlsSecret (and $hasController (not (regexMatch "^0[.][0-4][.]" (toString .Values.image.tag)))) }}
+  default_certificate: true
+  {{- end }}
   {{- if .Values.tlsSecrets }}
   certificates: /etc/graticule/tls
   {{- end }}

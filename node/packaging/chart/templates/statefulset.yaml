@@ -136,7 +136,7 @@ spec:
             {{- end }}
             {{- end }}
             {{- range $index, $secret := .Values.tlsSecrets }}
-            - { name: tls-{{ $index }}, mountPath: /etc/graticule/tls/{{ $secret }}, readOnly: true }
+            - { name: tls-{{ $index }}, mountPath: /etc/graticule/tls/{{ ternary "default" $secret (eq $secret ($.Values.defaultTlsSecret | default "")) }}, readOnly: true }
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:

@@ -9,10 +9,13 @@ use std::time::SystemTime;
 use std::{fmt, io};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use graticule_node_base::BodyError;
 use graticule_node_policy::policy::{AuthorityNames, ListenerName, PresentedCertificate};
 use graticule_node_runtime::world::{Disk, World};
+use rcgen::CertificateParams;
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::pki_types::PrivateKeyDer;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{
     ClientHello, NoClientAuth, NoServerSessionStorage, ProducesTickets, ResolvesServerCert,
@@ -62,6 +65,8 @@ struct Inner {
     issued: IssuedCertificates,
     uploaded: ArcSwapOption<UploadedCertificates>,
     challenges: Challenges,
+    /// Set if clients get a certificate whatever their server name is.
+    self_signed: ArcSwapOption<CertifiedKey>,
 }
 
 impl Certificates {
@@ -203,8 +208,29 @@ impl Certificates {
             current: ArcSwap::default(),
             issued: IssuedCertificates::default(),
             uploaded: ArcSwapOption::empty(),
+            self_signed: ArcSwapOption::empty(),
             challenges: Challenges::new(Arc::clone(&world.clock), Arc::clone(&world.random)),
         }))
+    }
+
+    /// Serves the pair `default` for all server names without a certificate, or a self-signed one while there is no such
+    /// pair. These names still count as uncovered, so ACME orders their certificates.
+    pub fn serve_default_to_all(&self) -> Result<(), BodyError> {
+        let key = issued::new_key(&*self.0.world.random)?;
+        let certificate = CertificateParams::new(["graticule.invalid".to_owned()])?.self_signed(&key)?;
+        let signer = self
+            .0
+            .provider
+            .key_provider
+            .load_private_key(PrivateKeyDer::Pkcs8(key.serialize_der().into()))?;
+        self.0.self_signed.store(Some(Arc::new(CertifiedKey::new(vec![certificate.der().clone()], signer))));
+        Ok(())
+    }
+
+    #[cold]
+    fn for_unknown_name(&self) -> Option<Arc<CertifiedKey>> {
+        let self_signed = self.0.self_signed.load_full()?;
+        Some(self.0.current.load().find(None).cloned().unwrap_or(self_signed))
     }
 
     pub fn has_directory(&self) -> bool {
@@ -416,7 +442,7 @@ fn configure(
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.find(None, hello.server_name())
+        self.find(None, hello.server_name()).or_else(|| self.for_unknown_name())
     }
 }
 

@@ -40,6 +40,13 @@ pub(in crate::node) fn load_certificates(
     region: &RegionName,
 ) -> Result<Option<Certificates>, StartError> {
     let Some((certificates, problems)) = read_certificates(world, config)? else { return Ok(None) };
+    if config.ingress.default_certificate {
+        certificates.serve_default_to_all().map_err(|error| {
+            StartError::Certificates(format!(
+                "cannot create a certificate for `ingress.default_certificate`: {error}"
+            ))
+        })?;
+    }
     for problem in problems {
         tracing::error!(%problem, "cannot load a certificate");
     }

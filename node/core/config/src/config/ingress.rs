@@ -32,6 +32,8 @@ settings! {
         http: SocketAddr = default(HTTP_DEFAULT, address);
         /// The address of the HTTPS listener, and the directory of its certificates if it has one.
         https: Option<(SocketAddr, Option<PathBuf>)> = combined(https) => "https certificates";
+        /// Whether server names without a certificate get the pair `default`, or else a self-signed certificate.
+        default_certificate: bool = default(false, boolean);
         /// Whether the node serves HTTP/3, at the address of `https` over UDP.
         http3: bool = combined(http3) => "http3";
         /// The addresses of the listeners for tenants with `mode = "tcp"`.

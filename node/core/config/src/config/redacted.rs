@@ -89,7 +89,10 @@ const SHOWN: &[(&str, &str)] = &[
     ("evidence.", "retention"),
     ("geo.", "databases embedded"),
     ("history.", "stage_time replace_voters"),
-    ("ingress.", "http https http3 tcp dns public redirect_port proxy_protocol trusted client_address"),
+    (
+        "ingress.",
+        "http https http3 tcp dns public redirect_port default_certificate proxy_protocol trusted client_address",
+    ),
     (
         "ingress.http2.",
         "streams_max stream_window_bytes connection_window_bytes frame_bytes_max header_table_bytes_max \

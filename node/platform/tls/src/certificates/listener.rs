@@ -57,7 +57,9 @@ impl ResolvesServerCert for ListenerCertificates {
         let neighbour = host
             .filter(|host| (self.is_concealed)(host))
             .map(|host| format!("?.{}", host.split_once('.').map_or("", |(_, parent)| parent)));
-        self.certificates.find(self.listener, neighbour.as_deref().or(host))
+        self.certificates
+            .find(self.listener, neighbour.as_deref().or(host))
+            .or_else(|| self.certificates.for_unknown_name())
     }
 }
 

@@ -82,6 +82,19 @@ fn default_pair_is_served_without_server_name() {
 }
 
 #[test]
+fn unknown_names_get_the_default_pair_or_a_self_signed_one_on_request() {
+    let directory = Directory::new();
+    let (certificates, _) = directory.load();
+    assert!(certificates.for_unknown_name().is_none());
+    certificates.serve_default_to_all().unwrap();
+    certificates.for_unknown_name().unwrap().keys_match().unwrap();
+    let default = directory.pair("default", &["one.example"]);
+    directory.reload(&certificates).unwrap();
+    assert_eq!(certificates.for_unknown_name().unwrap().cert[0].to_vec(), default);
+    assert!(!certificates.has_file_for("two.example"));
+}
+
+#[test]
 fn invalid_pair_is_reported_once_and_keeps_previous_certificate() {
     let directory = Directory::new();
     let one = directory.pair("one", &["one.example"]);
