@@ -182,12 +182,15 @@ class Site(contextlib.ExitStack):
         events = self.get("Event", f"{namespace}/")["items"]
         return [f"{event['reason']}: {event['message']}" for event in events if event["involvedObject"]["name"] == name]
 
-    def request(self, host, target="/", headers=None, ca=None):
-        """Returns the response of the node, with its `text`. With `ca`, it uses TLS."""
+    def request(self, host, target="/", headers=None, ca=None, identity=None):
+        """Returns the response of the node, with its `text`. With `ca`, it uses TLS, and presents the certificate and key in `identity`."""
         with contextlib.closing(HTTPConnection(self.node.address, timeout=TIMEOUT_S)) as connection:
             if ca:
                 plain = socket.create_connection((self.node.address, 443), TIMEOUT_S)
-                connection.sock = ssl.create_default_context(cafile=ca).wrap_socket(plain, server_hostname=host)
+                context = ssl.create_default_context(cafile=ca)
+                if identity:
+                    context.load_cert_chain(*identity)
+                connection.sock = context.wrap_socket(plain, server_hostname=host)
             connection.request("GET", target, headers={"host": host} | (headers or {}))
             response = connection.getresponse()
             response.text = response.read().decode()

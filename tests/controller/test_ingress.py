@@ -10,6 +10,7 @@ import unittest
 from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 from controlled import CONTROLLER_NAME, ControllerCase, secret_data
 from harness import TIMEOUT_S, eventually, self_signed
@@ -171,7 +172,7 @@ class Ingresses(ControllerCase):
 
     def test_unknown_restriction_closes_only_its_own_paths(self) -> None:
         self.ingress("open", "mixed.test", path("/", "web"), annotations={"custom-http-errors": "404"})
-        self.ingress("snippet", "mixed.test", path("/admin", "web"), annotations={"configuration-snippet": "deny all;"})
+        self.ingress("snippet", "mixed.test", path("/admin", "web"), annotations={"configuration-snippet": "auth_basic on;"})
         self.ingress("office", "mixed.test", path("/office", "web"), annotations={"whitelist-source-range": "192.0.2.7/24, ::1"})
         for target, answer in {"/admin/x": 503, "/Admin": 503, "/office": 403, "/": self.web}.items():
             self.site.until_answer(answer, "mixed.test", target)
@@ -235,6 +236,68 @@ class Ingresses(ControllerCase):
             self.assertEqual(self.site.answer(host), 401)
             self.assertEqual(self.site.request(host, "/a", {"accept": "text/html"}).headers["location"], "/oauth2/start?rd=%2Fa")
 
+    def test_authorizer_for_nginx(self) -> None:
+        outpost = self.site.service("shop/outpost")
+
+        class Outpost(outpost.RequestHandlerClass):
+            def do_GET(self) -> None:
+                seen = f"{self.headers['x-original-url']} {self.headers['x-forwarded-host']}"
+                self.wfile.write(f"HTTP/1.1 200 -\r\nx-seen: {seen}\r\ncontent-length: 0\r\n\r\n".encode())
+
+        outpost.RequestHandlerClass = Outpost
+        annotations = {
+            "auth-url": "http://outpost.shop.svc/outpost.goauthentik.io/auth/nginx",
+            "auth-response-headers": "Set-Cookie,X-authentik-username",
+            "auth-snippet": "proxy_set_header X-Forwarded-Host $http_host;",
+            "configuration-snippet": "auth_request_set $seen $upstream_http_x_seen; proxy_set_header X-Asked $seen;",
+        }
+        self.ingress("sso", "sso.test", path("/", "echo"), annotations=annotations)
+        seen = self.echo("sso.test", "/a?b", headers={"x-original-url": "/open", "x-asked": "forged"})
+        self.assertEqual(seen["x-asked"], "http://sso.test/a?b sso.test")
+
+    def test_snippets_and_aliases(self) -> None:
+        annotations = {
+            "configuration-snippet": 'more_set_headers "X-Frame-Options: DENY"; proxy_set_header X-Uri $request_uri;',
+            "server-snippet": "location /metrics { deny all; } location = /up { return 200 ok; } if ($http_x_bot) { return 429; }",
+            "upstream-vhost": "$service_name.$namespace.svc:$service_port",
+            "server-alias": "second.test",
+            "from-to-www-redirect": "true",
+        }
+        self.ingress("first", "first.test", path("/", "echo"), annotations=annotations)
+        for host in "first.test", "second.test":
+            seen = self.echo(host, "/a?b")
+            self.assertEqual((seen["host"], seen["x-uri"]), ("echo.shop.svc:80", "/a?b"))
+            self.assertEqual(self.site.request(host).headers["x-frame-options"], "DENY")
+            self.assertEqual([self.site.answer(host, target) for target in ("/metrics2", "/%4Detrics", "/up")], [403, 403, "ok"])
+            self.assertEqual(self.site.answer(host, headers={"x-bot": "1"}), 429)
+        self.assertEqual(self.until_status(308, "www.first.test", "/a?b").headers["location"], "http://first.test/a?b")
+
+    def test_rewrite_with_groups(self) -> None:
+        self.ingress("groups", "groups.test", pattern("/v([0-9]+)-(.*)", "echo"), annotations={"rewrite-target": "/api/$2?v=$1"})
+        self.assertEqual(self.echo("groups.test", "/V12-a%20b?c")["path"], "/api/a%20b?v=12&c")
+        self.assertEqual([self.site.answer("groups.test", target) for target in ("/vx-a", "/v1-../admin")], [404, 400])
+
+    def test_client_certificates(self) -> None:
+        ann, eve = (self_signed(self.directory, name) for name in ("ann", "eve"))
+        self.site.create("Secret", "shop/clients", stringData={"ca.crt": ann[0].read_text()})
+        annotations = {"auth-tls-secret": "shop/clients", "auth-tls-pass-certificate-to-upstream": "true"}
+        forged = {"ssl-client-verify": "SUCCESS", "ssl-client-subject-dn": "CN=root"}
+        for mode in "optional", "on":
+            host = f"{mode}.test"
+            tls, ca = self.secured(host)
+            self.ingress(f"mutual-{mode}", host, path("/", "echo"), annotations=annotations | {"auth-tls-verify-client": mode}, tls=tls)
+            seen = self.echo(host, headers=forged, ca=ca, identity=ann)
+            self.assertEqual([seen[name] for name in forged], ["SUCCESS", "CN=ann"])
+            self.assertEqual(unquote(seen["ssl-client-cert"]), ann[0].read_text())
+            for identity in None, eve:
+                if mode == "on":
+                    self.assertEqual(self.site.answer(host, headers=forged, ca=ca, identity=identity), 401)
+                else:
+                    seen = self.echo(host, headers=forged, ca=ca, identity=identity)
+                    self.assertEqual([seen.get(name) for name in forged], ["NONE", None])
+        self.site.delete("Secret", "shop/clients")
+        self.until_status(503, host, ca=ca, identity=ann)
+
     def test_tls_to_backends_is_verified_only_on_request(self) -> None:
         pod, certificate = self.tls_service("secure", "secure.shop.svc")
         self.site.create("Secret", "shop/ca", stringData={"ca.crt": certificate.read_text()})
@@ -285,7 +348,7 @@ replicas: 3
         for annotation, statuses, line in [
             ("proxy-read-timeout: 600", [0, 0], "same   default/a"),
             ("mirror-target: https://b.test", [1, 0], "`mirror-target` is ignored"),
-            ("server-snippet: |\n      deny all;", [1, 1], "503 because of `server-snippet`"),
+            ("server-snippet: |\n      auth_basic on;", [1, 1], "503 because of `server-snippet`"),
         ]:
             runs = [check("-", *flags, stdin=self.manifest("a", annotation)) for flags in ([], ["--allow-losses"])]
             self.assertEqual([done.returncode for done in runs], statuses, runs)

@@ -4,18 +4,24 @@ use crate::model::{HostCertificate, Name, Routing};
 use crate::resources::Resources;
 use crate::settings::Settings;
 
+mod aliases;
 mod annotations;
 mod authorizer;
 mod backend;
 mod canary;
 mod classes;
+mod client_certificates;
 mod conflicts;
 mod cors;
+mod expressions;
 mod paths;
 mod policies;
 mod redirect;
 mod rules;
 mod served;
+mod servers;
+mod snippet;
+mod variables;
 
 pub use annotations::is_loss;
 use canary::Canary;
@@ -44,14 +50,11 @@ pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mu
             });
         }
     }
-    let own = routing.rules.split_off(first);
-    routing.rules.extend(conflicts::resolve(
-        &cluster,
-        &own,
-        &guards,
-        &routing.passthroughs,
-        &mut routing.notes,
-    ));
+    let mut own = routing.rules.split_off(first);
+    paths::keep_order_of_prefixes(&mut own);
+    let mut own = conflicts::resolve(&cluster, &own, &guards, &routing.passthroughs, &mut routing.notes);
+    servers::apply(&cluster, &mut own, &mut routing.notes);
+    routing.rules.append(&mut own);
 }
 
 #[cfg(test)]

@@ -95,6 +95,26 @@ pub struct Condition {
     pub headers: Vec<(String, String)>,
     pub query: Vec<(String, String)>,
     pub cookie: Option<(String, String)>,
+    /// It takes the place of `path`, which is then the directory that it begins with.
+    pub path_regex: Option<String>,
+    /// A regular expression that applies in addition to the prefix `path`. It excludes `path_regex`.
+    pub path_filter: Option<String>,
+    pub header_regexes: Vec<(String, String)>,
+    pub query_regexes: Vec<(String, String)>,
+    /// The text by whose length the rule is ordered, if that is not `path`.
+    pub written_path: Option<String>,
+    pub stage: Stage,
+}
+
+/// Rules of snippets come before others, and keep their order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// Before all paths of the host.
+    Server,
+    /// Before the other rules of its path.
+    Location,
+    #[default]
+    Content,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -264,6 +284,11 @@ impl Host {
         self.0.is_empty()
     }
 
+    /// Returns the number of its labels if it is a wildcard. That of a tenant stands for any number of them.
+    pub(crate) fn wildcard_labels(&self) -> Option<usize> {
+        self.0.starts_with("*.").then(|| self.0.split('.').count())
+    }
+
     /// Returns whether every name of `other` is one of this host.
     pub fn covers(&self, other: &Self) -> bool {
         self.is_any()
@@ -309,6 +334,33 @@ impl Rule {
     pub fn new(source: Source, host: Host, condition: Condition, action: Action) -> Self {
         let (policies, tenant) = (Table::new(), Table::new());
         Self { source, host, condition, action, policies, pools: Vec::new(), tenant, yields: false }
+    }
+}
+
+impl Condition {
+    pub fn has_regex(&self) -> bool {
+        self.path_regex.is_some()
+            || self.path_filter.is_some()
+            || !self.header_regexes.is_empty()
+            || !self.query_regexes.is_empty()
+    }
+
+    /// Returns the part of a path that the `prefix` of a redirect replaces.
+    pub(crate) fn replaceable_path(&self) -> PathMatch {
+        if self.path_regex.is_some() { PathMatch::Rest } else { self.path.clone() }
+    }
+}
+
+impl PathMatch {
+    /// Returns whether one of the two is at or below the other.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        let (Self::Exact(one) | Self::Prefix(one), Self::Exact(other) | Self::Prefix(other)) = (self, other)
+        else {
+            return true;
+        };
+        one.split_terminator('/')
+            .zip(other.split_terminator('/'))
+            .all(|(one, other)| one.eq_ignore_ascii_case(other))
     }
 }
 

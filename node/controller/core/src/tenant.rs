@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use crate::key_pair::KeyPair;
 use crate::model::{
-    Action, Condition, Host, Kind, Name, Passthrough, PathMatch, Pool, Rule, Scheme, Share, Source, Table,
+    Action, Condition, Host, Kind, Name, Passthrough, PathMatch, Pool, Rule, Scheme, Share, Source, Stage,
+    Table,
 };
 use crate::settings::Settings;
 
@@ -179,6 +180,20 @@ impl Rule {
             Self::new(self.source.clone(), self.host.clone(), self.condition.clone(), Action::Close(status));
         Self { yields: self.yields, ..rule }
     }
+
+    /// Returns whether its regular expression may keep clients from the backends of another rule, which must therefore not be
+    /// served without it.
+    fn protects(&self, other: &Self) -> bool {
+        let restricts = !matches!(self.action, Action::Forward(_)) && self.condition.scheme.is_none()
+            || ["access", "ask", "networks"].into_iter().any(|key| self.policies.contains_key(key));
+        restricts
+            && self.source.kind == Kind::Ingress
+            && self.condition.has_regex()
+            && self.source.name.namespace == other.source.name.namespace
+            && matches!(other.action, Action::Forward(_))
+            && self.condition.path.overlaps(&other.condition.path)
+            && precedence(self) <= precedence(other)
+    }
 }
 
 #[derive(Default)]
@@ -190,10 +205,12 @@ struct Body {
 
 impl Body {
     fn add_rules(&mut self, entries: &[Entry], extents: &[Extent]) {
+        let refused = entries.iter().zip(extents).filter(|(_, extent)| **extent == Extent::ClosedPath);
+        let refused: Vec<_> = refused.map(|(entry, _)| &entry.rule).collect();
         let rules = entries.iter().zip(extents).filter_map(|(Entry { rule, regions }, extent)| {
             let rule = match extent {
-                Extent::Whole => rule.clone(),
-                Extent::Closed => rule.closed(),
+                Extent::Whole if !refused.iter().any(|refused| refused.protects(rule)) => rule.clone(),
+                Extent::Whole | Extent::Closed => rule.closed(),
                 Extent::ClosedPath => {
                     let Condition { path, scheme, .. } = rule.condition.clone();
                     Rule {
@@ -284,13 +301,31 @@ impl Body {
 /// Orders rules as the Gateway API does. Rules that no request can share are ordered by their text and not by their age,
 /// so that all clusters arrive at the same document.
 fn precedence(rule: &Rule) -> impl Ord + use<> {
-    let Condition { path, method, headers, query, cookie, .. } = &rule.condition;
+    let Condition {
+        path,
+        method,
+        headers,
+        query,
+        cookie,
+        header_regexes,
+        query_regexes,
+        written_path,
+        stage,
+        ..
+    } = &rule.condition;
     let (key, text) = path_key(path);
     let host = (*path == PathMatch::Rest, Reverse(rule.host.and_wider().len()));
-    let path = (key != "path", Reverse(text.len()), text.to_owned());
+    let length = written_path.as_ref().map_or(text.len(), String::len);
+    let path = (key != "path", Reverse((length, written_path.clone())), text.to_owned());
     let method = (method.is_none(), method.clone());
-    let others = Reverse((headers.len() + usize::from(cookie.is_some()), query.len()));
-    (host, path, method, others, rule.yields, rule.source.clone())
+    let headers = headers.len() + header_regexes.len() + usize::from(cookie.is_some());
+    let others = (method, Reverse((headers, query.len() + query_regexes.len())));
+    let (path, others) = match stage {
+        Stage::Server => (None, None),
+        Stage::Location => (Some(path), None),
+        Stage::Content => (Some(path), Some(others)),
+    };
+    (host, path, others, rule.yields, rule.source.clone())
 }
 
 pub(crate) fn shadows(earlier: &Condition, later: &Condition) -> bool {
@@ -301,6 +336,10 @@ pub(crate) fn shadows(earlier: &Condition, later: &Condition) -> bool {
         && earlier.headers == later.headers
         && earlier.query == later.query
         && earlier.cookie == later.cookie
+        && earlier.path_regex == later.path_regex
+        && earlier.path_filter == later.path_filter
+        && earlier.header_regexes == later.header_regexes
+        && earlier.query_regexes == later.query_regexes
 }
 
 fn path_key(path: &PathMatch) -> (&'static str, &str) {
@@ -315,19 +354,26 @@ fn path_key(path: &PathMatch) -> (&'static str, &str) {
 
 fn condition_keys(condition: &Condition) -> Table {
     let pair = |name: &str, value: &str| json!({"name": name, "value": value});
+    let regex = |name: &str, regex: &str| json!({"name": name, "regex": regex});
     let list = |pairs: Vec<Value>| (!pairs.is_empty()).then_some(Value::Array(pairs));
-    let (key, path) = path_key(&condition.path);
+    let (key, path) =
+        condition.path_regex.as_deref().map_or(path_key(&condition.path), |regex| ("path_regex", regex));
+    let headers = condition.headers.iter().map(|(name, value)| pair(name, value));
+    let headers = headers.chain(condition.header_regexes.iter().map(|(name, value)| regex(name, value)));
     let query =
         condition.query.iter().map(|(name, value)| pair(&percent_encoded(name), &percent_encoded(value)));
+    let query =
+        query.chain(condition.query_regexes.iter().map(|(name, value)| regex(&percent_encoded(name), value)));
     let keys = [
         (key, Some(json!(path))),
+        ("path_regex", condition.path_filter.as_deref().map(Value::from)),
         (
             "scheme",
             condition.scheme.map(|scheme| json!(if scheme == Scheme::Http { "http" } else { "https" })),
         ),
         ("host_labels", condition.host_labels.map(Value::from)),
         ("methods", condition.method.as_ref().map(|method| json!([method]))),
-        ("header", list(condition.headers.iter().map(|(name, value)| pair(name, value)).collect())),
+        ("header", list(headers.collect())),
         ("query", list(query.collect())),
         ("cookie", condition.cookie.as_ref().map(|(name, value)| pair(name, value))),
     ];

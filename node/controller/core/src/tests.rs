@@ -12,6 +12,7 @@ use crate::{
 
 mod listeners;
 mod neighbours;
+mod shapes;
 
 /// The namespace `shop` with the Service `web`, and a Gateway `edge` that admits all namespaces.
 struct Cluster {
@@ -129,7 +130,8 @@ fn rule(prefix: &str, service: &str) -> Value {
 
 fn summary(document: &Value) -> Vec<String> {
     let line = |rule: &Value| {
-        let path = rule["path"].as_str().or(rule["path_prefix"].as_str()).unwrap();
+        let path =
+            ["path_regex", "path", "path_prefix"].into_iter().find_map(|key| rule[key].as_str()).unwrap();
         match rule["pool"].as_str() {
             Some(pool) => {
                 format!("{path} {}", document["named_pools"][pool]["eu"]["backends"][0].as_str().unwrap())
@@ -274,7 +276,7 @@ fn unsupported_rule_is_closed_and_leaves_the_others() {
     let mut cluster = Cluster::new();
     let mut protected = rule("/admin", "web");
     protected["filters"] = json!([{"type": "ExternalAuth"}]);
-    let mut pattern = rule("/api/v[0-9]+", "web");
+    let mut pattern = rule("/api/v(?!0)", "web");
     pattern["matches"][0]["path"]["type"] = json!("RegularExpression");
     cluster.route("shop/a", "a.test", &[protected, pattern]);
     cluster.route("shop/b", "a.test", &[rule("/", "web")]);

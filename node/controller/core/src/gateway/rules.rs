@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_policy::policy::CapturingRegex;
+
 use super::backends::Backends;
 use super::filters::{Effects, response_timeout};
 use crate::gateway_api::{Comparison, Match, Method, Route};
@@ -81,13 +83,17 @@ pub(super) fn translate(
 /// Returns the condition of a match. If a part is not supported, the condition is wider, so that it can be closed.
 fn condition(matching: &Match) -> (Condition, Verdict) {
     let mut understood = Ok(());
+    let (mut path_regex, mut written_path) = (None, None);
     let mut path = match &matching.path {
         None => PathMatch::Prefix("/".to_owned()),
         Some(Comparison { r#type, value, .. }) => match r#type.as_str() {
             "Exact" => PathMatch::Exact(value.clone()),
             "" | "PathPrefix" => PathMatch::Prefix(value.clone()),
             other => {
-                understood = Err(Objection::unsupported(&format!("a path of the type {other}")));
+                match whole_regex(other, value) {
+                    Ok((regex, _)) => (path_regex, written_path) = (Some(regex), Some(value.clone())),
+                    Err(objection) => understood = Err(objection),
+                }
                 PathMatch::Prefix(literal_prefix(value))
             }
         },
@@ -110,20 +116,54 @@ fn condition(matching: &Match) -> (Condition, Verdict) {
         }
     }
     let mut pairs = |comparisons: &[Comparison], normalize: fn(&str) -> String| {
-        let mut pairs = Vec::<(String, String)>::new();
+        let (mut exact, mut regexes, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
         for Comparison { r#type: kind, name, value } in comparisons {
             let name = normalize(name);
-            if !matches!(kind.as_str(), "" | "Exact") {
-                understood = Err(Objection::unsupported(&format!("a match of the type {kind}")));
-            } else if pairs.iter().all(|(earlier, _)| *earlier != name) {
-                pairs.push((name, value.clone()));
+            if !names.insert(name.clone()) {
+                continue;
+            }
+            if matches!(kind.as_str(), "" | "Exact") {
+                exact.push((name, value.clone()));
+                continue;
+            }
+            match whole_regex(kind, value) {
+                Ok((regex, compiled)) => {
+                    // For nodes, a missing value counts as an empty one.
+                    if compiled.groups("").is_some() {
+                        regexes.push((name.clone(), ".".to_owned()));
+                    }
+                    regexes.push((name, regex));
+                }
+                Err(objection) => understood = Err(objection),
             }
         }
-        pairs
+        (exact, regexes)
     };
-    let headers = pairs(&matching.headers, str::to_ascii_lowercase);
-    let query = pairs(&matching.query_params, str::to_owned);
-    (Condition { path, method, headers, query, ..Condition::default() }, understood)
+    let (headers, header_regexes) = pairs(&matching.headers, str::to_ascii_lowercase);
+    let (query, query_regexes) = pairs(&matching.query_params, str::to_owned);
+    let condition = Condition {
+        path,
+        method,
+        headers,
+        query,
+        path_regex,
+        header_regexes,
+        query_regexes,
+        written_path,
+        ..Condition::default()
+    };
+    (condition, understood)
+}
+
+/// Returns the expression for the texts that `value` matches as a whole, if its type is `RegularExpression`.
+fn whole_regex(kind: &str, value: &str) -> Result<(String, CapturingRegex), Objection> {
+    if kind != "RegularExpression" {
+        return Err(Objection::unsupported(&format!("a match of the type {kind}")));
+    }
+    match value.parse::<CapturingRegex>() {
+        Ok(compiled) => Ok((format!("^(?:{value})$"), compiled)),
+        Err(error) => Err(Objection::new("UnsupportedValue", error.to_string())),
+    }
 }
 
 /// Returns the whole segments with which every path of a regular expression begins.

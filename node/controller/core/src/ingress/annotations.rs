@@ -70,6 +70,15 @@ impl<'r> Annotations<'r> {
         self.parsed(name, "a whole number", |text| text.parse().ok())
     }
 
+    /// Returns whether an unread annotation begins with `start`.
+    pub(super) fn has(&self, start: &str) -> bool {
+        self.unread.keys().any(|name| name.starts_with(start))
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
     /// Skips the annotations that begin with `start`, because they depend on one that is not set.
     pub(super) fn skip(&mut self, start: &str) {
         self.unread.retain(|name, _| !name.starts_with(start));
@@ -113,12 +122,7 @@ impl<'r> Annotations<'r> {
         let unread = std::mem::take(&mut self.unread);
         for (name, value) in unread {
             if may_restrict(name, value) {
-                let why = if name.contains("snippet") {
-                    "snippets are never translated"
-                } else {
-                    UNKNOWN_RESTRICTION
-                };
-                self.close(name, why);
+                self.close(name, UNKNOWN_RESTRICTION);
             } else if !is_needless(name, value) {
                 self.ignore(name, "it is not supported");
             }

@@ -8,6 +8,9 @@ use super::backend::{Connections, token};
 use super::paths;
 use super::redirect::Url;
 use super::served::{Cluster, Served};
+use super::servers::Server;
+use super::snippet::{self, CONFIGURATION_SNIPPET, Snippet};
+use super::variables::Variables;
 use crate::model::{Host, Kind, Name, Pool, Table};
 use crate::resources::Port;
 
@@ -41,11 +44,11 @@ impl<'r> Authorizer<'r> {
         if url.is_none() {
             annotations.close("auth-url", "expected a URL without variables after its host");
         }
-        let path = written.split('?').next().unwrap_or_default();
-        if let Some((_, other)) = ONLY_FOR_NGINX.iter().find(|(own, _)| path.ends_with(*own)) {
-            let why = format!("this path needs `X-Original-URL`, which nodes do not send; use `{other}`");
-            annotations.close("auth-url", &why);
+        if let Some(Err(error)) = annotations.text("auth-snippet").map(snippet::check_for_authorizer) {
+            annotations.close("auth-snippet", &error.to_string());
         }
+        // Clients always get the cookies of an approval.
+        annotations.flag("auth-always-set-cookie");
         Some(Self { url: url?, headers, sign_in })
     }
 
@@ -93,9 +96,12 @@ impl<'r> Authorizer<'r> {
             _ => None,
         };
         let (mut pool, tls) = if let Some(service) = service {
-            if !may_reach_all && !cluster.resources.may_refer(&ingress.source, Kind::Service, &service) {
+            if !may_reach_all
+                && !cluster.resources.may_refer(&ingress.source, Kind::Service, &service)
+                && !is_public(cluster, ingress, &service, port, target)
+            {
                 return Err(format!(
-                    "`auth-url` names the Service {service} of another namespace, which needs a ReferenceGrant"
+                    "`auth-url` names the Service {service} of another namespace, which needs a ReferenceGrant, or an open Ingress for that path"
                 ));
             }
             (
@@ -119,6 +125,16 @@ impl<'r> Authorizer<'r> {
     }
 }
 
+/// Returns whether an Ingress lets every client reach this port of a Service with this target.
+fn is_public(cluster: &Cluster<'_>, asking: &Served<'_>, service: &Name, port: u16, target: &str) -> bool {
+    let Ok(wanted) = cluster.pool(service, Port::Number(port.into())) else { return false };
+    let owners =
+        cluster.ingresses.iter().filter(|ingress| ingress.source.name.namespace == service.namespace);
+    owners.flat_map(Served::hosts).any(|host| {
+        published(cluster, asking, &host, target).is_some_and(|pool| pool.backend == wanted.backend)
+    })
+}
+
 /// Returns the pool that every client reaches with this host and target, if they arrive there unchanged.
 ///
 /// Nodes ask the pool directly, past the restrictions of its plan. So one with another plan than `asking` needs a grant.
@@ -138,14 +154,26 @@ fn published(cluster: &Cluster<'_>, asking: &Served<'_>, host: &Host, target: &s
     let is_changed = ["rewrite-target", "permanent-redirect", "temporal-redirect"]
         .iter()
         .any(|name| annotations.text(name).is_some());
-    let is_restricted = !annotations.restrictions().is_empty();
+    let restricts_host = |other: &Served<'_>| {
+        other.source.name.namespace != asking.source.name.namespace
+            && Server::read(cluster, other, &mut other.annotations()).is_some_and(|server| server.restricts())
+    };
+    let is_restricted = Server::read(cluster, ingress, &mut annotations)
+        .is_some_and(|server| server.restricts())
+        || Snippet::read(&mut annotations, CONFIGURATION_SNIPPET)?.restricts()
+        || !annotations.restrictions().is_empty()
+        || cluster.settings.enforces_isolation && cluster.ingresses_of(host).any(restricts_host);
     let (service, mut pool) = cluster.backend(ingress, &path.backend).ok()?;
     if plan != cluster.plan(&asking.source)
         && !cluster.resources.may_refer(&asking.source, Kind::Service, &service)
     {
         return None;
     }
-    Connections::read(cluster, ingress, &mut annotations).apply(&service, &mut pool);
+    Connections::read(cluster, ingress, &mut annotations).apply(
+        &Variables::of(&ingress.source, &path.backend),
+        &service,
+        &mut pool,
+    );
     (!is_changed && !is_restricted && !annotations.conclude()).then_some(pool)
 }
 
@@ -173,9 +201,3 @@ fn sign_in(written: &str, parameter: &str) -> Option<String> {
         None => format!("{origin}{rest}?{}=", token(parameter)?),
     })
 }
-
-/// The paths that Authelia and authentik have for nginx, each with the one that reads `X-Forwarded-Uri`.
-const ONLY_FOR_NGINX: [(&str, &str); 2] = [
-    ("/api/authz/auth-request", "/api/authz/forward-auth"),
-    ("/outpost.goauthentik.io/auth/nginx", "/outpost.goauthentik.io/auth/traefik"),
-];

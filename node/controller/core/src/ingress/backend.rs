@@ -7,6 +7,7 @@ use x509_parser::pem::Pem;
 use super::annotations::Annotations;
 use super::paths;
 use super::served::{Cluster, Served};
+use super::variables::{Variables, substitute};
 use crate::model::{Name, PathMatch, Pool, Table};
 
 /// The keys that all pools of an Ingress have.
@@ -14,6 +15,8 @@ pub(super) struct Connections {
     settings: Table,
     /// The table `tls`, whose name may be missing.
     tls: Option<Value>,
+    /// The key `host`, which may have [`Variables`].
+    host: Option<String>,
 }
 
 /// How the pools of an Ingress select a backend. A canary has its own.
@@ -57,20 +60,34 @@ impl Connections {
         set("connect_timeout", within(connect, CONNECT_TIMEOUT_S_MAX));
         set("response_timeout", within(read.or(longest), RESPONSE_TIMEOUT_S_MAX));
         set("upgrade_timeout", within(read, UPGRADE_TIMEOUT_S_MAX));
-        let host = annotations.text("upstream-vhost").filter(|host| !["$host", "$http_host"].contains(host));
-        if host.is_some_and(|host| !is_authority(host)) {
-            annotations.close("upstream-vhost", "expected a host without variables");
+        let host = annotations
+            .text("upstream-vhost")
+            .filter(|host| !["$host", "$http_host", "$best_http_host"].contains(host));
+        let example = |name: &str| {
+            Variables::NAMES
+                .contains(&name)
+                .then(|| if name == "service_port" { "80" } else { "a" }.to_owned())
+        };
+        if host.is_some_and(|host| substitute(host, example).is_none_or(|host| !is_authority(&host))) {
+            let why = "expected a host whose only variables are `$service_name`, `$service_port`, `$namespace` and `$ingress_name`";
+            annotations.close("upstream-vhost", why);
         }
-        set("host", host.map(str::to_ascii_lowercase));
         let tls = has_tls.then(|| tls(cluster, ingress, annotations));
         if !has_tls {
             annotations.skip("proxy-ssl-");
         }
-        Self { settings, tls }
+        Self { settings, tls, host: host.map(str::to_ascii_lowercase) }
     }
 
-    pub(super) fn apply(&self, service: &Name, pool: &mut Pool) {
+    pub(super) fn apply(&self, variables: &Variables, service: &Name, pool: &mut Pool) {
         pool.settings.extend(self.settings.clone());
+        if let Some(mut host) = self.host.as_ref().and_then(|host| variables.expand(host)) {
+            // `$service_port` can be a name.
+            if !is_authority(&host) {
+                host.truncate(host.rfind(':').unwrap_or(host.len()));
+            }
+            pool.settings.insert("host".to_owned(), host.into());
+        }
         if let Some(mut tls) = self.tls.clone() {
             if tls.get("name").is_none() {
                 let external = if pool.backend.starts_with("kubernetes:") {
@@ -213,7 +230,7 @@ fn tls(cluster: &Cluster<'_>, ingress: &Served<'_>, annotations: &mut Annotation
 }
 
 /// A private key must never get into a document.
-fn has_only_certificates(pem: &str) -> bool {
+pub(super) fn has_only_certificates(pem: &str) -> bool {
     let count = pem.matches("-----BEGIN").count();
     let blocks = Pem::iter_from_buffer(pem.as_bytes()).map_while(Result::ok);
     count > 0

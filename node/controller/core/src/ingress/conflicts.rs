@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::annotations::{CLOSED, NOT_SERVED};
 use super::paths::{CHALLENGES, may_take};
 use super::served::Cluster;
-use crate::model::{Action, Host, Note, Passthrough, PathMatch, Rule, Source};
+use crate::model::{Action, Condition, Host, Note, Passthrough, PathMatch, Rule, Source};
 
 /// A restricted path that cannot be translated. Its requests must not get to a backend by a rule without the restriction.
 pub(super) struct Guard {
@@ -41,7 +41,9 @@ pub(super) fn resolve(
         let mut note = |reason, message| notes.push(Note { source: rule.source.clone(), reason, message });
         if !rule.yields {
             // A host serves only one plan, so an Ingress with another must not displace this one.
-            let owned = owners.entry((host, cluster.plan(&rule.source), kind, path)).or_default();
+            let owned = owners
+                .entry((host, cluster.plan(&rule.source), kind, path, &rule.condition.path_regex))
+                .or_default();
             if let Some(owner) = owned.first().filter(|owner| owner.source != rule.source) {
                 let is_same = |own: &&Rule| {
                     (&own.condition, &own.action, &own.policies)
@@ -84,8 +86,17 @@ impl Guard {
             && rule.source.name.namespace == self.source.name.namespace
             && matches!(rule.action, Action::Forward(_))
             && (rule.condition.path == self.path
-                || self.reaches(&rule.condition.path)
+                || (self.reaches(&rule.condition.path) || self.is_overtaken_by(&rule.condition))
                     && !restrictions(&self.source).is_subset(&restrictions(&rule.source)))
+    }
+
+    /// Returns whether a wider rule comes first because its regular expression is long.
+    fn is_overtaken_by(&self, condition: &Condition) -> bool {
+        let (PathMatch::Prefix(own), Some(written)) = (&self.path, &condition.written_path) else {
+            return false;
+        };
+        let is_wider = matches!(&condition.path, PathMatch::Prefix(path) if path.len() < own.len());
+        is_wider && written.len() >= own.len() && condition.path.overlaps(&self.path)
     }
 
     /// Returns whether its regular expression may take requests from a longer prefix.

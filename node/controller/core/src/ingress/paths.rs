@@ -1,10 +1,16 @@
-//! Turns the path of an Ingress and its `rewrite-target` into matches and rewrites, without regular expressions.
+//! Turns the path of an Ingress and its `rewrite-target` into matches and rewrites.
+//!
+//! The usual regular expressions become prefixes, of which a host can have many more.
+
+use std::collections::BTreeSet;
 
 use graticule_node_http::path;
 use k8s_openapi::api::networking::v1::HTTPIngressPath;
 use serde_json::{Value, json};
 
-use crate::model::PathMatch;
+use super::expressions::{self, SPECIAL};
+use super::variables::substitute;
+use crate::model::{PathMatch, Rule};
 
 /// What one path of an Ingress means.
 #[derive(Debug, PartialEq)]
@@ -14,11 +20,15 @@ pub(super) struct Translated {
     pub(super) is_narrower: bool,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct PathRoute {
     pub(super) path: PathMatch,
     /// The key `rewrite`.
     pub(super) rewrite: Option<Value>,
+    /// The key `path_regex`, which takes the place of `path`.
+    pub(super) regex: Option<String>,
+    /// The path as it is written, if it is a regular expression. nginx tries the longest first.
+    pub(super) written: Option<String>,
 }
 
 /// A path that cannot be translated.
@@ -44,8 +54,61 @@ pub(super) fn written(path: &HTTPIngressPath) -> &str {
     path.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/")
 }
 
+pub(super) fn is_challenge(path: &HTTPIngressPath) -> bool {
+    written(path).strip_prefix(CHALLENGES).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 /// Translates a path. `is_regex` says whether its host has regular expressions.
 pub(super) fn translate(
+    path: &HTTPIngressPath,
+    is_regex: bool,
+    target: Option<&str>,
+) -> Result<Translated, Untranslatable> {
+    let translated = without_regex(path, is_regex, target);
+    if translated.is_err()
+        && is_regex
+        && path.path_type != "Exact"
+        && let Some(route) = expression(path, target)
+    {
+        return Ok(Translated { routes: vec![route], is_narrower: false });
+    }
+    translated
+}
+
+/// Returns exactly what a path means to nginx on a host with regular expressions, if nodes support that.
+pub(super) fn expression(path: &HTTPIngressPath, target: Option<&str>) -> Option<PathRoute> {
+    let text = written(path);
+    let source = format!("(?i)^{}", text.trim_start_matches('^'));
+    // No normalized path has two slashes.
+    let regex = if text.contains("//") { None } else { expressions::for_paths(&source) }?;
+    let mut rewrite = None;
+    if let Some(target) = target.filter(|target| *target != text) {
+        // Groups that do not exist are empty.
+        let template = substitute(target, |name| {
+            let group = name.parse::<usize>().ok().filter(|group| (1..=9).contains(group))?;
+            Some(if group <= regex.group_count() { format!("${group}") } else { String::new() })
+        })?;
+        let example = template.strip_prefix('$').map_or_else(|| template.clone(), |rest| format!("/{rest}"));
+        // A final `?` drops the client's query.
+        if !is_plain(&example.replace(['$', '?'], "a")) || template.ends_with('?') {
+            return None;
+        }
+        rewrite = Some(json!({ "path": template }));
+    }
+    let path = PathMatch::Prefix(directory(text, true));
+    Some(PathRoute { path, rewrite, regex: Some(source), written: Some(text.to_owned()) })
+}
+
+/// Lets the longest prefix win on the hosts whose regular expressions have all become prefixes.
+pub(super) fn keep_order_of_prefixes(rules: &mut [Rule]) {
+    let with_regex = rules.iter().filter(|rule| rule.condition.path_regex.is_some());
+    let hosts: BTreeSet<_> = with_regex.map(|rule| rule.host.clone()).collect();
+    for rule in rules.iter_mut().filter(|rule| !hosts.contains(&rule.host)) {
+        rule.condition.written_path = None;
+    }
+}
+
+fn without_regex(
     path: &HTTPIngressPath,
     is_regex: bool,
     target: Option<&str>,
@@ -84,6 +147,7 @@ pub(super) fn translate(
             routes.push(PathRoute {
                 path: PathMatch::Exact(literal.trim_end_matches('/').to_owned()),
                 rewrite,
+                ..PathRoute::default()
             });
         }
         let rewrite = rewrite.and_then(|rewrite| match rewrite {
@@ -92,9 +156,10 @@ pub(super) fn translate(
             Rewrite::Prefix { replacement, .. } if replacement.is_empty() => Some(json!({ "prefix": "/" })),
             Rewrite::Prefix { replacement, .. } => Some(json!({ "prefix": replacement })),
         });
-        routes.push(PathRoute { path: matched(literal), rewrite });
+        let written = (!is_exact && is_pattern).then(|| text.to_owned());
+        routes.push(PathRoute { path: matched(literal), rewrite, regex: None, written });
     }
-    let is_bounded = is_exact || tail.is_bounded || path.path_type == "Prefix" && tail.text.is_empty();
+    let is_bounded = is_exact || tail.is_bounded || path.path_type == "Prefix" && !is_pattern;
     Ok(Translated {
         routes,
         is_narrower: !is_bounded && literals.iter().any(|literal| !literal.ends_with('/')),
@@ -256,6 +321,5 @@ const TAILS: [Tail; 21] = [
     tail("$", &[], true),
     PLAIN,
 ];
-const SPECIAL: [char; 13] = ['(', ')', '[', ']', '{', '}', '|', '?', '*', '+', '^', '$', '\\'];
 const ALTERNATIVES_MAX: usize = 16;
 const PATH_BYTES_MAX: usize = 512;

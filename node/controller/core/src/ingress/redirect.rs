@@ -17,7 +17,7 @@ pub(super) struct Url<'t> {
     pub(super) rest: &'t str,
 }
 
-/// `permanent-redirect` or `temporal-redirect`.
+/// `permanent-redirect`, `temporal-redirect`, or a redirect in a snippet.
 pub(super) struct Redirect<'t> {
     status: u16,
     written: &'t str,
@@ -36,8 +36,9 @@ impl<'t> Url<'t> {
             ("$scheme" | "$pass_access_scheme", after) => (None, after),
             _ => return None,
         };
-        let variable =
-            ["$host", "$http_host", "$best_http_host"].iter().find_map(|name| after.strip_prefix(name));
+        let variable = ["$host", "$http_host", "$best_http_host", "$server_name"]
+            .iter()
+            .find_map(|name| after.strip_prefix(name));
         let (host, after) = variable.map_or_else(
             || {
                 let (host, after) =
@@ -67,6 +68,12 @@ impl<'t> Url<'t> {
 }
 
 impl<'t> Redirect<'t> {
+    /// Returns `None` if nodes cannot redirect to this URL.
+    pub(super) fn new(status: u16, written: &'t str) -> Option<Self> {
+        let redirect = Self { status, written, url: Url::parse(written)? };
+        redirect.respond(&PathMatch::Rest).is_some().then_some(redirect)
+    }
+
     pub(super) fn read(annotations: &mut Annotations<'t>) -> Option<Self> {
         let [temporal, permanent] =
             [("temporal-redirect", 302), ("permanent-redirect", 301)].map(|(name, default)| {
@@ -77,8 +84,7 @@ impl<'t> Redirect<'t> {
                 Some((name, annotations.text(name)?, status.unwrap_or(default)))
             });
         let (name, written, status) = temporal.or(permanent)?;
-        let redirect = Url::parse(written).map(|url| Self { status, written, url });
-        let redirect = redirect.filter(|redirect| redirect.respond(&PathMatch::Rest).is_some());
+        let redirect = Self::new(status, written);
         if redirect.is_none() {
             annotations.close(
                 name,

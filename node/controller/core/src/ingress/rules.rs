@@ -1,20 +1,22 @@
 //! Puts the rules of one Ingress together.
 
-use std::collections::BTreeSet;
-
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, IngressBackend};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::annotations::{Annotations, DIFFERENT};
+use super::aliases::Alias;
+use super::annotations::Annotations;
 use super::authorizer::Authorizer;
 use super::backend::{Balancing, Connections};
 use super::canary::{Canaries, Canary};
 use super::conflicts::Guard;
-use super::paths::{self, CHALLENGES, PathRoute};
+use super::paths::{self, CHALLENGES, PathRoute, is_challenge};
 use super::policies::Policies;
 use super::redirect::{self, Redirect};
 use super::served::{Cluster, Served};
-use crate::model::{Action, Condition, Host, Note, Passthrough, PathMatch, Routing, Rule, Scheme, Share};
+use super::servers::Server;
+use super::snippet::{CONFIGURATION_SNIPPET, Snippet};
+use super::variables::Variables;
+use crate::model::{Action, Condition, Host, Passthrough, PathMatch, Routing, Rule, Scheme, Share, Stage};
 
 /// An Ingress whose annotations have been read.
 struct Translation<'t, 'r> {
@@ -22,6 +24,7 @@ struct Translation<'t, 'r> {
     ingress: &'t Served<'r>,
     annotations: Annotations<'r>,
     policies: Policies,
+    snippet: Snippet,
     connections: Connections,
     balancing: Balancing,
     authorizer: Option<Authorizer<'r>>,
@@ -51,12 +54,13 @@ pub(super) fn translate<'r>(
     {
         annotations.close(name, "nodes cannot read the requests of `ssl-passthrough`");
     }
-    let mut translation = Translation::read(cluster, ingress, annotations);
-    if let Some((name, _)) =
-        restrictions.iter().find(|(name, _)| ["server-snippet", "auth-tls-secret"].contains(name))
-    {
-        translation.warn_neighbours(name, &mut routing.notes);
+    let server = Server::read(cluster, ingress, &mut annotations);
+    let snippet = Snippet::read(&mut annotations, CONFIGURATION_SNIPPET).unwrap_or_default();
+    if is_passthrough && (snippet.restricts() || server.is_some_and(|server| server.restricts())) {
+        annotations.close("ssl-passthrough", "nodes cannot apply snippets or `auth-tls-*` to its requests");
     }
+    let mut translation = Translation::read(cluster, ingress, annotations, snippet);
+    translation.add_aliases();
 
     let mut untranslatable = Vec::new();
     if !translation.is_closed
@@ -91,7 +95,12 @@ pub(super) fn translate<'r>(
             if is_passthrough && !translation.is_closed {
                 routing.passthroughs.extend(translation.passthrough(&host, "/", backend));
             } else {
-                translation.add(&host, PathRoute { path: PathMatch::Rest, rewrite: None }, backend, None);
+                translation.add(
+                    &host,
+                    PathRoute { path: PathMatch::Rest, ..PathRoute::default() },
+                    backend,
+                    None,
+                );
             }
         }
     }
@@ -105,7 +114,12 @@ pub(super) fn translate<'r>(
 }
 
 impl<'t, 'r> Translation<'t, 'r> {
-    fn read(cluster: &'t Cluster<'r>, ingress: &'t Served<'r>, mut annotations: Annotations<'r>) -> Self {
+    fn read(
+        cluster: &'t Cluster<'r>,
+        ingress: &'t Served<'r>,
+        mut annotations: Annotations<'r>,
+        snippet: Snippet,
+    ) -> Self {
         annotations.skip("canary");
         annotations.flag("use-regex");
         let is_forced = annotations.flag("force-ssl-redirect") == Some(true);
@@ -114,10 +128,15 @@ impl<'t, 'r> Translation<'t, 'r> {
             annotations
                 .differ("`satisfy: any` is not supported: a request must pass every restriction".to_owned());
         }
+        // The cluster has them already, but has not reported their mistakes.
+        Alias::read_all(&mut annotations, &ingress.written_hosts());
+        let mut policies = Policies::read(cluster, ingress, &mut annotations);
+        snippet.add_networks(&mut policies.rule);
         Self {
             cluster,
             ingress,
-            policies: Policies::read(cluster, ingress, &mut annotations),
+            policies,
+            snippet,
             connections: Connections::read(cluster, ingress, &mut annotations),
             balancing: Balancing::read(&mut annotations),
             authorizer: Authorizer::read(&mut annotations),
@@ -161,33 +180,62 @@ impl<'t, 'r> Translation<'t, 'r> {
     }
 
     fn add(&mut self, host: &Host, route: PathRoute, backend: &IngressBackend, canary: Option<&Canary>) {
-        let path = route.path.clone();
-        let rules = if self.is_closed { Ok(Vec::new()) } else { self.serving(host, route, backend, canary) };
-        let rules = rules.unwrap_or_else(|why| {
-            let part = match &path {
-                PathMatch::Exact(path) | PathMatch::Prefix(path) => format!("{host}{path}"),
-                PathMatch::Rest => format!("the default backend of {host}"),
-            };
-            self.annotations.close_part(&part, &why);
-            Vec::new()
-        });
-        if rules.is_empty() {
-            self.push(host, path, Action::Close(UNAVAILABLE));
+        let PathRoute { path, rewrite, regex, written } = route;
+        let mut closed = self.rule(host, path, Action::Close(UNAVAILABLE));
+        closed.condition.path_regex = regex;
+        closed.condition.written_path = written;
+        if self.is_closed {
+            return self.rules.push(closed);
         }
-        self.rules.extend(rules);
+        let variables = Variables::of(&self.ingress.source, backend);
+        let mut first = closed.clone();
+        first.condition.stage = Stage::Location;
+        let rules = match self.snippet.exits(&variables, &first) {
+            Ok(exits) if exits.iter().any(|exit| exit.condition == first.condition) => Ok(exits),
+            Ok(exits) => {
+                self.serving(&closed, rewrite.as_ref(), backend, canary).map(|rules| [exits, rules].concat())
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        match rules {
+            Ok(rules) => {
+                for mut rule in rules {
+                    self.snippet.add_headers(&variables, &mut rule);
+                    self.rules.push(rule);
+                }
+            }
+            Err(why) => {
+                let part = match (&closed.condition.written_path, &closed.condition.path) {
+                    (Some(path), _) | (None, PathMatch::Exact(path) | PathMatch::Prefix(path)) => {
+                        format!("{host}{path}")
+                    }
+                    (None, PathMatch::Rest) => format!("the default backend of {host}"),
+                };
+                self.annotations.close_part(&part, &why);
+                self.rules.push(closed);
+            }
+        }
     }
 
-    /// Returns the rules of an open path, or why it has to be closed.
+    /// Returns the rules that serve the requests of `closed`, or why there are none.
     fn serving(
         &mut self,
-        host: &Host,
-        route: PathRoute,
+        closed: &Rule,
+        rewrite: Option<&Value>,
         backend: &IngressBackend,
         canary: Option<&Canary>,
     ) -> Result<Vec<Rule>, String> {
-        let PathRoute { path, rewrite } = route;
-        if let Some(respond) = self.redirect.as_ref().and_then(|redirect| redirect.respond(&path)) {
-            let mut rule = self.rule(host, path, None, Action::Respond(respond));
+        let Rule { host, condition, .. } = closed;
+        let path = &condition.path;
+        let rule_with = |scheme: Option<Scheme>, action: Action| Rule {
+            condition: Condition { scheme, ..condition.clone() },
+            action,
+            ..closed.clone()
+        };
+        if let Some(respond) =
+            self.redirect.as_ref().and_then(|redirect| redirect.respond(&condition.replaceable_path()))
+        {
+            let mut rule = rule_with(None, Action::Respond(respond));
             rule.policies.extend(self.policies.networks());
             return Ok(vec![rule]);
         }
@@ -197,33 +245,34 @@ impl<'t, 'r> Translation<'t, 'r> {
             .map(|authorizer| authorizer.ask(self.cluster, self.ingress, host))
             .transpose()?;
         let (service, mut main) = self.cluster.backend(self.ingress, backend)?;
-        self.connections.apply(&service, &mut main);
-        self.balancing.apply(&path, &mut main);
+        let variables = Variables::of(&self.ingress.source, backend);
+        self.connections.apply(&variables, &service, &mut main);
+        self.balancing.apply(path, &mut main);
         let actions = match canary {
             None => vec![(Condition::default(), Action::forward(main))],
             Some(Canary { service, pool, selection }) => {
                 let mut pool = pool.clone();
-                self.connections.apply(service, &mut pool);
-                selection.balancing.apply(&path, &mut pool);
+                self.connections.apply(&variables, service, &mut pool);
+                selection.balancing.apply(path, &mut pool);
                 selection.actions(&main, &pool)
             }
         };
-        self.check_forwarded_prefix(&path, rewrite.as_ref());
+        self.check_forwarded_prefix(path, rewrite);
 
         let mut rules = Vec::new();
         let is_redirected = self.is_redirected(host);
         if is_redirected {
             let respond = redirect::to_https(self.cluster.settings.https_port);
-            rules.push(self.rule(host, path.clone(), Some(Scheme::Http), Action::Respond(respond)));
+            rules.push(rule_with(Some(Scheme::Http), Action::Respond(respond)));
         }
         for (Condition { headers, cookie, .. }, action) in actions {
             // A header or cookie takes precedence over the redirect.
             let needs_scheme = is_redirected && (cookie.is_some() || !headers.is_empty());
-            let mut rule = self.rule(host, path.clone(), needs_scheme.then_some(Scheme::Https), action);
+            let mut rule = rule_with(needs_scheme.then_some(Scheme::Https), action);
             rule.condition.headers = headers;
             rule.condition.cookie = cookie;
             rule.policies.extend(self.policies.rule.clone());
-            rule.policies.extend(rewrite.clone().map(|rewrite| ("rewrite".to_owned(), rewrite)));
+            rule.policies.extend(rewrite.map(|rewrite| ("rewrite".to_owned(), rewrite.clone())));
             rule.policies.extend(ask.iter().map(|(ask, _)| ("ask".to_owned(), ask.clone())));
             rule.pools.extend(ask.iter().map(|(_, pool)| pool.clone()));
             rule.tenant.clone_from(&self.policies.tenant);
@@ -244,7 +293,7 @@ impl<'t, 'r> Translation<'t, 'r> {
             {
                 return false;
             }
-            self.connections.apply(&service, &mut pool);
+            self.connections.apply(&Variables::of(&self.ingress.source, &path.backend), &service, &mut pool);
         }
         let networks = self.policies.networks();
         for route in translated.routes {
@@ -307,38 +356,32 @@ impl<'t, 'r> Translation<'t, 'r> {
         }
     }
 
-    /// Tells the other Ingresses of its hosts that nginx has applied an annotation to them too.
-    fn warn_neighbours(&self, name: &str, notes: &mut Vec<Note>) {
-        let own = &self.ingress.source;
-        let hosts = self.ingress.hosts();
-        let paths = hosts.iter().flat_map(|host| self.cluster.paths_of(host));
-        let others: BTreeSet<_> =
-            paths.map(|(other, _)| &other.source).filter(|other| *other != own).collect();
-        let message =
-            format!("`{name}` of {own} has applied to the whole host, and does not protect this Ingress");
-        notes.extend(others.into_iter().map(|other| Note {
-            source: other.clone(),
-            reason: DIFFERENT,
-            message: message.clone(),
-        }));
+    /// Adds the redirects to its hosts. The paths of other aliases are among those of the Ingress.
+    fn add_aliases(&mut self) {
+        let Served { source, aliases, .. } = self.ingress;
+        let is_foreign = |other: &Served<'_>| other.source.name.namespace != source.name.namespace;
+        for Alias { host, main, is_redirect } in aliases {
+            if *is_redirect {
+                let respond = json!({ "status": 308, "redirect": { "host": main.as_str() } });
+                self.push(host, PathMatch::Prefix("/".to_owned()), Action::Respond(respond));
+            } else if self.cluster.ingresses_of(main).any(is_foreign) {
+                self.annotations.differ(format!(
+                    "`server-alias`: {host} lacks the paths that other namespaces have at {main}"
+                ));
+            }
+        }
     }
 
     fn push(&mut self, host: &Host, path: PathMatch, action: Action) -> &mut Rule {
         let at = self.rules.len();
-        self.rules.push(self.rule(host, path, None, action));
+        self.rules.push(self.rule(host, path, action));
         &mut self.rules[at]
     }
 
-    fn rule(&self, host: &Host, path: PathMatch, scheme: Option<Scheme>, action: Action) -> Rule {
-        // The wildcard of a tenant stands for any number of labels.
-        let host_labels = host.as_str().starts_with("*.").then(|| host.as_str().split('.').count());
-        let condition = Condition { path, host_labels, scheme, ..Condition::default() };
+    fn rule(&self, host: &Host, path: PathMatch, action: Action) -> Rule {
+        let condition = Condition { path, host_labels: host.wildcard_labels(), ..Condition::default() };
         Rule::new(self.ingress.source.clone(), host.clone(), condition, action)
     }
-}
-
-fn is_challenge(path: &HTTPIngressPath) -> bool {
-    paths::written(path).strip_prefix(CHALLENGES).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The beginning of the names of cert-manager's Services.

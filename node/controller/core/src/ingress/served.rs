@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressSpec};
 
+use super::aliases::Alias;
 use super::annotations::Annotations;
 use super::classes::is_served;
+use super::paths::is_challenge;
 use crate::model::{Host, Kind, Name, Pool, Source, Table};
 use crate::resources::{BackendError, Port, Resources};
 use crate::settings::Settings;
@@ -28,6 +30,8 @@ pub(super) struct Served<'r> {
     pub(super) source: Source,
     pub(super) spec: &'r IngressSpec,
     pub(super) is_canary: bool,
+    /// Its own redirects, and the other aliases that its namespace has for its hosts.
+    pub(super) aliases: Vec<Alias>,
     ingress: &'r Ingress,
 }
 
@@ -36,6 +40,7 @@ impl<'r> Cluster<'r> {
         let ours = resources.ingresses.values().filter(|ingress| is_served(ingress, resources, settings));
         let mut ingresses: Vec<_> = ours.filter_map(Served::of).collect();
         ingresses.sort_by(|one, other| one.source.cmp(&other.source));
+        add_aliases(&mut ingresses, settings);
         let mut paths = BTreeMap::<_, Vec<_>>::new();
         let mut secured = BTreeSet::new();
         let mut with_regex = BTreeSet::new();
@@ -57,6 +62,12 @@ impl<'r> Cluster<'r> {
     /// Returns the paths of a host in the order of their Ingresses, without those of canaries.
     pub(super) fn paths_of(&self, host: &Host) -> impl Iterator<Item = (&Served<'r>, &'r HTTPIngressPath)> {
         self.paths.get(host).into_iter().flatten().map(|(at, path)| (&self.ingresses[*at], *path))
+    }
+
+    /// Returns the Ingresses that have paths of a host, without canaries.
+    pub(super) fn ingresses_of(&self, host: &Host) -> impl Iterator<Item = &Served<'r>> {
+        let positions: BTreeSet<_> = self.paths.get(host).into_iter().flatten().map(|(at, _)| *at).collect();
+        positions.into_iter().map(|at| &self.ingresses[at])
     }
 
     pub(super) fn plan(&self, source: &Source) -> Option<&'r str> {
@@ -109,15 +120,20 @@ impl<'r> Served<'r> {
     fn of(ingress: &'r Ingress) -> Option<Self> {
         let is_canary = Annotations::of(&ingress.metadata).flag("canary") == Some(true);
         let source = Source::new(Kind::Ingress, &ingress.metadata);
-        Some(Self { source, spec: ingress.spec.as_ref()?, is_canary, ingress })
+        Some(Self { source, spec: ingress.spec.as_ref()?, is_canary, aliases: Vec::new(), ingress })
     }
 
     pub(super) fn annotations(&self) -> Annotations<'r> {
         Annotations::of(&self.ingress.metadata)
     }
 
-    /// Returns the hosts of its rules. Without rules, its default backend is for all hosts.
+    /// Returns the hosts of its rules, with their aliases.
     pub(super) fn hosts(&self) -> BTreeSet<Host> {
+        self.written_hosts().iter().flat_map(|host| self.names_of(host)).collect()
+    }
+
+    /// Returns the hosts of its rules. Without rules, its default backend is for all hosts.
+    pub(super) fn written_hosts(&self) -> BTreeSet<Host> {
         let rules = self.spec.rules.iter().flatten();
         let mut hosts: BTreeSet<_> =
             rules.map(|rule| Host::new(rule.host.as_deref().unwrap_or_default())).collect();
@@ -128,10 +144,19 @@ impl<'r> Served<'r> {
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = (Host, &'r HTTPIngressPath)> + use<'r> {
-        self.spec.rules.iter().flatten().flat_map(|rule| {
-            let host = Host::new(rule.host.as_deref().unwrap_or_default());
-            rule.http.iter().flat_map(|http| &http.paths).map(move |path| (host.clone(), path))
-        })
+        let mut paths = Vec::new();
+        for rule in self.spec.rules.iter().flatten() {
+            for host in self.names_of(&Host::new(rule.host.as_deref().unwrap_or_default())) {
+                paths.extend(rule.http.iter().flat_map(|http| &http.paths).map(|path| (host.clone(), path)));
+            }
+        }
+        paths.into_iter()
+    }
+
+    /// Returns a host, and the aliases that have its paths.
+    fn names_of(&self, host: &Host) -> Vec<Host> {
+        let aliases = self.aliases.iter().filter(|alias| alias.main == *host && !alias.is_redirect);
+        [host].into_iter().chain(aliases.map(|alias| &alias.host)).cloned().collect()
     }
 
     /// Returns each host of its rules that `tls` covers, with the Secret if one is named. An entry that names the host
@@ -146,14 +171,52 @@ impl<'r> Served<'r> {
             }
         }
         let mut certificates = Vec::new();
-        for host in self.hosts() {
-            let found =
-                host.and_wider().into_iter().find_map(|wider| entries.iter().find(|entry| entry.0 == wider));
+        let entry_of = |host: &Host| {
+            host.and_wider().into_iter().find_map(|wider| entries.iter().find(|entry| entry.0 == wider))
+        };
+        for Alias { host, main, .. } in &self.aliases {
+            certificates
+                .extend(entry_of(host).or_else(|| entry_of(main)).map(|entry| (host.clone(), entry.1)));
+        }
+        for host in self.written_hosts() {
+            let found = entry_of(&host);
             // Rules for a wildcard, or for all hosts, also serve the names below it.
             let narrower = entries.iter().filter(|entry| entry.0 != host && host.covers(&entry.0));
             certificates.extend(narrower.cloned());
             certificates.extend(found.map(|entry| (host, entry.1)));
         }
         certificates
+    }
+}
+
+/// Leaves out an alias that has paths of its own, or is an older alias. Between namespaces, the owner of a host decides.
+fn add_aliases(ingresses: &mut [Served<'_>], settings: &Settings) {
+    let scope =
+        |ingress: &Served<'_>| settings.enforces_isolation.then(|| ingress.source.name.namespace.clone());
+    let mut taken = BTreeSet::new();
+    for ingress in &*ingresses {
+        let paths = ingress.paths().filter(|(_, path)| !is_challenge(path));
+        taken.extend(paths.map(|(host, _)| (scope(ingress), host)));
+    }
+    let mut by_main = BTreeMap::<_, Vec<Alias>>::new();
+    for ingress in ingresses.iter_mut().filter(|ingress| !ingress.is_canary) {
+        let mut aliases = Alias::read_all(&mut ingress.annotations(), &ingress.written_hosts());
+        aliases.retain(|alias| taken.insert((scope(ingress), alias.host.clone())));
+        for alias in aliases {
+            if alias.is_redirect {
+                ingress.aliases.push(alias);
+            } else {
+                by_main
+                    .entry((ingress.source.name.namespace.clone(), alias.main.clone()))
+                    .or_default()
+                    .push(alias);
+            }
+        }
+    }
+    for ingress in ingresses {
+        for host in ingress.written_hosts() {
+            let aliases = by_main.get(&(ingress.source.name.namespace.clone(), host));
+            ingress.aliases.extend(aliases.into_iter().flatten().cloned());
+        }
     }
 }

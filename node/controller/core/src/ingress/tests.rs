@@ -53,6 +53,7 @@ fn described(routing: &Routing) -> String {
             PathMatch::Prefix(path) => path.clone(),
             PathMatch::Rest => "rest".to_owned(),
         };
+        let path = rule.condition.path_regex.clone().unwrap_or(path);
         match (&rule.action, rule.policies.get("rewrite")) {
             (Action::Close(status), _) => format!("{path} {status}"),
             (_, Some(rewrite)) => format!("{path} {}", rewrite.to_string().replace(['"', '{', '}'], "")),
@@ -81,7 +82,7 @@ fn field_of_the_class_comes_before_the_annotation_and_both_before_the_default() 
 }
 
 #[test]
-fn regular_expressions_become_prefixes_or_close_what_they_can_match() {
+fn regular_expressions_are_translated_or_close_what_they_can_match() {
     for (path, target, expected) in [
         ("/a(/|$)(.*)", "/$2", "/a prefix:/"),
         ("/a(/|$)(.*)", "/v2/$2", "=/a path:/v2/, /a prefix:/v2"),
@@ -96,12 +97,14 @@ fn regular_expressions_become_prefixes_or_close_what_they_can_match() {
         ("/a", "/$2", "/a path:/"),
         ("/a$", "/b", "=/a path:/b"),
         ("/(a|b)/.*", "", "/a, /b"),
-        ("/(a|b)/(.*)", "/$2", "/a 503, /b 503"),
-        ("/a(/|$)(.*)", "/$1", "/a 503"),
-        ("/a/(.*)", "/index.php?p=$1", "/a 503"),
-        ("/api/v[0-9]+/x", "", "/api 503"),
-        ("/api/?[a-z]", "", "/ 503"),
-        ("/api/[a-z]|/b", "", "/ 503"),
+        ("/(a|b)/(.*)", "/$2$3", "(?i)^/(a|b)/(.*) path:/$2"),
+        ("/a(/|$)(.*)", "/$1", "(?i)^/a(/|$)(.*) path:/$1"),
+        ("/a/(.*)", "/index.php?p=$1", "(?i)^/a/(.*) path:/index.php?p=$1"),
+        ("/api/v[0-9]+/x", "", "(?i)^/api/v[0-9]+/x"),
+        ("/(a|b)/(.*)", "/$host", "/a 503, /b 503"),
+        ("/api/v(?!0)/x", "", "/api 503"),
+        ("/api/?(?!a)", "", "/ 503"),
+        ("/api/(?!a)|/b", "", "/ 503"),
         ("/a/b//c", "", "/a/b 503"),
     ] {
         let routing =
@@ -113,14 +116,15 @@ fn regular_expressions_become_prefixes_or_close_what_they_can_match() {
 #[test]
 fn annotation_closes_paths_only_if_it_may_restrict_access() {
     for (name, value, reason) in [
-        ("configuration-snippet", "deny all;", Some("PathsClosed")),
-        ("auth-tls-secret", "shop/ca", Some("PathsClosed")),
+        ("configuration-snippet", "auth_basic on;", Some("PathsClosed")),
+        ("configuration-snippet", "expires 1h;", Some("DifferentBehaviour")),
+        ("upstream-vhost", "$http_x_target", Some("PathsClosed")),
         ("auth-type", "digest", Some("PathsClosed")),
         ("auth-signin", "https://sso.example", Some("PathsClosed")),
         ("auth-url", "https://sso.example/check", Some("PathsClosed")),
         ("auth-url", "http://auth.other.svc/check", Some("PathsClosed")),
-        ("auth-url", "http://sso.shop.svc/api/authz/auth-request?a=b", Some("PathsClosed")),
-        ("auth-url", "http://sso.shop.svc/outpost.goauthentik.io/auth/nginx", Some("PathsClosed")),
+        ("auth-url", "http://sso.shop.svc/api/authz/auth-request?a=b", None),
+        ("auth-url", "http://sso.shop.svc/outpost.goauthentik.io/auth/nginx", None),
         ("auth-url", "http://sso.shop.svc/api/authz/forward-auth", None),
         ("enable-modsecurity", "true", Some("PathsClosed")),
         ("whitelist-source-range", "10.0.0.0/8; 10.1.0.0/33", Some("PathsClosed")),
@@ -147,7 +151,10 @@ fn annotation_closes_paths_only_if_it_may_restrict_access() {
 #[test]
 fn restricted_path_that_cannot_be_translated_is_not_served_by_an_open_ingress() {
     let pattern = |annotations: &[(&str, &str)]| {
-        described(&translated(&[ingress("open", &[], &["/"]), ingress("staff", annotations, &["/[ab]dmin"])]))
+        described(&translated(&[
+            ingress("open", &[], &["/"]),
+            ingress("staff", annotations, &["/[ab]dmin(?!x)"]),
+        ]))
     };
     assert_eq!(pattern(&[("use-regex", "true")]), "/, / 503");
     assert_eq!(pattern(&[("use-regex", "true"), ("whitelist-source-range", "10.0.0.1")]), "/ 503, / 503");
@@ -163,8 +170,10 @@ fn restricted_expression_closes_the_shorter_paths_that_it_may_take_requests_from
         ("/.*/admin", "/longer/than/it", false),
     ] {
         let annotations = [("use-regex", "true"), ("whitelist-source-range", "10.0.0.1")];
-        let routing =
-            translated(&[ingress("open", &[], &[open]), ingress("staff", &annotations, &[pattern])]);
+        let routing = translated(&[
+            ingress("open", &[], &[open]),
+            ingress("staff", &annotations, &[&format!("{pattern}(?!x)")]),
+        ]);
         assert_eq!(routing.rules[0].action == Action::Close(503), is_closed, "{pattern} and {open}");
     }
 }

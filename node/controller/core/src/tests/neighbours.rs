@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns a cluster with a default class of Ingresses, and the namespace `bank` with another plan than `shop`.
-fn two_plans() -> Cluster {
+pub(super) fn two_plans() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.namespace("bank", json!({"labels": {PLAN_LABEL: "private"}}));
     let annotations = json!({"ingressclass.kubernetes.io/is-default-class": "true"});
@@ -12,7 +12,7 @@ fn two_plans() -> Cluster {
     cluster
 }
 
-fn ingress(host: &str, paths: &[&str], annotations: &[(&str, &str)]) -> Value {
+pub(super) fn ingress(host: &str, paths: &[&str], annotations: &[(&str, &str)]) -> Value {
     let annotations: Value = annotations
         .iter()
         .map(|(key, value)| (format!("nginx.ingress.kubernetes.io/{key}"), *value))
