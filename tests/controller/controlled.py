@@ -114,6 +114,8 @@ class Site(contextlib.ExitStack):
             f"--listen={listen}",
             *(self.flags or [f"--publish-address={self.node.address}"]),
             KUBECONFIG=str(self.cluster.home / "kubeconfig"),
+            # Tests reuse hosts, and wait for removals. A flag takes precedence.
+            GRATICULE_CONTROLLER_HOST_RETENTION="0s",
         )
         controller.listen = listen
         return controller

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{Key, Resources};
 use kube::api::{ApiResource, DynamicObject};
 use serde_json::Value;
+use tokio::time::Instant;
 
 use crate::watch::{Change, Update};
 
@@ -15,6 +17,8 @@ pub(crate) struct Cluster {
     pub(crate) resources: Resources,
     pub(crate) objects: BTreeMap<Key, Observed>,
     listed: BTreeSet<Kind>,
+    /// These are still among the resources, because `helm uninstall` deletes them before it stops the controller.
+    deleted_classes: BTreeMap<Key, Instant>,
 }
 
 /// What is needed to write the status of a resource.
@@ -61,6 +65,19 @@ impl Cluster {
         changes
     }
 
+    /// Gives up the classes that were deleted at least `grace` ago, and returns whether that needs a translation.
+    pub(crate) fn expire_classes(&mut self, grace: Duration) -> bool {
+        let mut changes = Changes::default();
+        for (key, deleted) in std::mem::take(&mut self.deleted_classes) {
+            if deleted.elapsed() < grace {
+                self.deleted_classes.insert(key, deleted);
+            } else {
+                self.set(key, None, &mut changes);
+            }
+        }
+        changes.needs_translation
+    }
+
     fn insert(
         &mut self,
         kind: Kind,
@@ -85,12 +102,17 @@ impl Cluster {
         };
         data["metadata"] = serde_json::json!(metadata);
         self.objects.insert(key.clone(), observed);
+        self.deleted_classes.remove(&key);
         self.set(key, Some(data), changes);
     }
 
     fn remove(&mut self, key: Key, changes: &mut Changes) {
         self.objects.remove(&key);
-        self.set(key, None, changes);
+        if matches!(key.0, Kind::IngressClass | Kind::GatewayClass) {
+            self.deleted_classes.insert(key, Instant::now());
+        } else {
+            self.set(key, None, changes);
+        }
     }
 
     fn set(&mut self, key: Key, object: Option<Value>, changes: &mut Changes) {

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use graticule_controller_core::model::Table;
-use graticule_controller_core::{Failure, KeyPair, Objection, Salvage, Served, Tenant, is_written_by};
+use graticule_controller_core::{
+    Failure, KeyPair, Memory, Objection, Salvage, Served, Tenant, is_written_by,
+};
 use graticule_node_api::tenants::{
     CertificateRemoval, CertificateResource, Parameter, Removal, RolloutState, TenantCall, TenantPage,
     TenantResource, TenantRoute,
@@ -40,14 +42,30 @@ impl Publisher<'_> {
     /// Returns the versions of the tenants that this controller has created.
     pub(crate) async fn list(self) -> Result<BTreeMap<String, u64>, AdminError> {
         let mut versions = BTreeMap::new();
+        self.for_each_own(|tenant| {
+            versions.insert(tenant.id, tenant.version);
+        })
+        .await?;
+        Ok(versions)
+    }
+
+    /// Returns what earlier leaders have published.
+    pub(crate) async fn recall(self) -> Result<Memory, AdminError> {
+        let mut memory = Memory::default();
+        self.for_each_own(|tenant| memory.recall(&tenant.document)).await?;
+        Ok(memory)
+    }
+
+    async fn for_each_own(self, mut visit: impl FnMut(TenantResource)) -> Result<(), AdminError> {
         let mut after = None;
         loop {
             let call = TenantCall::<TenantPage>::new(TenantRoute::ListTenants, &[]);
             let page = self.admin.call(&call.with(Parameter::After, after.as_deref())).await?;
-            let own = page.items.into_iter().filter(|tenant| self.is_own(tenant));
-            versions.extend(own.map(|tenant| (tenant.id, tenant.version)));
+            for tenant in page.items.into_iter().filter(|tenant| self.is_own(tenant)) {
+                visit(tenant);
+            }
             if page.next <= after {
-                return Ok(versions);
+                return Ok(());
             }
             after = page.next;
         }
@@ -70,6 +88,9 @@ impl Publisher<'_> {
         last: Option<Publication>,
     ) -> Result<Publication, AdminError> {
         let current = self.read(&tenant.id).await?;
+        if tenant.is_vacant && current.as_ref().is_none_or(|current| !self.is_own(current)) {
+            return Ok(Publication::Served { served: Served::default(), version: 0, is_own: false });
+        }
         if let Some(current) = &current
             && let Some(publication) = self.without_change(tenant, current, last)
         {
@@ -281,6 +302,10 @@ impl Attempt<'_> {
         if self.current.is_some_and(|current| current.document.contains_key("consumers")) {
             document.entry("consumers").or_insert(json!({}));
         }
+        // Another cluster may have seen the namespaces in another order, which is no conflict. The API keeps its metadata.
+        if self.current.is_some_and(|current| current.document.is_empty()) {
+            document.remove("metadata");
+        }
         let call = TenantCall::new(TenantRoute::PutTenant, &[&self.tenant.id]);
         call.with_body(&document.into()).expecting(self.current.map(|current| current.version))
     }
@@ -300,6 +325,7 @@ impl Attempt<'_> {
             }
         }
         match (&self.tenant.certificate, uploaded) {
+            (_, Some(uploaded)) if self.tenant.keeps_certificate && is_usable(&uploaded) => Ok(Vec::new()),
             (Some(wanted), Some(uploaded)) if is_in_use(&wanted.pair, &uploaded) => Ok(Vec::new()),
             (Some(wanted), _) => self.upload(&wanted.pair).await,
             (None, Some(_)) => {
@@ -328,8 +354,12 @@ impl Attempt<'_> {
     }
 }
 
-fn is_in_use(pair: &KeyPair, uploaded: &CertificateResource) -> bool {
+fn is_usable(uploaded: &CertificateResource) -> bool {
     matches!(uploaded.state.as_str(), "active" | "expiring")
+}
+
+fn is_in_use(pair: &KeyPair, uploaded: &CertificateResource) -> bool {
+    is_usable(uploaded)
         && uploaded.serial.eq_ignore_ascii_case(&pair.serial)
         && i64::try_from(uploaded.expires) == Ok(pair.expires)
 }

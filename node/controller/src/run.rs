@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::{join, join_all};
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{Addresses, CONTROLLER_NAME, ListenerName, Settings};
+use graticule_node_reader::value_readers::parse_duration;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
@@ -50,7 +52,10 @@ pub(crate) struct Options {
     /// The name by which classes select this controller
     #[arg(long, value_name = "NAME", default_value = CONTROLLER_NAME, env = "GRATICULE_CONTROLLER_CONTROLLER_NAME")]
     controller_name: String,
-    /// Accept rules without a host
+    /// How long a host stays with its namespace after its last rule, and keeps its certificate without a Secret
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration, env = "GRATICULE_CONTROLLER_HOST_RETENTION")]
+    host_retention: Duration,
+    /// Apply rules without a host to all hosts with the same plan, and not only to unknown ones
     #[arg(long, env = "GRATICULE_CONTROLLER_ALLOW_ANY_HOST")]
     allow_any_host: bool,
     /// Accept Services that are only a name in DNS, which can point anywhere
@@ -121,6 +126,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             controller_name: options.controller_name,
             region: options.region,
             default_plan: options.default_plan,
+            host_retention: options.host_retention,
             allow_any_host: options.allow_any_host,
             allow_external_names: options.allow_external_names,
             http_port: options.http_port,
@@ -189,8 +195,12 @@ async fn control(
             environment.health.ready.set(cluster.is_complete().into());
         }
         environment.health.leading.set(1);
-        let mut leader = Leader::new(environment, &cluster);
         let mut deposed = pin!(leading.wait_for(|is_leading| !is_leading));
+        let mut leader = tokio::select! {
+            biased;
+            _ = &mut deposed => continue,
+            leader = Leader::begin(environment, &mut cluster, &mut updates) => leader,
+        };
         loop {
             tokio::select! {
                 biased;
@@ -199,6 +209,10 @@ async fn control(
             }
         }
     }
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    parse_duration(text).ok_or("expected a duration such as 90s or 10m")
 }
 
 fn service_name(text: &str) -> Result<Name, &'static str> {

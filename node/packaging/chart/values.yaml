@@ -50,7 +50,9 @@ controller:
   # What routes may lead to. ExternalName Services and external authorizers need their hosts here.
   backends: ["kubernetes:*"]
   allowExternalNames: false
-  # Routes without a host, which get the requests for all unknown ones. An invited cluster needs it in the first too.
+  # How long a host stays with its namespace after its last rule, and keeps its certificate without a Secret; 10m by default.
+  hostRetention: ""
+  # Whether rules without a host apply to all hosts with the same plan, and not only to unknown ones.
   allowAnyHost: false
   # More of the signer's `may_claim`, such as `public-suffixes` for `*.test`.
   mayClaim: []

@@ -38,8 +38,9 @@ pub(crate) fn translate(
     }
     translator.backends.report(reports);
     for gateway in translator.gateways.into_values() {
+        let routing = routings.entry(gateway.placement.listener).or_default();
+        routing.listener_hosts.extend(gateway.listener_hosts(resources));
         if settings.allow_any_host {
-            let routing = routings.entry(gateway.placement.listener).or_default();
             routing.certificates.extend(gateway.certificates_for_any_host());
         }
         gateway.report(reports);
@@ -96,6 +97,7 @@ impl Translator<'_> {
                 warnings.extend(gateway.placement.warning.clone());
                 hosts.entry((listener, host.clone())).or_default().insert(*scheme);
                 gateways.insert(name.clone());
+                routing.attached_namespaces.push((name.namespace.clone(), source.name.namespace.clone()));
                 routing.certificates.extend(secrets.iter().map(|secret| HostCertificate {
                     source: gateway.source.clone(),
                     host: host.clone(),

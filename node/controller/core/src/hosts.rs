@@ -1,163 +1,126 @@
-//! Groups rules into one tenant for each host, and decides its plan.
+//! Builds the tenants of one listener, one for each host, from the accepted claims and the rules of wider hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{Action, Host, Passthrough, PathMatch, Pool, Routing, Rule, Source};
+use crate::claim::Claim;
+use crate::model::{Action, Host, Kind, Pool, Rule, Source};
+use crate::ownership::Ownership;
 use crate::report::{Objection, Reports};
-use crate::resources::Resources;
-use crate::settings::{PLAN_LABEL, Settings};
+use crate::settings::Settings;
 use crate::tenant::{Entry, Tenant, Traffic, closing_pool, shadows};
 
 pub(crate) struct Hosts<'a> {
-    resources: &'a Resources,
-    settings: &'a Settings,
+    pub(crate) ownership: &'a Ownership<'a>,
+    /// Those of the listener.
+    pub(crate) settings: &'a Settings,
     pub(crate) tenants: BTreeMap<Host, Tenant>,
-    /// The resource that has decided the plan of each host.
-    deciders: BTreeMap<Host, Source>,
-}
-
-/// What the resources ask for one host.
-#[derive(Default)]
-struct Claims {
-    rules: BTreeMap<Source, Vec<Rule>>,
-    passthroughs: BTreeMap<Source, Passthrough>,
 }
 
 impl<'a> Hosts<'a> {
     pub(crate) fn group(
-        routing: &mut Routing,
-        resources: &'a Resources,
+        mut accepted: BTreeMap<Host, Vec<Claim>>,
+        ownership: &'a Ownership<'a>,
         settings: &'a Settings,
         reports: &mut Reports,
     ) -> Self {
-        let mut hosts = Self { resources, settings, tenants: BTreeMap::new(), deciders: BTreeMap::new() };
-        let mut claims = BTreeMap::<Host, Claims>::new();
-        for rule in routing.rules.drain(..) {
-            if hosts.may_claim(&rule.source, &rule.host, reports) {
-                let rules = &mut claims.entry(rule.host.clone()).or_default().rules;
-                rules.entry(rule.source.clone()).or_default().push(rule);
+        let mut hosts = Self { ownership, settings, tenants: BTreeMap::new() };
+        let names: BTreeSet<_> = ownership.tenures.keys().chain(ownership.permissions.hosts()).collect();
+        let mut names = Vec::from_iter(names);
+        names.sort_by_cached_key(|host| host.and_wider().len());
+        for host in names {
+            let claims = accepted.remove(host).unwrap_or_default();
+            if let Some(tenure) = ownership.tenures.get(host)
+                && (!claims.is_empty() || tenure.is_held() && hosts.is_retained(host))
+            {
+                let mut tenant = Tenant::new(host.clone(), &tenure.plan, settings);
+                tenant.namespaces = tenure.metadata();
+                tenant.is_vacant = claims.is_empty();
+                tenant.traffic = hosts.traffic(&tenant, claims, reports);
+                hosts.insert(tenant, reports);
+            } else if let Some(wider) = hosts.nearest(host)
+                && !wider.sources().all(|source| hosts.may_reach(source, host, reports))
+            {
+                // Without a tenant of its own, a reserved host would fall to the wildcard of a stranger.
+                let tenant = Tenant::new(host.clone(), &wider.plan, settings);
+                hosts.insert(tenant, reports);
             }
-        }
-        for passthrough in routing.passthroughs.drain(..) {
-            if passthrough.host.is_any() {
-                reports.refuse(&passthrough.source, Objection::unsupported("TLS passthrough without a host"));
-            } else if hosts.may_claim(&passthrough.source, &passthrough.host, reports) {
-                let passthroughs = &mut claims.entry(passthrough.host.clone()).or_default().passthroughs;
-                passthroughs.entry(passthrough.source.clone()).or_insert(passthrough);
-            }
-        }
-        let mut claims = Vec::from_iter(claims);
-        claims.sort_by_cached_key(|(host, _)| host.and_wider().len());
-        for (host, claims) in claims {
-            hosts.add(host, claims, reports);
         }
         hosts
     }
 
-    fn may_claim(&self, source: &Source, host: &Host, reports: &mut Reports) -> bool {
-        let objection = if host.is_any() && !self.settings.allow_any_host {
-            Objection::new("HostRequired", "rules without a host need the controller's --allow-any-host")
-        } else if self.plan(source).is_none() {
-            Objection::new("Pending", "the controller has not seen the namespace yet")
-        } else {
-            return true;
-        };
-        reports.refuse(source, objection);
-        false
-    }
-
-    fn plan(&self, source: &Source) -> Option<&'a str> {
-        self.resources.plan(&source.name.namespace, self.settings)
-    }
-
-    /// Adds a host after all that cover it.
-    fn add(&mut self, host: Host, mut claims: Claims, reports: &mut Reports) {
-        let deciding = claims.rules.iter().filter(|(_, rules)| !rules.iter().all(is_challenge));
-        let oldest = deciding.map(|(source, _)| source).chain(claims.passthroughs.keys()).min();
-        let wider = host.and_wider().iter().skip(1).find_map(|wider| self.deciders.get(wider));
-        let Some(oldest) = oldest.or(claims.rules.keys().next()).cloned() else { return };
-        let decider = wider.filter(|wider| **wider < oldest).unwrap_or(&oldest).clone();
-        let Some(plan) = self.plan(&decider) else { return };
-        let mut tenant = Tenant::new(host.clone(), plan, self.settings);
-        let other_plan = Objection::new(
-            "PlanConflict",
-            format!(
-                "an older route has given {host} the plan `{plan}`; see the namespace's label {PLAN_LABEL}"
-            ),
-        );
-        let taken = Objection::new("HostConflict", format!("{host} cannot be shared with TLS passthrough"));
-        if let Some(mut passthrough) = claims.passthroughs.remove(&oldest) {
-            if self.plan(&oldest) == Some(plan) {
-                reports.serve(&oldest, &tenant.id);
-            } else {
-                reports.refuse(&oldest, other_plan.clone());
-                passthrough.shares.clear();
-                passthrough.tenant.clear();
-            }
-            let closing = closing_pool(&oldest);
-            let pools = passthrough
-                .shares
-                .iter()
-                .filter_map(|share| share.pool.as_ref())
-                .chain(&passthrough.challenges)
-                .chain([&closing]);
-            tenant.traffic = Traffic::Tls { regions: self.regions(&oldest, pools), passthrough };
-            for source in claims.rules.keys().filter(|source| **source != oldest) {
-                reports.refuse(source, taken.clone());
-            }
-        }
-        for source in claims.passthroughs.keys() {
-            reports.refuse(source, taken.clone());
-        }
-        if let Traffic::Http(entries) = &mut tenant.traffic {
-            let (mut surplus, mut foreign) = (Vec::new(), Vec::new());
-            for (source, rules) in claims.rules {
-                if self.plan(&source) != Some(plan) && !rules.iter().all(is_challenge) {
-                    reports.refuse(&source, other_plan.clone());
-                    foreign.extend(rules.into_iter().map(|rule| Rule { yields: true, ..rule }));
-                } else if entries.len() + rules.len() > SERVED_RULES_MAX {
-                    let message = format!("{host} would have more than {SERVED_RULES_MAX} rules");
-                    reports.refuse(&source, Objection::new("TooManyRules", message));
-                    surplus.extend(rules);
-                } else {
-                    reports.serve(&source, &tenant.id);
-                    if let Some(note) = shadowing(entries, &rules) {
-                        reports.note(&source, note);
-                    }
-                    entries.extend(rules.into_iter().map(|rule| self.entry(rule)));
-                }
-            }
-            let closed = closures(surplus, &foreign, RULES_MAX - entries.len());
-            entries.extend(closed.into_iter().map(|rule| self.entry(rule)));
-        }
-        self.deciders.insert(host, decider);
-        self.insert(tenant);
-    }
-
     /// Adds a host that only a certificate names, so that its clients can complete a handshake.
-    pub(crate) fn add_without_routes(&mut self, host: &Host, gateway: &Source) {
-        let wider = host.and_wider().iter().find_map(|wider| self.deciders.get(wider)).cloned();
-        let Some(plan) = self.plan(wider.as_ref().unwrap_or(gateway)) else { return };
-        // It must not stand in the way of a host that has routes.
-        let is_needless = self.tenants.iter().any(|(other, tenant)| {
-            !other.is_any() && other.covers(host) || host.covers(other) && tenant.plan != plan
-        });
-        if !is_needless {
-            self.insert(Tenant::new(host.clone(), plan, self.settings));
+    pub(crate) fn add_without_routes(&mut self, host: &Host, plan: Option<&str>, reports: &mut Reports) {
+        let wider = self.nearest(host);
+        if wider.is_none_or(|tenant| tenant.host.is_any() && !host.is_any())
+            && let Some(plan) = wider.map(|tenant| tenant.plan.as_str()).or(plan)
+        {
+            let tenant = Tenant::new(host.clone(), plan, self.settings);
+            self.insert(tenant, reports);
         }
     }
 
-    /// Inserts a tenant, with the rules of the wider hosts that have its plan.
-    fn insert(&mut self, mut tenant: Tenant) {
+    /// Returns whether a resource for a wider host may serve this one too.
+    pub(crate) fn may_reach(&self, source: &Source, host: &Host, reports: &mut Reports) -> bool {
+        match self.ownership.permissions.check(source, host, self.settings.listener) {
+            Err(objection) if !self.ownership.is_platform_of(source.namespace(), host) => {
+                if !self.settings.enforces_isolation {
+                    reports.note(source, objection.unenforced());
+                }
+                !self.settings.enforces_isolation
+            }
+            _ => true,
+        }
+    }
+
+    fn nearest(&self, host: &Host) -> Option<&Tenant> {
+        host.and_wider().iter().find_map(|wider| self.tenants.get(wider))
+    }
+
+    /// Returns whether the tenant of a held host stays. If its owner runs in other clusters too, one of them takes over.
+    fn is_retained(&self, host: &Host) -> bool {
+        let input = self.ownership.input;
+        let is_local = |owner: &str| input.resources.regions(owner, self.settings).len() == 1;
+        input.memory.uploads.contains_key(&(self.settings.listener, host.clone()))
+            && input.memory.owner(host).is_some_and(is_local)
+    }
+
+    fn traffic(&self, tenant: &Tenant, claims: Vec<Claim>, reports: &mut Reports) -> Traffic {
+        let (mut served, mut surplus) = (Vec::new(), Vec::new());
+        for Claim { source, rules, passthrough, .. } in claims {
+            if let Some(passthrough) = passthrough {
+                reports.serve(&source, &tenant.id);
+                let closing = closing_pool(&source);
+                let pools = passthrough.shares.iter().filter_map(|share| share.pool.as_ref());
+                let regions = self.regions(&source, pools.chain(&passthrough.challenges).chain([&closing]));
+                return Traffic::Tls { passthrough, regions };
+            }
+            if served.len() + rules.len() > SERVED_RULES_MAX {
+                let message = format!("{} would have more than {SERVED_RULES_MAX} rules", tenant.host);
+                reports.refuse(&source, Objection::new("TooManyRules", message));
+                surplus.extend(rules);
+            } else {
+                reports.serve(&source, &tenant.id);
+                served.extend(rules);
+            }
+        }
+        let closed = closures(surplus, RULES_MAX - served.len());
+        Traffic::Http(served.into_iter().chain(closed).map(|rule| self.entry(rule)).collect())
+    }
+
+    /// Inserts a tenant, with the rules that it inherits from wider hosts.
+    fn insert(&mut self, mut tenant: Tenant, reports: &mut Reports) {
         for host in tenant.host.and_wider().iter().skip(1) {
-            let Some(wider) = self.tenants.get_mut(host) else { continue };
-            if wider.plan != tenant.plan {
-                wider.comes_after.push(tenant.id.clone());
-            } else if let (Traffic::Http(entries), Traffic::Http(inherited)) =
-                (&mut tenant.traffic, &wider.traffic)
+            if let Some(wider) = self.tenants.get(host)
+                && let (Traffic::Http(entries), Traffic::Http(offered)) =
+                    (&mut tenant.traffic, &wider.traffic)
             {
-                let inherited: Vec<_> =
-                    inherited.iter().filter(|entry| entry.rule.host == *host).cloned().collect();
+                let has_same_plan = wider.plan == tenant.plan;
+                let inherited = offered.iter().filter(|entry| {
+                    entry.rule.host == *host
+                        && self.inherits(&tenant.host, &entry.rule, has_same_plan)
+                        && self.may_reach(&entry.rule.source, &tenant.host, reports)
+                });
+                let inherited: Vec<_> = inherited.cloned().collect();
                 // With only some of them, a rule could get requests that another has restricted.
                 if entries.len() + inherited.len() > RULES_MAX {
                     break;
@@ -168,7 +131,24 @@ impl<'a> Hosts<'a> {
         self.tenants.insert(tenant.host.clone(), tenant);
     }
 
-    fn entry(&self, rule: Rule) -> Entry {
+    fn inherits(&self, host: &Host, rule: &Rule, has_same_plan: bool) -> bool {
+        let namespace = rule.source.namespace();
+        let is_route = rule.source.kind != Kind::Ingress;
+        let is_of_platform = || self.ownership.is_platform_of(namespace, host);
+        if !has_same_plan {
+            return is_route && rule.is_https_redirect() && is_of_platform();
+        }
+        // As in ingress-nginx, an Ingress without a host serves only the hosts that no other has.
+        !rule.host.is_any()
+            || self.settings.allow_any_host
+            || self
+                .ownership
+                .owned(host)
+                .is_none_or(|(_, tenure)| is_route && (tenure.includes(namespace) || is_of_platform()))
+    }
+
+    fn entry(&self, mut rule: Rule) -> Entry {
+        rule.exempt_if_solver();
         let shares = if let Action::Forward(shares) = &rule.action { shares.as_slice() } else { &[] };
         let pools = shares.iter().filter_map(|share| share.pool.as_ref()).chain(&rule.pools);
         Entry { regions: self.regions(&rule.source, pools), rule }
@@ -180,31 +160,24 @@ impl<'a> Hosts<'a> {
         source: &Source,
         pools: impl Iterator<Item = &'p Pool>,
     ) -> BTreeMap<String, BTreeSet<String>> {
+        let resources = self.ownership.input.resources;
         let regions = |pool: &Pool| {
             let service = pool.backend.strip_prefix("kubernetes:").and_then(|name| name.split_once('/'));
-            let namespace = service.map_or(source.name.namespace.as_str(), |(namespace, _)| namespace);
-            self.resources.regions(namespace, self.settings).into_iter().map(str::to_owned).collect()
+            let namespace = service.map_or(source.namespace(), |(namespace, _)| namespace);
+            resources.regions(namespace, self.settings).into_iter().map(str::to_owned).collect()
         };
         pools.map(|pool| (pool.backend.clone(), regions(pool))).collect()
     }
 }
 
-/// Returns whether a rule only answers one challenge of a CA. cert-manager creates such a route in the namespace of the
-/// Gateway, whose plan need not be that of the host.
-fn is_challenge(rule: &Rule) -> bool {
-    let (PathMatch::Exact(path) | PathMatch::Prefix(path)) = &rule.condition.path else { return false };
-    let token = path.strip_prefix("/.well-known/acme-challenge/");
-    token.is_some_and(|token| !token.is_empty()) && !rule.policies.contains_key("rewrite")
-}
-
 /// Returns at most `room` rules that keep the requests of refused ones from other backends. Restricted paths come first.
-fn closures(mut surplus: Vec<Rule>, foreign: &[Rule], room: usize) -> Vec<Rule> {
+fn closures(mut surplus: Vec<Rule>, room: usize) -> Vec<Rule> {
     surplus.sort_by_key(|rule| {
         let is_restricted = ["access", "ask", "networks"].iter().any(|key| rule.policies.contains_key(*key));
         !is_restricted && !matches!(rule.action, Action::Close(_))
     });
     let mut closed = Vec::<Rule>::new();
-    for rule in surplus.iter().chain(foreign) {
+    for rule in &surplus {
         if closed.len() == room {
             break;
         }
@@ -215,21 +188,7 @@ fn closures(mut surplus: Vec<Rule>, foreign: &[Rule], room: usize) -> Vec<Rule> 
     closed
 }
 
-/// Returns a warning if an older resource gets all requests of one of these rules.
-fn shadowing(older: &[Entry], rules: &[Rule]) -> Option<Objection> {
-    let is_rest = |rule: &Rule| rule.condition.path == PathMatch::Rest;
-    let winner = older.iter().map(|entry| &entry.rule).find(|old| {
-        !old.yields
-            && rules
-                .iter()
-                .any(|rule| shadows(&old.condition, &rule.condition) && is_rest(rule) == is_rest(old))
-    })?;
-    let message =
-        format!("a rule for {} gets no requests, because {} has the same", winner.host, winner.source);
-    Some(Objection::new("Shadowed", message))
-}
-
 /// The most that a document can have.
-const RULES_MAX: usize = 256;
+const RULES_MAX: usize = 1_024;
 /// The others are kept for closing the paths of resources that do not fit.
-const SERVED_RULES_MAX: usize = RULES_MAX - 32;
+const SERVED_RULES_MAX: usize = 1_000;

@@ -31,7 +31,7 @@ use served::Cluster;
 
 /// Adds what the Ingresses of the classes of `settings.listener` ask for.
 pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mut Routing) {
-    let cluster = Cluster::new(resources, settings);
+    let cluster = Cluster::new(resources, settings, &routing.refused);
     let (canaries, mains): (Vec<_>, Vec<_>) = cluster.ingresses.iter().partition(|ingress| ingress.is_canary);
     let canaries = Canary::read_all(&cluster, &canaries, routing);
     let first = routing.rules.len();

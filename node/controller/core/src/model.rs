@@ -1,6 +1,6 @@
 //! What resources of every kind are translated into, before that is grouped by host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use graticule_node_policy::policy::ListenerName;
@@ -26,6 +26,21 @@ pub struct Routing {
     pub notes: Vec<Note>,
     /// Each canary with an Ingress whose rules lead to it.
     pub canaries: Vec<(Source, Name)>,
+    pub listener_hosts: Vec<ListenerHost>,
+    /// The namespace of a Gateway with that of a route that is attached to it.
+    pub attached_namespaces: Vec<(String, String)>,
+    /// The resources that are known to be refused for a host, and so must not affect the Ingresses there.
+    pub refused: BTreeMap<Host, BTreeSet<Source>>,
+}
+
+/// The `hostname` of a Gateway's listener, with the namespaces of its `allowedRoutes`.
+#[derive(Debug)]
+pub struct ListenerHost {
+    pub gateway: Source,
+    pub host: Host,
+    pub has_tls: bool,
+    /// `None` for all.
+    pub namespaces: Option<BTreeSet<String>>,
 }
 
 /// A resource. Sources are ordered as they take precedence: the oldest first, then by name.
@@ -190,10 +205,20 @@ pub struct Note {
     pub message: String,
 }
 
+impl ListenerHost {
+    pub fn admits(&self, namespace: &str) -> bool {
+        self.namespaces.as_ref().is_none_or(|all| all.contains(namespace))
+    }
+}
+
 impl Source {
     pub fn new(kind: Kind, metadata: &ObjectMeta) -> Self {
         let created = metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
         Self { created, name: Name::of(metadata), kind }
+    }
+
+    pub fn namespace(&self) -> &str {
+        &self.name.namespace
     }
 
     /// Returns at most 49 of `a-z`, `0-9` and `-` that no other source has, and that are the same in every cluster.

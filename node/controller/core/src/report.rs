@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use graticule_node_policy::policy::ListenerName;
 
 use crate::gateway_api::Reference;
-use crate::model::{Kind, Name, Source};
+use crate::model::{Host, Kind, Name, Source};
 
 /// Identifies a resource.
 pub type Key = (Kind, Name);
@@ -75,6 +75,11 @@ impl Objection {
         Self { reason, message: message.into() }
     }
 
+    /// Returns the warning for a resource that is served despite it.
+    pub(crate) fn unenforced(self) -> Self {
+        Self::new(self.reason, format!("--isolation enforce will refuse this: {}", self.message))
+    }
+
     pub(crate) fn unsupported(what: &str) -> Self {
         Self::new("UnsupportedValue", format!("{what} is not supported"))
     }
@@ -133,9 +138,20 @@ impl Reports {
         }
     }
 
+    /// Tells the winner of a conflict between two namespaces.
+    pub(crate) fn contest(&mut self, winner: &Source, rival: &Source, host: &Host) {
+        if winner.namespace() != rival.namespace() {
+            let message = format!("{rival} has a conflicting rule for {host}; ask its team to remove that");
+            self.note(winner, Objection::new(CONTESTED, message));
+        }
+    }
+
     pub(crate) fn note(&mut self, source: &Source, note: Objection) {
         if let Some(report) = self.0.get_mut(&source.key()) {
             report.notes.insert(note);
         }
     }
 }
+
+/// The reason of a note that is about another resource, and costs this one nothing.
+pub const CONTESTED: &str = "HostContested";

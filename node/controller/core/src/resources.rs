@@ -120,6 +120,14 @@ impl Resources {
         str::from_utf8(bytes).ok().filter(|text| !text.is_empty())
     }
 
+    /// Returns whether any class selects a controller.
+    pub fn has_class_of(&self, controller_name: &str) -> bool {
+        let of_ingresses =
+            self.ingress_classes.values().filter_map(|class| class.spec.as_ref()?.controller.as_ref());
+        let of_gateways = self.gateway_classes.values().map(|class| &class.spec.controller_name);
+        of_ingresses.chain(of_gateways).any(|name| name == controller_name)
+    }
+
     pub(crate) fn key_pair(&self, secret: &Name) -> Result<&Arc<KeyPair>, PairError> {
         self.key_pairs.get(secret).ok_or(PairError::Missing)?.as_ref().map_err(|error| *error)
     }

@@ -1,6 +1,7 @@
 //! What the operator of the cluster decides.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use graticule_node_policy::policy::ListenerName;
 
@@ -15,7 +16,9 @@ pub struct Settings {
     pub region: String,
     /// The plan of namespaces without [`PLAN_LABEL`].
     pub default_plan: String,
-    /// Whether routes may apply to all hosts.
+    /// How long a host waits for the rules of its namespace, or for its Secret.
+    pub host_retention: Duration,
+    /// Whether rules without a host also apply to the hosts of others with the same plan.
     pub allow_any_host: bool,
     /// Whether Services of the type `ExternalName` may be backends.
     pub allow_external_names: bool,
@@ -53,6 +56,7 @@ impl Default for Settings {
             controller_name: CONTROLLER_NAME.to_owned(),
             region: String::new(),
             default_plan: "default".to_owned(),
+            host_retention: Duration::from_mins(10),
             allow_any_host: false,
             allow_external_names: false,
             http_port: 80,
@@ -68,5 +72,7 @@ impl Default for Settings {
 pub const CONTROLLER_NAME: &str = "graticule.example/controller";
 /// The label of a namespace that names the plan of its hosts.
 pub const PLAN_LABEL: &str = "graticule.example/plan";
+/// The annotation of a namespace that lists the hosts and wildcards that are reserved for it, separated by commas.
+pub(crate) const HOSTS_ANNOTATION: &str = "graticule.example/hosts";
 /// The annotation of a namespace that lists the regions in which its Services run, separated by commas.
 pub const REGIONS_ANNOTATION: &str = "graticule.example/regions";

@@ -21,8 +21,12 @@ pub struct Tenant {
     pub host: Host,
     pub plan: String,
     pub certificate: Option<Certificate>,
-    /// The narrower hosts with another plan. The tenant API accepts them only while this one does not exist.
-    pub comes_after: Vec<String>,
+    /// Whether a certificate that the nodes already have stays in use, because its Secret or resource may return.
+    pub keeps_certificate: bool,
+    /// Whether it only keeps the host for its owner, and so is not worth creating.
+    pub is_vacant: bool,
+    /// The owner of the host and its guests, separated by spaces.
+    pub(crate) namespaces: String,
     pub(crate) traffic: Traffic,
     controller_name: String,
     listener: Option<ListenerName>,
@@ -72,11 +76,17 @@ impl Tenant {
             host,
             plan: plan.to_owned(),
             certificate: None,
-            comes_after: Vec::new(),
+            keeps_certificate: false,
+            is_vacant: false,
+            namespaces: String::new(),
             traffic: Traffic::Http(Vec::new()),
             controller_name: settings.controller_name.clone(),
             listener: settings.listener,
         }
+    }
+
+    pub(crate) fn owner(&self) -> Option<&str> {
+        self.namespaces.split_whitespace().next()
     }
 
     /// Returns the body for the tenant API.
@@ -118,7 +128,7 @@ impl Tenant {
         let mut body = Body::default();
         let mut document = self.head();
         match &self.traffic {
-            Traffic::Http(entries) => body.add_rules(entries, extents),
+            Traffic::Http(entries) => body.add_rules(entries, extents, self.owner()),
             Traffic::Tls { passthrough, regions } => {
                 document.insert("mode".to_owned(), "tls".into());
                 let target =
@@ -154,7 +164,7 @@ impl Tenant {
         let mut head = table([
             ("plan", json!(self.plan)),
             ("within_plan", json!(true)),
-            ("metadata", json!({CONTROLLER_KEY: self.controller_name})),
+            ("metadata", json!({CONTROLLER_KEY: self.controller_name, "namespaces": self.namespaces})),
             ("match", json!([claim])),
         ]);
         head.extend(self.listener.map(|listener| ("listener".to_owned(), json!(listener.as_str()))));
@@ -173,6 +183,11 @@ pub(crate) fn closing_pool(source: &Source) -> Pool {
 }
 
 impl Rule {
+    /// Returns whether it stands for a rule that cannot be served.
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(self.action, Action::Close(500..))
+    }
+
     /// Returns a rule that refuses the same requests.
     pub(crate) fn closed(&self) -> Self {
         let status = if self.source.kind == Kind::Ingress { 503 } else { 500 };
@@ -204,7 +219,7 @@ struct Body {
 }
 
 impl Body {
-    fn add_rules(&mut self, entries: &[Entry], extents: &[Extent]) {
+    fn add_rules(&mut self, entries: &[Entry], extents: &[Extent], owner: Option<&str>) {
         let refused = entries.iter().zip(extents).filter(|(_, extent)| **extent == Extent::ClosedPath);
         let refused: Vec<_> = refused.map(|(entry, _)| &entry.rule).collect();
         let rules = entries.iter().zip(extents).filter_map(|(Entry { rule, regions }, extent)| {
@@ -225,6 +240,12 @@ impl Body {
         });
         let mut rules: Vec<_> = rules.collect();
         rules.sort_by_cached_key(|(rule, _)| precedence(rule));
+        for index in (0..rules.len()).rev() {
+            if closes_foreign_path(&rules[index].0, rules[index + 1..].iter().map(|(later, _)| later), owner)
+            {
+                rules.remove(index);
+            }
+        }
         for (index, (rule, regions)) in rules.iter().enumerate() {
             if !rules[..index].iter().any(|(earlier, _)| shadows(&earlier.condition, &rule.condition)) {
                 self.add_rule(rule, regions);
@@ -296,6 +317,21 @@ impl Body {
         // Documents cannot deny all networks, but no client has this address.
         self.keys.insert("networks".to_owned(), json!({"allow": ["0.0.0.0/32"]}));
     }
+}
+
+/// Returns whether the closed rule of a guest keeps requests from other namespaces, and from no backend of its own.
+fn closes_foreign_path<'r>(rule: &Rule, later: impl Iterator<Item = &'r Rule>, owner: Option<&str>) -> bool {
+    let namespace = rule.source.namespace();
+    if !rule.is_closed() || owner.is_none_or(|owner| owner == namespace) {
+        return false;
+    }
+    let (_, closed) = path_key(&rule.condition.path);
+    let overlapping = later.filter(|other| {
+        let (_, path) = path_key(&other.condition.path);
+        !other.is_closed() && (closed.starts_with(path) || path.starts_with(closed))
+    });
+    let namespaces: BTreeSet<_> = overlapping.map(|other| other.source.namespace()).collect();
+    !namespaces.is_empty() && !namespaces.contains(namespace)
 }
 
 /// Orders rules as the Gateway API does. Rules that no request can share are ordered by their text and not by their age,

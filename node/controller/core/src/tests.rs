@@ -12,6 +12,7 @@ use crate::{
 
 mod listeners;
 mod neighbours;
+mod owners;
 mod shapes;
 
 /// The namespace `shop` with the Service `web`, and a Gateway `edge` that admits all namespaces.
@@ -214,8 +215,9 @@ fn route_gets_the_hosts_of_each_listener_that_matches_whatever_the_others_do() {
 }
 
 #[test]
-fn route_without_a_host_must_be_allowed() {
+fn route_without_a_host_must_be_allowed_without_isolation() {
     let mut cluster = Cluster::new();
+    cluster.settings.enforces_isolation = false;
     cluster.route("shop/a", "", &[rule("/", "web")]);
     assert!(cluster.translate().tenants.is_empty());
     assert_eq!(cluster.reasons("shop/a")[0], "HostRequired");
@@ -224,16 +226,17 @@ fn route_without_a_host_must_be_allowed() {
 }
 
 #[test]
-fn oldest_route_decides_the_plan_and_others_are_closed() {
+fn oldest_route_decides_the_plan_and_others_are_refused() {
     let mut cluster = Cluster::new();
     cluster.namespace("bank", json!({"labels": {PLAN_LABEL: "private"}}));
     cluster.route("bank/a", "a.test,*.b.test", &[rule("/", "web")]);
     cluster.route("shop/a", "a.test,c.b.test", &[rule("/", "web"), rule("/shop", "web")]);
-    for host in ["a.test", "c.b.test"] {
+    for host in ["a.test", "*.b.test"] {
         assert_eq!(cluster.document(host)["plan"], "private");
         assert_eq!(cluster.document(host)["within_plan"], true);
     }
-    assert_eq!(cluster.rules("a.test"), ["/shop 500", "/ kubernetes:bank/web:http"]);
+    assert_eq!(cluster.rules("a.test"), ["/ kubernetes:bank/web:http"]);
+    assert_eq!(cluster.document("c.b.test"), Value::Null);
     assert_eq!(cluster.reasons("shop/a")[0], "PlanConflict");
     assert_eq!(cluster.reasons("bank/a")[0], "Accepted");
 }

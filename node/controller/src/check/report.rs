@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use graticule_controller_core::model::{Kind, Name};
-use graticule_controller_core::{Objection, Resources, Settings, class_of, is_loss, translate};
+use graticule_controller_core::{CONTESTED, Objection, Resources, Settings, class_of, is_loss, translate};
 use k8s_openapi::api::networking::v1::{IngressClass, IngressClassSpec};
 use serde::Serialize;
 
@@ -67,7 +67,7 @@ impl Report {
             if kind == Kind::Ingress
                 && let Some(checked) = by_name.get_mut(&name)
             {
-                report.notes().for_each(|note| checked.add(note));
+                report.notes().filter(|note| note.reason != CONTESTED).for_each(|note| checked.add(note));
             }
         }
         if by_name.is_empty() && errors.is_empty() {

@@ -86,9 +86,7 @@ impl<'a> Tenants<'a> {
             && let Some(id) = self.changed.pop().or_else(|| self.rechecks.pop())
         {
             let tenant = translation.tenants.get(&id).cloned();
-            if tenant.iter().flat_map(|tenant| &tenant.comes_after).any(|other| !self.ledger.knows(other)) {
-                self.changed.push_at(id, Instant::now());
-            } else if self.running.insert(id.clone()) {
+            if self.running.insert(id.clone()) {
                 let last = self
                     .last
                     .get(&id)

@@ -80,6 +80,9 @@ spec:
             {{- else }}
             - --publish-service={{ .Release.Namespace }}/{{ $name }}
             {{- end }}
+            {{- with $controller.hostRetention }}
+            - --host-retention={{ . }}
+            {{- end }}
             {{- if $controller.allowAnyHost }}
             - --allow-any-host
             {{- end }}

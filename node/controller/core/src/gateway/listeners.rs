@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::gateway_api::{GROUP, Gateway, Listener, Object, Reference, Route};
-use crate::model::{Host, HostCertificate, Kind, Name, Scheme, Source};
+use crate::model::{Host, HostCertificate, Kind, ListenerHost, Name, Scheme, Source};
 use crate::placement::Placement;
 use crate::report::{Details, Key, ListenerReport, Objection, Reports, Verdict};
 use crate::resources::Resources;
@@ -121,6 +121,25 @@ impl<'a> ServedGateway<'a> {
         wanted.filter_map(|host| host.intersection(&listener.host)).filter(|host| !is_taken(host)).collect()
     }
 
+    /// Returns the hosts that its accepted listeners name.
+    pub(super) fn listener_hosts(&self, resources: &Resources) -> Vec<ListenerHost> {
+        let accepted =
+            self.listeners.iter().filter(|one| self.accepted.is_ok() && one.report.accepted.is_ok());
+        let hosts = accepted.filter(|one| !one.host.is_any()).map(|listener| {
+            let namespaces = resources.namespaces.keys().map(|name| &name.name);
+            let admitted =
+                namespaces.filter(|namespace| listener.admits_namespace(namespace, &self.source, resources));
+            ListenerHost {
+                gateway: self.source.clone(),
+                host: listener.host.clone(),
+                has_tls: listener.spec.protocol != "HTTP",
+                namespaces: (listener.spec.allowed_routes.namespaces.from != "All")
+                    .then(|| admitted.cloned().collect()),
+            }
+        });
+        hosts.collect()
+    }
+
     pub(super) fn certificates_for_any_host(&self) -> impl Iterator<Item = HostCertificate> {
         let listeners = self.listeners.iter().filter(|one| self.accepted.is_ok() && one.host.is_any());
         listeners.flat_map(|listener| &listener.report.secrets).map(|secret| HostCertificate {
@@ -181,17 +200,22 @@ impl<'a> ServedListener<'a> {
     }
 
     fn admits(&self, route: &Source, gateway: &Source, resources: &Resources) -> bool {
-        let allowed = &self.spec.allowed_routes.namespaces;
-        let namespace = &route.name.namespace;
         self.report.kinds.contains(&route.kind)
-            && match allowed.from.as_str() {
-                "All" => true,
-                "" | "Same" => *namespace == gateway.name.namespace,
-                "Selector" => allowed.selector.as_ref().zip(resources.namespace(namespace)).is_some_and(
+            && self.admits_namespace(route.namespace(), gateway, resources)
+    }
+
+    fn admits_namespace(&self, namespace: &str, gateway: &Source, resources: &Resources) -> bool {
+        let allowed = &self.spec.allowed_routes.namespaces;
+        match allowed.from.as_str() {
+            "All" => true,
+            "" | "Same" => namespace == gateway.namespace(),
+            "Selector" => {
+                allowed.selector.as_ref().zip(resources.namespace(namespace)).is_some_and(
                     |(selector, namespace)| selects(selector, namespace.metadata.labels.as_ref()),
-                ),
-                _ => false,
+                )
             }
+            _ => false,
+        }
     }
 }
 

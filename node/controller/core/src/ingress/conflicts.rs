@@ -40,9 +40,9 @@ pub(super) fn resolve(
         }
         let mut note = |reason, message| notes.push(Note { source: rule.source.clone(), reason, message });
         if !rule.yields {
-            // A host serves only one plan, so an Ingress with another must not displace this one.
+            // Between namespaces, ownership decides.
             let owned = owners
-                .entry((host, cluster.plan(&rule.source), kind, path, &rule.condition.path_regex))
+                .entry((host, rule.source.namespace(), kind, path, &rule.condition.path_regex))
                 .or_default();
             if let Some(owner) = owned.first().filter(|owner| owner.source != rule.source) {
                 let is_same = |own: &&Rule| {

@@ -16,6 +16,7 @@ use super::served::{Cluster, Served};
 use super::servers::Server;
 use super::snippet::{CONFIGURATION_SNIPPET, Snippet};
 use super::variables::Variables;
+use crate::auxiliary::SOLVERS;
 use crate::model::{Action, Condition, Host, Passthrough, PathMatch, Routing, Rule, Scheme, Share, Stage};
 
 /// An Ingress whose annotations have been read.
@@ -384,6 +385,4 @@ impl<'t, 'r> Translation<'t, 'r> {
     }
 }
 
-/// The beginning of the names of cert-manager's Services.
-const SOLVERS: &str = "cm-acme-http-solver-";
 const UNAVAILABLE: u16 = 503;

@@ -36,7 +36,11 @@ pub(super) struct Served<'r> {
 }
 
 impl<'r> Cluster<'r> {
-    pub(super) fn new(resources: &'r Resources, settings: &'r Settings) -> Self {
+    pub(super) fn new(
+        resources: &'r Resources,
+        settings: &'r Settings,
+        refused: &BTreeMap<Host, BTreeSet<Source>>,
+    ) -> Self {
         let ours = resources.ingresses.values().filter(|ingress| is_served(ingress, resources, settings));
         let mut ingresses: Vec<_> = ours.filter_map(Served::of).collect();
         ingresses.sort_by(|one, other| one.source.cmp(&other.source));
@@ -45,15 +49,18 @@ impl<'r> Cluster<'r> {
         let mut secured = BTreeSet::new();
         let mut with_regex = BTreeSet::new();
         for (at, ingress) in ingresses.iter().enumerate().filter(|(_, ingress)| !ingress.is_canary) {
-            for (host, path) in ingress.paths() {
+            let is_accepted =
+                |host: &Host| refused.get(host).is_none_or(|all| !all.contains(&ingress.source));
+            let hosts: Vec<_> = ingress.hosts().into_iter().filter(is_accepted).collect();
+            for (host, path) in ingress.paths().filter(|(host, _)| is_accepted(host)) {
                 paths.entry(host).or_default().push((at, path));
             }
             let certified: Vec<_> = ingress.certificates().into_iter().map(|(host, _)| host).collect();
             let is_certified = |host: &Host| certified.iter().any(|wider| wider.covers(host));
-            secured.extend(ingress.hosts().into_iter().filter(is_certified));
+            secured.extend(hosts.iter().filter(|host| is_certified(host)).cloned());
             let mut annotations = ingress.annotations();
             if annotations.flag("use-regex") == Some(true) || annotations.text("rewrite-target").is_some() {
-                with_regex.extend(ingress.hosts());
+                with_regex.extend(hosts);
             }
         }
         Self { resources, settings, ingresses, paths, secured, with_regex }

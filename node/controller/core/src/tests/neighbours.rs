@@ -49,10 +49,7 @@ fn refused_ingress_neither_becomes_an_authorizer_nor_displaces_a_path() {
     );
     cluster.add(Kind::Ingress, "shop/stranger", ingress("a.test", &["/sso", "/sso/auth"], &[]));
     cluster.add(Kind::Ingress, "bank/sso", ingress("a.test", &["/sso"], &[]));
-    assert_eq!(
-        cluster.rules("a.test"),
-        ["/sso/auth 503", "/sso kubernetes:bank/web:http", "/ kubernetes:bank/web:http"]
-    );
+    assert_eq!(cluster.rules("a.test"), ["/sso kubernetes:bank/web:http", "/ kubernetes:bank/web:http"]);
     assert!(!cluster.document("a.test").to_string().contains("shop/web"));
 }
 
@@ -89,7 +86,7 @@ fn refused_route_supplies_no_certificate() {
 #[test]
 fn restricted_path_that_does_not_fit_is_closed() {
     let mut cluster = two_plans();
-    let many: Vec<_> = (0..223).map(|number| format!("/p{number}")).collect();
+    let many: Vec<_> = (0..999).map(|number| format!("/p{number}")).collect();
     let many: Vec<_> = many.iter().map(String::as_str).collect();
     cluster.add(Kind::Ingress, "shop/open", ingress("a.test", &["/"], &[]));
     cluster.add(Kind::Ingress, "bank/stranger", ingress("a.test", &many, &[]));
@@ -98,7 +95,7 @@ fn restricted_path_that_does_not_fit_is_closed() {
     cluster.add(Kind::Ingress, "shop/staff", staff);
     let rules = cluster.rules("a.test");
     assert_eq!(rules[0], "/admin 503");
-    assert_eq!(rules.iter().filter(|rule| rule.ends_with("shop/web:http")).count(), 224);
+    assert_eq!(rules.iter().filter(|rule| rule.ends_with("shop/web:http")).count(), 1_000);
 }
 
 #[test]

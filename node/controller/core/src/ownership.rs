@@ -1,0 +1,283 @@
+//! Decides which namespace owns each host, with which plan, and whose claims are served there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use graticule_node_policy::policy::ListenerName;
+
+use crate::claim::Claim;
+use crate::memory::{Member, Memory, Tenure};
+use crate::model::{Host, Routings, Rule, Source};
+use crate::permissions::Permissions;
+use crate::report::{Objection, Reports};
+use crate::resources::Resources;
+use crate::settings::{HOSTS_ANNOTATION, PLAN_LABEL, Settings};
+
+/// All that a translation depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct Input<'a> {
+    pub(crate) resources: &'a Resources,
+    pub(crate) settings: &'a Settings,
+    pub(crate) memory: &'a Memory,
+    pub(crate) now: Duration,
+}
+
+pub(crate) struct Ownership<'a> {
+    pub(crate) input: Input<'a>,
+    pub(crate) permissions: Permissions,
+    pub(crate) tenures: BTreeMap<Host, Tenure>,
+    /// The claims that are served, in the order of precedence.
+    pub(crate) accepted: BTreeMap<Option<ListenerName>, BTreeMap<Host, Vec<Claim>>>,
+    /// The resources that get no requests for a host.
+    pub(crate) refused: BTreeMap<Host, BTreeSet<Source>>,
+    /// The first resource of each host, which is told about its rivals.
+    incumbents: BTreeMap<Host, Source>,
+    /// The resources that are refused for the host that is being decided, or would be with isolation.
+    rivals: BTreeSet<Source>,
+}
+
+impl<'a> Input<'a> {
+    pub(crate) fn plan(&self, namespace: &str) -> Option<&'a str> {
+        self.resources.plan(namespace, self.settings)
+    }
+
+    /// Returns until when something that is missing is waited for, unless that has passed.
+    pub(crate) fn deadline(&self, earlier: Option<Duration>) -> Option<Duration> {
+        let deadline = earlier.unwrap_or(self.now.saturating_add(self.settings.host_retention));
+        (self.now < deadline).then_some(deadline)
+    }
+}
+
+impl<'a> Ownership<'a> {
+    pub(crate) fn decide(input: Input<'a>, routings: &mut Routings, reports: &mut Reports) -> Self {
+        let mut ownership = Self {
+            input,
+            permissions: Permissions::take(input.resources, routings),
+            tenures: BTreeMap::new(),
+            accepted: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            incumbents: BTreeMap::new(),
+            rivals: BTreeSet::new(),
+        };
+        let mut hosts = Claim::take_all(routings);
+        for host in input.memory.tenures.keys() {
+            hosts.entry(host.clone()).or_default();
+        }
+        let mut hosts = Vec::from_iter(hosts);
+        hosts.sort_by_cached_key(|(host, _)| host.and_wider().len());
+        for (host, mut claims) in hosts {
+            claims.retain(|claim| ownership.is_possible(claim, &host, reports));
+            ownership.decide_host(&host, claims, reports);
+            let rivals = std::mem::take(&mut ownership.rivals);
+            if let Some(incumbent) =
+                ownership.owned(&host).and_then(|(owned, _)| ownership.incumbents.get(owned))
+            {
+                for rival in &rivals {
+                    reports.contest(incumbent, rival, &host);
+                }
+            }
+        }
+        ownership
+    }
+
+    /// Returns the host itself if it has an owner, or else the nearest wildcard that has one.
+    pub(crate) fn owned(&self, host: &Host) -> Option<(&Host, &Tenure)> {
+        let patterns = host.and_wider().into_iter().filter(|wider| host.is_any() || !wider.is_any());
+        patterns
+            .filter_map(|pattern| self.tenures.get_key_value(&pattern))
+            .find(|(_, tenure)| tenure.owner().is_some())
+    }
+
+    /// Returns whether a namespace has a Gateway that a team of the host uses.
+    pub(crate) fn is_platform_of(&self, namespace: &str, host: &Host) -> bool {
+        let is_user = |user: &str| self.permissions.has_gateway_for(namespace, user);
+        match self.permissions.reservation(host) {
+            Some(users) => users.iter().map(String::as_str).any(is_user),
+            None => self.owned(host).is_some_and(|(_, tenure)| tenure.namespaces().any(is_user)),
+        }
+    }
+
+    fn is_possible(&self, claim: &Claim, host: &Host, reports: &mut Reports) -> bool {
+        let settings = self.input.settings;
+        let objection = if host.is_any() && claim.passthrough.is_some() {
+            Objection::unsupported("TLS passthrough without a host")
+        } else if host.is_any() && !settings.allow_any_host && !settings.enforces_isolation {
+            Objection::new(
+                "HostRequired",
+                "rules without a host need --isolation enforce or --allow-any-host",
+            )
+        } else if self.input.plan(claim.namespace()).is_none() {
+            Objection::new("Pending", "the controller has not seen the namespace yet")
+        } else {
+            return true;
+        };
+        reports.refuse(&claim.source, objection);
+        false
+    }
+
+    /// Decides a host after all that cover it.
+    fn decide_host(&mut self, host: &Host, claims: Vec<Claim>, reports: &mut Reports) {
+        let (auxiliaries, mut claims): (Vec<_>, Vec<_>) = claims.into_iter().partition(Claim::is_auxiliary);
+        claims.retain(|claim| match self.permissions.check(&claim.source, host, claim.listener) {
+            Ok(()) => true,
+            Err(objection) => self.tolerate(&claim.source, host, objection, reports),
+        });
+        let members = self.remaining_members(host, &claims);
+        let plan = match members.first() {
+            Some(owner) => self.input.plan(&owner.namespace),
+            None => self.first_plan(host, &claims, &auxiliaries),
+        };
+        let Some(plan) = plan else { return };
+        let mut tenure = Tenure { plan: plan.to_owned(), members };
+        if self.input.settings.enforces_isolation {
+            // Recreating a resource changes its age, but not the place of its namespace.
+            let order: Vec<_> =
+                tenure.namespaces().chain(claims.iter().map(Claim::namespace)).map(str::to_owned).collect();
+            claims.sort_by_cached_key(|claim| {
+                order.iter().position(|namespace| namespace == claim.namespace())
+            });
+        }
+        let mut accepted = Vec::new();
+        for mut claim in claims {
+            if !self.admit(&claim, host, &tenure, reports) || !self.fits(&claim, host, &accepted, reports) {
+                continue;
+            }
+            if !claim.give_way(&accepted, tenure.owner(), reports) {
+                self.refused.entry(host.clone()).or_default().insert(claim.source.clone());
+            } else if !tenure.includes(claim.namespace()) {
+                tenure.members.push(Member { namespace: claim.namespace().to_owned(), deadline: None });
+            }
+            if claim.passthrough.is_some() || !claim.rules.is_empty() {
+                accepted.push(claim);
+            }
+        }
+        if let Some(first) = accepted.iter().find(|claim| !self.rivals.contains(&claim.source)) {
+            self.incumbents.insert(host.clone(), first.source.clone());
+        }
+        self.tenures.insert(host.clone(), tenure);
+        for claim in auxiliaries {
+            if self.admit_auxiliary(&claim, host, plan, reports)
+                && self.fits(&claim, host, &accepted, reports)
+            {
+                accepted.push(claim);
+            }
+        }
+        for claim in accepted {
+            self.accepted.entry(claim.listener).or_default().entry(host.clone()).or_default().push(claim);
+        }
+    }
+
+    /// Returns the earlier members that still have a claim, or may yet return.
+    fn remaining_members(&self, host: &Host, claims: &[Claim]) -> Vec<Member> {
+        let earlier = self.input.memory.tenures.get(host).into_iter().flat_map(|tenure| &tenure.members);
+        let remaining = earlier.filter_map(|Member { namespace, deadline }| {
+            if claims.iter().any(|claim| claim.namespace() == namespace) {
+                return Some(Member { namespace: namespace.clone(), deadline: None });
+            }
+            let may_return = !host.is_any()
+                && self.input.resources.namespace(namespace).is_some()
+                && self.permissions.reservation(host).is_none_or(|namespaces| namespaces.contains(namespace))
+                && self.rivals.iter().all(|rival| rival.namespace() != namespace);
+            let deadline = self.input.deadline(*deadline)?;
+            may_return.then(|| Member { namespace: namespace.clone(), deadline: Some(deadline) })
+        });
+        remaining.collect()
+    }
+
+    /// Returns the plan of a host without an owner, unless nothing asks for the host.
+    fn first_plan(&self, host: &Host, claims: &[Claim], auxiliaries: &[Claim]) -> Option<&'a str> {
+        let input = self.input;
+        let wildcard = self.owned(host);
+        let Some(oldest) = claims.first() else {
+            let first = auxiliaries.iter().min_by_key(|claim| claim.rules.iter().all(Rule::is_challenge))?;
+            // With the plan of the wider host, it inherits the rules that serve its other requests.
+            let wider = wildcard.or_else(|| self.owned(&Host::ANY)).and_then(|(_, tenure)| tenure.owner());
+            return input.plan(wider.unwrap_or(first.namespace()));
+        };
+        if let Some(published) = input.memory.tenures.get(host)
+            && claims.iter().any(|claim| input.plan(claim.namespace()) == Some(published.plan.as_str()))
+        {
+            return Some(&published.plan);
+        }
+        if let Some((wildcard, tenure)) = wildcard
+            && self.permissions.reservation(host).is_none()
+            && (input.memory.owner(wildcard).is_some()
+                || self.incumbents.get(wildcard).is_some_and(|first| *first < oldest.source))
+        {
+            return input.plan(tenure.owner()?);
+        }
+        input.plan(oldest.namespace())
+    }
+
+    fn admit(&mut self, claim: &Claim, host: &Host, tenure: &Tenure, reports: &mut Reports) -> bool {
+        if self.input.plan(claim.namespace()) != Some(tenure.plan.as_str()) {
+            self.refuse(&claim.source, host, plan_conflict(host, &tenure.plan), reports);
+            return false;
+        }
+        if !tenure.is_held()
+            || tenure.includes(claim.namespace())
+            || self.permissions.reservation(host).is_some()
+        {
+            return true;
+        }
+        let seconds = self.input.settings.host_retention.as_secs();
+        let message = format!(
+            "{host} stays with its namespace for {seconds} s after its last rule; wait, or reserve it with {HOSTS_ANNOTATION}"
+        );
+        self.tolerate(&claim.source, host, Objection::new("HostHeld", message), reports)
+    }
+
+    /// The redirect and cert-manager's routes are in the namespace of the Gateway, whose plan need not be that of the host.
+    /// Any other namespace could obtain the host's certificate with a challenge.
+    fn admit_auxiliary(&mut self, claim: &Claim, host: &Host, plan: &str, reports: &mut Reports) -> bool {
+        if self.is_platform_of(claim.namespace(), host) {
+            return true;
+        }
+        let is_foreign = self.owned(host).is_some() && self.input.plan(claim.namespace()) != Some(plan);
+        if is_foreign && !claim.rules.iter().all(Rule::is_challenge) {
+            self.refuse(&claim.source, host, plan_conflict(host, plan), reports);
+            return false;
+        }
+        match self.permissions.check(&claim.source, host, claim.listener) {
+            Ok(()) => !is_foreign || self.tolerate(&claim.source, host, plan_conflict(host, plan), reports),
+            Err(objection) => self.tolerate(&claim.source, host, objection, reports),
+        }
+    }
+
+    fn fits(&mut self, claim: &Claim, host: &Host, accepted: &[Claim], reports: &mut Reports) -> bool {
+        let is_excluded = accepted.iter().any(|senior| senior.excludes(claim));
+        if is_excluded {
+            let message = format!("{host} cannot be shared with TLS passthrough");
+            self.refuse(&claim.source, host, Objection::new("HostConflict", message), reports);
+        }
+        !is_excluded
+    }
+
+    /// Objects to a claim that 0.4.0 has served, and returns whether it is served nevertheless.
+    fn tolerate(
+        &mut self,
+        source: &Source,
+        host: &Host,
+        objection: Objection,
+        reports: &mut Reports,
+    ) -> bool {
+        if self.input.settings.enforces_isolation {
+            self.refuse(source, host, objection, reports);
+            return false;
+        }
+        reports.note(source, objection.unenforced());
+        self.rivals.insert(source.clone());
+        true
+    }
+
+    fn refuse(&mut self, source: &Source, host: &Host, objection: Objection, reports: &mut Reports) {
+        reports.refuse(source, objection);
+        self.rivals.insert(source.clone());
+        self.refused.entry(host.clone()).or_default().insert(source.clone());
+    }
+}
+
+fn plan_conflict(host: &Host, plan: &str) -> Objection {
+    let message = format!("{host} belongs to a namespace with the plan `{plan}`; see the label {PLAN_LABEL}");
+    Objection::new("PlanConflict", message)
+}
