@@ -185,7 +185,12 @@ impl<'t, 'r> Translation<'t, 'r> {
         let mut closed = self.rule(host, path, Action::Close(UNAVAILABLE));
         closed.condition.path_regex = regex;
         closed.condition.written_path = written;
-        if self.is_closed {
+        let is_full = self.snippet.restricts() && self.rules.len() > RULES_WITH_SNIPPET_MAX;
+        if is_full {
+            self.annotations
+                .close_part("the rest", "the Ingress has too many paths for its `configuration-snippet`");
+        }
+        if self.is_closed || is_full {
             return self.rules.push(closed);
         }
         let variables = Variables::of(&self.ingress.source, backend);
@@ -290,6 +295,7 @@ impl<'t, 'r> Translation<'t, 'r> {
         let is_solver = service.name.starts_with(SOLVERS);
         if !is_solver {
             if self.is_closed
+                || self.snippet.restricts()
                 || self.cluster.with_regex.contains(host) && paths::written(path).contains(['(', '*'])
             {
                 return false;
@@ -385,4 +391,6 @@ impl<'t, 'r> Translation<'t, 'r> {
     }
 }
 
+/// Each path has a rule for each response of the snippet.
+const RULES_WITH_SNIPPET_MAX: usize = 4_096;
 const UNAVAILABLE: u16 = 503;
