@@ -46,12 +46,12 @@ pub fn life(headers: &Headers) -> Option<&[u8]> {
 
 /// Tells a serving node at which named listener a relayed request has arrived.
 pub fn add_listener(headers: &mut Headers, listener: &str) {
-    headers.append(NAME, format!("listener {listener}").as_str());
+    headers.append(NAME, format!("+listener {listener}").as_str());
 }
 
 /// Returns what [`add_listener`] has added.
 pub fn listener(headers: &Headers) -> Option<&[u8]> {
-    headers.get_all(NAME).find_map(|line| line.strip_prefix(b"listener "))
+    headers.get_all(NAME).find_map(|line| line.strip_prefix(b"+listener "))
 }
 
 pub const NAME: &str = "x-graticule-tenant";
