@@ -26,6 +26,6 @@ use_conformance_suite() (
 
 # Runs Python with the modules of tests/controller, in the surroundings of .ci/discovery.
 controller_python() { # ARGUMENT...
-    .ci/discovery --exec env GATEWAY_API="$gateway_api_tools" \
+    .ci/discovery --exec env GATEWAY_API="$gateway_api_tools" PREVIOUS_RELEASE="${PREVIOUS_RELEASE:-}" \
         PYTHONPATH="$PWD/tests/controller:$PWD/tests/discovery:$PWD/tests:$PWD/tests/docs" python3 -u "$@"
 }

@@ -11,14 +11,16 @@ from pathlib import Path
 
 from cluster import ROOT
 from container import create_bridge
-from controlled import sites
-from harness import REGIONS, Process, run, tail
+from controlled import LISTENER, OFFICE_FLAG, OFFICE_SETTING, sites
+from harness import REGIONS, Process, eventually, run, tail
 
 TOOLS = Path(os.environ["GATEWAY_API"])
 REPORT = ROOT / "docs/reference/gateway-api-conformance.yaml"
 REGION = "eu-central"
-# These need an address for each Gateway.
-SKIPPED = ("HTTPRouteMultipleGateways", "TLSRouteHostnameIntersection")
+# It needs an address for each Gateway that it creates.
+SKIPPED = ("TLSRouteHostnameIntersection",)
+# HTTPRouteMultipleGateways needs a second address for this one, which lasts as long as the suite.
+SEPARATE_GATEWAY = "gateway-conformance-infra/all-namespaces"
 EXTENDED = (
     "BackendTLSPolicy",
     "GRPCRouteNamedRouteRule",
@@ -46,15 +48,19 @@ EXTENDED = (
 class EchoKubelet(threading.Thread):
     """Runs the suite's backend for each pod, with its variables and Secrets. Pods with other images only count as ready."""
 
-    def __init__(self, cluster):
+    def __init__(self, site):
         super().__init__(daemon=True)
-        self.cluster = cluster
+        self.site = site
+        self.cluster = site.cluster
         self.started = set()
         self.stopped = threading.Event()
         create_bridge()
-        cluster.call("POST", "/api/v1/nodes", {"metadata": {"name": "machine"}})
+        site.cluster.call("POST", "/api/v1/nodes", {"metadata": {"name": "machine"}})
 
     def run(self):
+        # No test begins before its pods run.
+        separated = {"annotations": {LISTENER: "office"}}
+        eventually("the suite has its Gateways", lambda: self.site.patch("Gateway", SEPARATE_GATEWAY, metadata=separated))
         while not self.stopped.wait(1):
             for pod in self.cluster.call("GET", "/api/v1/pods?fieldSelector=status.phase=Pending")["items"]:
                 try:
@@ -101,7 +107,7 @@ def run_suite(directory, tests):
         *(TOOLS / "suite", "-test.v", "-test.run=^TestConformance$" + (f"/^({'|'.join(tests)})$" if tests else "")),
         *("--gateway-class=graticule", "--conformance-profiles=GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS"),
         *(f"--supported-features={','.join(EXTENDED)}", f"--skip-tests={','.join(SKIPPED)}"),
-        # The Gateways share their address, so the routes of one test would get the requests of another.
+        # Most Gateways share their address, so the routes of one test would get the requests of another.
         *("--disable-parallel-tests", "--cleanup-base-resources=false", f"--report-output={directory}/report.yaml"),
         *("--organization=graticule", "--project=graticule", f"--version={version}"),
         *("--url=https://graticule.example", "--contact=https://graticule.example"),
@@ -133,11 +139,11 @@ def comparable(report):
 
 def main(arguments):
     tests = [argument for argument in arguments if argument != "--write"]
-    flags = "--allow-any-host", f"--publish-address={REGIONS[REGION][0]}"
-    with tempfile.TemporaryDirectory() as name, sites(Path(name), [REGION], flags) as (site,):
+    flags = "--allow-any-host", f"--publish-address={REGIONS[REGION][0]}", OFFICE_FLAG
+    with tempfile.TemporaryDirectory() as name, sites(Path(name), [REGION], flags, OFFICE_SETTING) as (site,):
         site.cluster.start_controllers("namespace", "garbagecollector")
         site.install_gateway_api()
-        kubelet = EchoKubelet(site.cluster)
+        kubelet = EchoKubelet(site)
         kubelet.start()
         has_passed = run_suite(name, tests)
         kubelet.stopped.set()

@@ -19,6 +19,11 @@ from traffic import App, route_apps
 
 CONTROLLER_NAME = "graticule.example/controller"
 PLAN = "graticule.example/plan"
+LISTENER = "graticule.example/listener"
+# The setting and the flag for a second listener of a single node.
+OFFICE = "127.0.0.21"
+OFFICE_SETTING = f'ingress.listeners.office = {{ http = "{OFFICE}:80", https = "{OFFICE}:443" }}'
+OFFICE_FLAG = f"--listener=office={OFFICE}"
 REGIONS = "graticule.example/regions"
 GATEWAY_API = "gateway.networking.k8s.io/v1"
 # The API version and the plural of each kind.
@@ -44,12 +49,13 @@ class ControllerCase(Case):
 
     regions = ("eu-central",)
     flags = ()
+    node_settings = ""
 
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
         route_apps()
-        cls.sites = cls.enterClassContext(sites(cls.directory, cls.regions, cls.flags))
+        cls.sites = cls.enterClassContext(sites(cls.directory, cls.regions, cls.flags, cls.node_settings))
         cls.site = cls.sites[0]
         for site in cls.sites:
             site.create("Namespace", "shop")
@@ -57,13 +63,13 @@ class ControllerCase(Case):
 
 
 @contextlib.contextmanager
-def sites(directory, regions, flags):
+def sites(directory, regions, flags, node_settings=""):
     """Starts a fleet with a history, whose only voter is the first node."""
     keys = {name: new_signer(directory / name) for name in ("root", "signer")}
     tokens = [token("operator", 'role = "operator"'), *(token(name, f'role = "tenants", owner = "{name}"') for name in regions)]
     settings = f'history.root = ["{keys["root"]}"]\nadmin.signing_key = "../signer"\nadmin.tokens = [{", ".join(tokens)}]'
     os.environ.update(GRATICULE_TOKEN="operator", GRATICULE_KEY=str(directory / "root"))
-    with Fleet(directory, settings, regions) as fleet, contextlib.ExitStack() as stack:
+    with Fleet(directory, f"{settings}\n{node_settings}", regions) as fleet, contextlib.ExitStack() as stack:
         with (fleet.documents / "fleet.toml").open("a") as file:
             file.write(f"""[signers.controller]
 key = "{keys["signer"]}"
@@ -166,6 +172,10 @@ class Site(contextlib.ExitStack):
         spec = {"parentRefs": [{"namespace": "shop", "name": gateway}], "hostnames": [host], "rules": rules}
         self.create("HTTPRoute", name, spec=spec)
 
+    def plain_ingress(self, name, host, service, ingress_class="graticule"):
+        paths = [{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": service, "port": {"number": 80}}}}]
+        self.create("Ingress", name, spec={"ingressClassName": ingress_class, "rules": [{"host": host, "http": {"paths": paths}}]})
+
     def until_condition(self, route, reason, kind="Accepted"):
         """Waits until a route has a condition with this reason for its present generation, and returns the condition."""
 
@@ -184,11 +194,11 @@ class Site(contextlib.ExitStack):
         events = self.get("Event", f"{namespace}/")["items"]
         return [f"{event['reason']}: {event['message']}" for event in events if event["involvedObject"]["name"] == name]
 
-    def request(self, host, target="/", headers=None, ca=None, identity=None):
+    def request(self, host, target="/", headers=None, ca=None, identity=None, address=None):
         """Returns the response of the node, with its `text`. With `ca`, it uses TLS, and presents the certificate and key in `identity`."""
-        with contextlib.closing(HTTPConnection(self.node.address, timeout=TIMEOUT_S)) as connection:
+        with contextlib.closing(HTTPConnection(address or self.node.address, timeout=TIMEOUT_S)) as connection:
             if ca:
-                plain = socket.create_connection((self.node.address, 443), TIMEOUT_S)
+                plain = socket.create_connection((connection.host, 443), TIMEOUT_S)
                 context = ssl.create_default_context(cafile=ca)
                 if identity:
                     context.load_cert_chain(*identity)

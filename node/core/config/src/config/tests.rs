@@ -580,3 +580,21 @@ fn paths_that_a_shell_would_have_changed_are_refused() {
     }
     assert_eq!(read(&MINIMAL.replace("\"docs\"", "\"./~docs\"")).documents, Path::new("./~docs"));
 }
+
+#[test]
+fn named_listener_shares_no_port_and_is_no_backend() {
+    let with =
+        |keys: &str| format!("{MINIMAL}[ingress]\ntcp = [':5432']\nlisteners.a.http = ':8081'\n{keys}");
+    assert!(read(&with("")).destination_rules().listeners.iter().any(|address| address.port() == 8081));
+    for (keys, expected) in [
+        ("listeners.b.http = '10.0.0.1:8080'", "overlaps"),
+        ("listeners.b.http = ':8081'", "overlaps"),
+        ("listeners.b.http = ':5432'", "overlaps"),
+        ("listeners.b.http = '10.0.0.1:0'", "the port 0"),
+        ("listeners.a.https = ':8444'", "without `ingress.https`"),
+        ("listeners.default.http = ':8082'", "cannot name a listener"),
+    ] {
+        let found = errors(&with(keys), &[]);
+        assert!(found.contains(expected), "{keys}: {found}");
+    }
+}

@@ -392,4 +392,6 @@ pub(super) const ADDRESSES: &[(&str, AddressMask)] =
     &[("full", AddressMask::Full), ("network", AddressMask::Network), ("none", AddressMask::Nothing)];
 
 #[cfg(test)]
+mod listener_tests;
+#[cfg(test)]
 mod tests;

@@ -57,6 +57,7 @@ fn policy() -> Arc<Policy> {
         bank,
         tenant("berlin", "allow = ['country:DE']"),
         service("own", "mode = 'tls'\nmatch = [{ host = 'own.example' }]"),
+        service("inner", "listener = 'office'\nmatch = [{ host = 'inner.example' }]"),
         service("database", "mode = 'tcp'\nmatch = [{ port = 5432 }]"),
         service("mail", "mode = 'tcp'\nmatch = [{ port = 25 }, { port = 587 }]"),
     ];

@@ -15,6 +15,7 @@ fn negative_answers_have_the_soa_a_short_ttl_and_no_scope() {
         (CHALLENGE, A, NoError, 1),
         ("nobody", A, NXDomain, 30),
         ("no_label", A, NXDomain, 30),
+        ("inner", A, NXDomain, 30),
         ("www.globe", A, NXDomain, 30),
         ("_acme-challenge.nobody", TXT, NXDomain, 1),
     ] {
