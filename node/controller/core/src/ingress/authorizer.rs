@@ -108,7 +108,10 @@ impl<'r> Authorizer<'r> {
                 cluster.pool(&service, Port::Number(port.into()))?,
                 json!({ "name": host.as_str(), "verify": false }),
             )
-        } else if let (None, Some(pool)) = (self.url.port, published(cluster, ingress, host, target)) {
+        } else if self.url.port.is_none()
+            && let Some(pool) =
+                cluster.and_public().find_map(|cluster| published(cluster, ingress, host, target))
+        {
             return Ok(pool);
         } else if may_reach_all {
             (
@@ -128,10 +131,12 @@ impl<'r> Authorizer<'r> {
 /// Returns whether an Ingress lets every client reach this port of a Service with this target.
 fn is_public(cluster: &Cluster<'_>, asking: &Served<'_>, service: &Name, port: u16, target: &str) -> bool {
     let Ok(wanted) = cluster.pool(service, Port::Number(port.into())) else { return false };
-    let owners =
-        cluster.ingresses.iter().filter(|ingress| ingress.source.name.namespace == service.namespace);
-    owners.flat_map(Served::hosts).any(|host| {
-        published(cluster, asking, &host, target).is_some_and(|pool| pool.backend == wanted.backend)
+    cluster.and_public().any(|cluster| {
+        let owners =
+            cluster.ingresses.iter().filter(|ingress| ingress.source.name.namespace == service.namespace);
+        owners.flat_map(Served::hosts).any(|host| {
+            published(cluster, asking, &host, target).is_some_and(|pool| pool.backend == wanted.backend)
+        })
     })
 }
 

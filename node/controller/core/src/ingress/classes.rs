@@ -1,5 +1,6 @@
 //! Finds the class of an Ingress, and with it the listener that serves it.
 
+use graticule_node_policy::policy::ListenerName;
 use k8s_openapi::api::networking::v1::Ingress;
 
 use crate::model::{Kind, Source};
@@ -28,9 +29,14 @@ pub(crate) fn report_all(resources: &Resources, settings: &Settings, reports: &m
     }
 }
 
-/// Returns whether an Ingress is served at `settings.listener`.
-pub(super) fn is_served(ingress: &Ingress, resources: &Resources, settings: &Settings) -> bool {
-    matches!(placement(ingress, resources, settings), Some(Ok(placed)) if placed.listener == settings.listener)
+/// Returns whether an Ingress is served at a listener.
+pub(super) fn is_served(
+    ingress: &Ingress,
+    listener: Option<ListenerName>,
+    resources: &Resources,
+    settings: &Settings,
+) -> bool {
+    matches!(placement(ingress, resources, settings), Some(Ok(placed)) if placed.listener == listener)
 }
 
 /// Returns `None` if the class is not the controller's.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_policy::policy::ListenerName;
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressSpec};
 
 use super::aliases::Alias;
@@ -16,6 +17,8 @@ use crate::settings::Settings;
 pub(super) struct Cluster<'r> {
     pub(super) resources: &'r Resources,
     pub(super) settings: &'r Settings,
+    /// The Ingresses of the default listener, if these have another.
+    public: Option<Box<Self>>,
     /// In the order of precedence.
     pub(super) ingresses: Vec<Served<'r>>,
     /// The paths of each host, with the positions of their Ingresses, which are no canaries.
@@ -41,7 +44,18 @@ impl<'r> Cluster<'r> {
         settings: &'r Settings,
         refused: &BTreeMap<Host, BTreeSet<Source>>,
     ) -> Self {
-        let ours = resources.ingresses.values().filter(|ingress| is_served(ingress, resources, settings));
+        Self::at(settings.listener, resources, settings, refused)
+    }
+
+    fn at(
+        listener: Option<ListenerName>,
+        resources: &'r Resources,
+        settings: &'r Settings,
+        refused: &BTreeMap<Host, BTreeSet<Source>>,
+    ) -> Self {
+        let public = listener.is_some().then(|| Box::new(Self::at(None, resources, settings, refused)));
+        let ours =
+            resources.ingresses.values().filter(|ingress| is_served(ingress, listener, resources, settings));
         let mut ingresses: Vec<_> = ours.filter_map(Served::of).collect();
         ingresses.sort_by(|one, other| one.source.cmp(&other.source));
         add_aliases(&mut ingresses, settings);
@@ -63,7 +77,12 @@ impl<'r> Cluster<'r> {
                 with_regex.extend(hosts);
             }
         }
-        Self { resources, settings, ingresses, paths, secured, with_regex }
+        Self { resources, settings, public, ingresses, paths, secured, with_regex }
+    }
+
+    /// Returns the Ingresses that can lead to an authorizer: those of this listener, and then those of the default one.
+    pub(super) fn and_public(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.public.as_deref())
     }
 
     /// Returns the paths of a host in the order of their Ingresses, without those of canaries.

@@ -27,6 +27,12 @@ fn add_gateway(cluster: &mut Cluster, name: &str, mut gateway: Value) {
     cluster.add(Kind::HttpRoute, "shop/admin", json!({"spec": spec}));
 }
 
+fn ingress_spec(class: &str, host: &str) -> Value {
+    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+    let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
+    json!({"ingressClassName": class, "rules": [{"host": host, "http": {"paths": paths}}]})
+}
+
 fn ids(cluster: &Cluster) -> Vec<String> {
     cluster.translate().tenants.into_keys().collect()
 }
@@ -93,10 +99,7 @@ fn gateway_has_no_unknown_listener_and_stays_at_that_of_its_class() {
 #[test]
 fn ingress_follows_its_class_and_loses_the_shared_address() {
     let mut cluster = with_office();
-    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
-    let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
-    let spec =
-        json!({"ingressClassName": "internal", "rules": [{"host": "a.test", "http": {"paths": paths}}]});
+    let spec = ingress_spec("internal", "a.test");
     cluster.add(Kind::Ingress, "shop/admin", json!({"spec": spec}));
     let current = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
     for (mut class, expected) in
@@ -132,5 +135,22 @@ fn address_of_a_gateway_selects_its_listener() {
         gateway["spec"] = json!({"addresses": [{"value": address}]});
         add_gateway(&mut cluster, "second", gateway);
         assert_eq!(ids(&cluster).concat(), expected, "{address}");
+    }
+}
+
+#[test]
+fn internal_ingress_may_ask_a_public_authorizer_but_not_the_reverse() {
+    for (asking, asked, id) in [("office", "default", "a.test__office"), ("default", "office", "a.test")] {
+        let mut cluster = with_office();
+        let protected = json!({"nginx.ingress.kubernetes.io/auth-url": "https://login.test/check"});
+        for (name, host, annotations) in [(asking, "a.test", protected), (asked, "login.test", json!({}))] {
+            let mut class = annotated(name);
+            class["spec"] = json!({"controller": CONTROLLER_NAME});
+            cluster.add(Kind::IngressClass, name, class);
+            let object = json!({"metadata": {"annotations": annotations}, "spec": ingress_spec(name, host)});
+            cluster.add(Kind::Ingress, &format!("shop/{name}"), object);
+        }
+        let document = cluster.translate().tenants[id].document();
+        assert_eq!(document["content"][0].get("ask").is_some(), asking == "office");
     }
 }
