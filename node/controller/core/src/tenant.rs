@@ -325,11 +325,8 @@ fn closes_foreign_path<'r>(rule: &Rule, later: impl Iterator<Item = &'r Rule>, o
     if !rule.is_closed() || owner.is_none_or(|owner| owner == namespace) {
         return false;
     }
-    let (_, closed) = path_key(&rule.condition.path);
-    let overlapping = later.filter(|other| {
-        let (_, path) = path_key(&other.condition.path);
-        !other.is_closed() && (closed.starts_with(path) || path.starts_with(closed))
-    });
+    let overlapping =
+        later.filter(|other| !other.is_closed() && other.condition.path.overlaps(&rule.condition.path));
     let namespaces: BTreeSet<_> = overlapping.map(|other| other.source.namespace()).collect();
     !namespaces.is_empty() && !namespaces.contains(namespace)
 }
