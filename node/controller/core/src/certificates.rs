@@ -44,6 +44,9 @@ pub(crate) fn assign(
         choices.push((next_upload(&tenant.host, supplier.unwrap_or(Supplier::Nobody), hosts), certificate));
     }
     for (tenant, (upload, certificate)) in hosts.tenants.values_mut().zip(choices) {
+        if matches!(tenant.traffic, Traffic::Tls { .. }) {
+            continue;
+        }
         tenant.certificate = certificate;
         tenant.keeps_certificate = upload.deadline.is_some();
         memory.uploads.insert((hosts.settings.listener, tenant.host.clone()), upload);

@@ -77,6 +77,7 @@ impl<'a> Hosts<'a> {
     }
 
     /// Returns whether the tenant of a held host stays. If its owner runs in other clusters too, one of them takes over.
+    /// That of TLS passthrough has no certificate to keep, and would have to change its mode twice.
     fn is_retained(&self, host: &Host) -> bool {
         let input = self.ownership.input;
         let is_local = |owner: &str| input.resources.regions(owner, self.settings).len() == 1;

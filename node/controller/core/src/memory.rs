@@ -14,7 +14,7 @@ use crate::model::{Host, Table};
 #[derive(Debug, Default)]
 pub struct Memory {
     pub(crate) tenures: BTreeMap<Host, Tenure>,
-    /// One for each tenant.
+    /// One for each tenant that nodes decrypt.
     pub(crate) uploads: BTreeMap<(Option<ListenerName>, Host), Upload>,
 }
 
@@ -61,8 +61,11 @@ impl Memory {
         };
         let host = Host::new(text("match", "/0/host"));
         let listener: Option<ListenerName> = text("listener", "").parse().ok();
-        // The document does not say whether there is a certificate, and keeping none does no harm.
-        self.uploads.insert((listener, host.clone()), Upload { supplier: Supplier::Owner, deadline: None });
+        if text("mode", "") != "tls" {
+            // The document does not say whether there is a certificate, and keeping none does no harm.
+            self.uploads
+                .insert((listener, host.clone()), Upload { supplier: Supplier::Owner, deadline: None });
+        }
         let namespaces = text("metadata", "/namespaces").split_whitespace();
         let members = namespaces.map(|namespace| Member { namespace: namespace.to_owned(), deadline: None });
         self.tenures.insert(host, Tenure { plan: text("plan", "").to_owned(), members: members.collect() });
