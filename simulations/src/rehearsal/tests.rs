@@ -170,3 +170,10 @@ fn key_that_is_not_rehearsed_is_named_with_the_active_tenants_that_use_it() {
         [table::text(&found), page::html(&found)].iter().all(|report| report.contains("a working engine"))
     );
 }
+
+#[test]
+fn tenant_at_a_named_listener_fares_like_a_public_one() {
+    let findings = findings(&[("inner", "listener = 'office'"), ("outer", "")], &[], &Criteria::default());
+    let groups: Vec<_> = findings.incidents.iter().flat_map(|incident| &incident.effects).collect();
+    assert!(!groups.is_empty() && groups.iter().all(|group| group.tenants == ["inner", "outer"]));
+}
