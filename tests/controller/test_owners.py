@@ -1,15 +1,17 @@
 """Several teams in one cluster: who keeps a host and its certificate, and what a platform shares with all of them."""
 
+import contextlib
+from collections.abc import Iterator
 from pathlib import Path
 
 from controlled import CONTROLLER_NAME, HTTP, PLAN, ControllerCase, rule, secret_data
-from harness import eventually, self_signed, tail
+from harness import Process, eventually, self_signed, tail
 
 CHALLENGE = "/.well-known/acme-challenge/token"
 SOLVER = "cm-acme-http-solver-a"
 
 
-class Teams(ControllerCase):
+class Owners(ControllerCase):
     """`shop`, `blog` and `bank` have different plans, and that of `bank` keeps the tests' clients out."""
 
     flags = ("--publish-address=192.0.2.1", "--host-retention=1h")
@@ -20,6 +22,7 @@ class Teams(ControllerCase):
         super().setUpClass()
         for name, plan in ("blog", "eu"), ("bank", "private"):
             cls.site.create("Namespace", name, {"labels": {PLAN: plan}})
+        cls.site.install_gateway_api()
         cls.pods = {name: cls.site.service(f"{name}/web").name for name in ("shop", "blog", "bank")}
 
     def ingress(self, name: str, host: str | None, *paths: str, service: str = "web", **spec: object) -> None:
@@ -36,8 +39,16 @@ class Teams(ControllerCase):
     def until_event(self, name: str, reason: str) -> None:
         eventually(f"{name} is told {reason}", lambda: any(event.startswith(reason) for event in self.site.events(name)))
 
+    @contextlib.contextmanager
+    def successor(self, retention: str) -> Iterator[Process]:
+        """Replaces the controller for the rest of a test."""
+        self.site.controller.stop()
+        self.addCleanup(self.site.controller.start)
+        self.site.flags = (self.flags[0], f"--host-retention={retention}")
+        with self.site.new_controller() as controller:
+            yield controller
+            controller.stop()
 
-class Owners(Teams):
     def test_host_and_certificate_outlast_the_ingress_its_secret_and_the_controller(self) -> None:
         site, host = self.site, "kept.test"
         tls, ca = self.secret(host)
@@ -60,7 +71,6 @@ class Owners(Teams):
 
     def test_redirect_and_rule_without_a_host_leave_later_hosts_their_plans(self) -> None:
         site = self.site
-        site.install_gateway_api()
         site.gateway("shop/edge", HTTP | {"hostname": "*.apps.test"})
         site.route("shop/redirect", "*.apps.test", {"filters": [{"type": "RequestRedirect", "requestRedirect": {"scheme": "https"}}]})
         self.ingress("shop/hostless", None, "/any")
@@ -87,31 +97,27 @@ class Owners(Teams):
         for target in "/p0", "/p499":
             self.site.until_answer(self.pods["shop"], "many.test", target, ca=ca)
 
-
-class Expiry(Teams):
-    flags = ("--publish-address=192.0.2.1", "--host-retention=2s")
-
     def test_host_passes_on_without_a_further_change(self) -> None:
         self.ingress("shop/old", "moved.test", "/")
         self.site.until_answer(self.pods["shop"], "moved.test")
         self.ingress("blog/new", "moved.test", "/")
-        self.site.delete("Ingress", "shop/old")
-        self.site.until_answer(self.pods["blog"], "moved.test")
+        with self.successor("2s"):
+            self.site.delete("Ingress", "shop/old")
+            self.site.until_answer(self.pods["blog"], "moved.test")
 
-
-class Uninstall(Teams):
     def test_tenants_stay_when_the_class_goes_first(self) -> None:
         site = self.site
         self.ingress("shop/early", "early.test", "/")
         site.until_answer(self.pods["shop"], "early.test")
         version = site.tenant_api("GET", "/v1/tenants/early.test")["version"]
-        site.delete("IngressClass", "graticule")
+        for kind in "IngressClass", "GatewayClass":
+            site.delete(kind, "graticule")
         self.ingress("shop/late", "late.test", "/")
         site.until_answer(self.pods["shop"], "late.test")
-        site.controller.stop()
-        with site.new_controller() as successor:
+        with self.successor("1h") as successor:
             successor.until("it waits for a class", lambda: "no class selects" in tail(successor.log))
             site.create("IngressClass", "graticule", spec={"controller": CONTROLLER_NAME})
+            site.create("GatewayClass", "graticule", spec={"controllerName": CONTROLLER_NAME})
             self.ingress("shop/last", "last.test", "/")
             site.until_answer(self.pods["shop"], "last.test")
         self.assertEqual(site.tenant_api("GET", "/v1/tenants/early.test")["version"], version)
