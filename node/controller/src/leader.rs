@@ -48,7 +48,7 @@ impl Environment {
             match publisher.recall().await {
                 Ok(memory) => return memory,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot list tenants; changing nothing until that works")
+                    tracing::warn!(%error, "cannot list tenants; changing nothing until that works");
                 }
             }
             self.health.admin_failures.increment();
