@@ -42,7 +42,7 @@ def login(text: str) -> dict:
 
 
 def check(*arguments: object, stdin: str = "", **environment: str) -> subprocess.CompletedProcess:
-    command = ["graticule-controller", "check", *map(str, arguments)]
+    command = ["graticule-controller", "check", "--nginx-defaults", *map(str, arguments)]
     return subprocess.run(command, input=stdin, env=os.environ | environment, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
 
@@ -382,6 +382,19 @@ replicas: 3
         done = check(self.directory, "--json")
         self.assertEqual((done.returncode, verdicts(done)), (2, expected))
         self.assertRegex(done.stderr, r"\Aerror: .*: it is a chart; .*helm template`\n\Z")
+
+    def test_route_with_the_policy_of_another_vendor(self) -> None:
+        route = """apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: a}
+spec: {parentRefs: [{name: edge}], hostnames: [a.test], rules: [{filters: null, backendRefs: [{name: web, port: 80}]}]}
+---
+"""
+        policy = "{kind: SecurityPolicy, metadata: {name: login}, spec: {targetRefs: [{kind: Gateway, name: edge}]}}"
+        for text, status, line in [(route, 0, "same   default/a (HTTPRoute)"), (route + policy, 1, "default/login is ignored")]:
+            done = check("-", stdin=text)
+            self.assertEqual(done.returncode, status, done)
+            self.assertIn(line, done.stdout)
 
     def test_secret_in_the_files_is_checked_but_not_shown(self) -> None:
         ingress = self.manifest("a", f"auth-type: basic\n    {PREFIX}auth-secret: users")

@@ -30,7 +30,7 @@ struct Arguments {
 enum Command {
     /// Watch the cluster, and publish its routes as tenants
     Run(Box<run::Options>),
-    /// Say what each Ingress would lose if this controller served it
+    /// Say what each Ingress and route would lose if this controller served it
     Check(check::Options),
     /// Create the missing keys of a Helm release, and begin its history; the chart runs this as a Job
     Bootstrap(bootstrap::Options),

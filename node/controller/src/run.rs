@@ -10,7 +10,9 @@ use std::time::Duration;
 use anyhow::Context;
 use futures_util::future::{join, join_all};
 use graticule_controller_core::model::{Kind, Name};
-use graticule_controller_core::{Addresses, CONTROLLER_NAME, ListenerName, Settings};
+use graticule_controller_core::{
+    Addresses, CONTROLLER_NAME, ListenerName, NginxConfig, PoolDefaults, Settings,
+};
 use graticule_node_reader::value_readers::parse_duration;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -61,8 +63,17 @@ pub(crate) struct Options {
     /// Accept Services that are only a name in DNS, which can point anywhere
     #[arg(long, env = "GRATICULE_CONTROLLER_ALLOW_EXTERNAL_NAMES")]
     allow_external_names: bool,
+    /// Give Ingresses the defaults of ingress-nginx, optionally with the `data` of its config map
+    #[arg(long, value_name = "JSON", num_args = 0..=1, require_equals = true, default_missing_value = "{}", env = "GRATICULE_CONTROLLER_NGINX_DEFAULTS")]
+    nginx_defaults: Option<NginxConfig>,
+    /// Settings for all pools whose Ingress or route does not set them
+    #[arg(long, value_name = "JSON", env = "GRATICULE_CONTROLLER_POOL_DEFAULTS")]
+    pool_defaults: Option<PoolDefaults>,
+    /// Name the namespace, the Ingress or route, and the Service in the metrics and access logs of the nodes
+    #[arg(long, env = "GRATICULE_CONTROLLER_REQUEST_LABELS")]
+    request_labels: bool,
     /// The Service whose addresses are written to statuses
-    #[arg(long, value_name = "NAMESPACE/NAME", value_parser = service_name, env = "GRATICULE_CONTROLLER_PUBLISH_SERVICE")]
+    #[arg(long, value_name = "NAMESPACE/NAME", value_parser = resource_name, env = "GRATICULE_CONTROLLER_PUBLISH_SERVICE")]
     publish_service: Option<Name>,
     /// Addresses or names to write to statuses instead
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', env = "GRATICULE_CONTROLLER_PUBLISH_ADDRESS")]
@@ -129,6 +140,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             host_retention: options.host_retention,
             allow_any_host: options.allow_any_host,
             allow_external_names: options.allow_external_names,
+            nginx_defaults: options.nginx_defaults,
+            pool_defaults: options.pool_defaults.unwrap_or_default(),
+            request_labels: options.request_labels,
             http_port: options.http_port,
             https_port: options.https_port,
             addresses: match options.publish_service {
@@ -215,7 +229,7 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
     parse_duration(text).ok_or("expected a duration such as 90s or 10m")
 }
 
-fn service_name(text: &str) -> Result<Name, &'static str> {
+pub(crate) fn resource_name(text: &str) -> Result<Name, &'static str> {
     text.split_once('/').map(|(namespace, name)| Name::new(namespace, name)).ok_or("expected NAMESPACE/NAME")
 }
 

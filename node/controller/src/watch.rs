@@ -165,7 +165,7 @@ fn versions(kind: Kind) -> (ApiResource, &'static [&'static str]) {
     }
 }
 
-fn is_not_found(error: &kube::Error) -> bool {
+pub(crate) fn is_not_found(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 404)
 }
 

@@ -41,6 +41,14 @@ controller:
   # Events. `auto` warns after an upgrade from 0.4.0, and otherwise enforces.
   isolation: auto
 
+  # true gives Ingresses the defaults of ingress-nginx, such as HSTS and a limit of 1 MiB for uploads. A map does so with
+  # the data of its ConfigMap, such as {proxy-body-size: 50m}.
+  nginxDefaults: null
+  # For pools whose Ingress or route does not set them, such as {idle_timeout: 1s}; see docs/reference/controller.md.
+  poolDefaults: {}
+  # Whether metrics and the access log name the namespace, the Ingress or route, and the Service.
+  requestLabels: false
+
   # Plans with the keys of docs/reference/plans.md. The label `graticule.example/plan` of a namespace selects one.
   plans:
     default:

@@ -87,8 +87,7 @@ impl Translator<'_> {
         let mut hosts = BTreeMap::<(Option<ListenerName>, Host), BTreeSet<Scheme>>::new();
         let mut warnings = BTreeSet::new();
         for reference in route.spec.parent_refs.iter().filter(|parent| parent.is(GROUP, "Gateway")) {
-            let name =
-                Name::new(reference.namespace.as_ref().unwrap_or(&source.name.namespace), &reference.name);
+            let name = reference.name_from(&source.name.namespace);
             let Some(gateway) = self.gateways.get_mut(&name) else { continue };
             let attached = gateway.attach(source, &route.spec, reference, self.resources);
             let listener = gateway.placement.listener;

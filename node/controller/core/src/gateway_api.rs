@@ -9,6 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::model::Name;
+
 pub(crate) const GROUP: &str = "gateway.networking.k8s.io";
 
 #[derive(Debug, PartialEq, Deserialize)]
@@ -59,6 +61,8 @@ specs! {
         filters: Vec<Filter>,
         backend_refs: Vec<BackendRef>,
         timeouts: Timeouts,
+        retry: Option<Value>,
+        session_persistence: Option<Value>,
     }
     Match {
         path: Option<Comparison>,
@@ -131,6 +135,11 @@ pub(crate) struct Reference {
 }
 
 impl Reference {
+    /// Returns what it names, if a resource of this namespace has it.
+    pub(crate) fn name_from(&self, namespace: &str) -> Name {
+        Name::new(self.namespace.as_deref().unwrap_or(namespace), &self.name)
+    }
+
     /// Returns whether it has this group and kind, which are also the defaults.
     pub(crate) fn is(&self, group: &str, kind: &str) -> bool {
         self.group.as_deref().is_none_or(|own| own == group)

@@ -13,6 +13,7 @@ mod classes;
 mod client_certificates;
 mod conflicts;
 mod cors;
+mod differences;
 mod expressions;
 mod paths;
 mod policies;
@@ -24,9 +25,11 @@ mod snippet;
 mod variables;
 
 pub use annotations::is_loss;
+pub(crate) use annotations::{DIFFERENT, NOT_SERVED};
 use canary::Canary;
 pub use classes::class_of;
-pub(crate) use classes::report_all;
+pub(crate) use classes::{DEFAULT_CLASS, report_all};
+pub(crate) use differences::differences;
 use served::Cluster;
 
 /// Adds what the Ingresses of the classes of `settings.listener` ask for.

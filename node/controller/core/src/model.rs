@@ -396,6 +396,11 @@ impl Action {
 }
 
 impl Pool {
+    /// Returns the name of its Service, unless it leads to a name in DNS.
+    pub fn service(&self) -> Option<&str> {
+        self.backend.strip_prefix("kubernetes:")?.split(['/', ':']).nth(1)
+    }
+
     /// Returns its name in `named_pools`. Pools that differ have different names.
     pub fn name(&self) -> String {
         let readable = self.backend.strip_prefix("kubernetes:").unwrap_or(&self.backend);

@@ -109,7 +109,7 @@ pub fn sounds_internal(name: &str) -> bool {
 }
 
 /// Returns why a Gateway without a listener may not be meant for the shared address.
-fn why_separate(gateway: &Object<Gateway>) -> Option<String> {
+pub(crate) fn why_separate(gateway: &Object<Gateway>) -> Option<String> {
     let name = Name::of(&gateway.metadata);
     let infrastructure = &gateway.spec.infrastructure;
     // Some controllers copy the annotations of the Gateway itself to its Service.
@@ -131,7 +131,7 @@ fn has_word(text: &str, words: &[&str]) -> bool {
         .any(|own| words.iter().any(|word| own.eq_ignore_ascii_case(word)))
 }
 
-fn annotation(metadata: &ObjectMeta) -> Option<&str> {
+pub(crate) fn annotation(metadata: &ObjectMeta) -> Option<&str> {
     metadata.annotations.as_ref()?.get(LISTENER_ANNOTATION).map(String::as_str)
 }
 

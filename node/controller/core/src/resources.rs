@@ -22,7 +22,7 @@ pub struct Resources {
     pub config_maps: BTreeMap<Name, ConfigMap>,
     pub ingress_classes: BTreeMap<Name, IngressClass>,
     pub ingresses: BTreeMap<Name, Ingress>,
-    /// Whether the Services and Secrets that Ingresses refer to are assumed to exist if they are missing, for a check of files.
+    /// Whether the Services and Secrets that others refer to are assumed to exist if they are missing, for a check of files.
     pub is_partial: bool,
     pub(crate) gateway_classes: BTreeMap<Name, Object<GatewayClass>>,
     pub(crate) gateways: BTreeMap<Name, Object<Gateway>>,
@@ -82,9 +82,16 @@ impl Resources {
         }
     }
 
+    pub fn has_routes(&self) -> bool {
+        self.routes.values().any(|routes| !routes.is_empty())
+    }
+
     /// Returns the pool for a port of a Service, with the protocol that its `appProtocol` asks for.
     pub fn pool(&self, name: &Name, port: Port<'_>, settings: &Settings) -> Result<Pool, BackendError> {
         let spec = self.services.get(name).and_then(|service| service.spec.as_ref());
+        if spec.is_none() && self.is_partial {
+            return Ok(Pool { backend: format!("kubernetes:{name}"), settings: Table::new() });
+        }
         let spec = spec.ok_or_else(|| BackendError::NoService(name.clone()))?;
         let external = spec.external_name.as_ref();
         if external.is_some() && !settings.allow_external_names {

@@ -6,9 +6,12 @@ use std::time::Duration;
 use graticule_node_policy::policy::ListenerName;
 
 use crate::model::Name;
+use crate::nginx::NginxConfig;
+use crate::pool_defaults::PoolDefaults;
 
 /// The settings of a translation.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Settings {
     /// `spec.controllerName` of the gateway classes, and `spec.controller` of the ingress classes, that are served.
     pub controller_name: String,
@@ -22,6 +25,11 @@ pub struct Settings {
     pub allow_any_host: bool,
     /// Whether Services of the type `ExternalName` may be backends.
     pub allow_external_names: bool,
+    /// Set if Ingresses get the defaults of ingress-nginx.
+    pub nginx_defaults: Option<NginxConfig>,
+    pub pool_defaults: PoolDefaults,
+    /// Whether metrics and the access log name the resource and the Service of each request.
+    pub request_labels: bool,
     /// The port on which clients reach the nodes' HTTP listener.
     pub http_port: u16,
     pub https_port: u16,
@@ -59,6 +67,9 @@ impl Default for Settings {
             host_retention: Duration::from_mins(10),
             allow_any_host: false,
             allow_external_names: false,
+            nginx_defaults: None,
+            pool_defaults: PoolDefaults::default(),
+            request_labels: false,
             http_port: 80,
             https_port: 443,
             enforces_isolation: true,

@@ -85,7 +85,8 @@ impl Statuses<'_> {
                 // An Ingress has no conditions. It keeps an address when it fails, or its DNS records would be deleted.
                 let is_served = |report: &Report| {
                     let admitted = Report { objection: None, ..report.clone() };
-                    !report.tenants.is_empty()
+                    let mut tenants = report.tenants.iter().filter_map(|id| self.translation.tenants.get(id));
+                    tenants.any(|tenant| tenant.serves(&report.source))
                         && self.ledger.outcome(&admitted, self.translation) == Outcome::Served
                 };
                 let mut mains = report.mains.iter().filter_map(|key| self.translation.reports.get(key));

@@ -111,6 +111,16 @@ impl Tenant {
         entries.iter().map(|entry| &entry.rule.source).chain(passthrough)
     }
 
+    /// Returns whether a source has a rule that is not closed.
+    pub(crate) fn serves(&self, source: &Source) -> bool {
+        match &self.traffic {
+            Traffic::Http(entries) => {
+                entries.iter().any(|Entry { rule, .. }| rule.source == *source && !rule.is_closed())
+            }
+            Traffic::Tls { passthrough, .. } => passthrough.source == *source,
+        }
+    }
+
     /// Returns whether both tenants do the same for a source.
     pub(crate) fn agrees_about(&self, source: &Source, other: &Self) -> bool {
         let is_own = |entry: &&Entry| entry.rule.source == *source;

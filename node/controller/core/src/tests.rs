@@ -10,9 +10,11 @@ use crate::{
     Statuses, Translation, translate,
 };
 
+mod defaults;
 mod listeners;
 mod neighbours;
 mod owners;
+mod preview;
 mod shapes;
 
 /// The namespace `shop` with the Service `web`, and a Gateway `edge` that admits all namespaces.

@@ -14,7 +14,7 @@ use crate::report::{Key, Objection, Report, Reports};
 use crate::resources::Resources;
 use crate::settings::Settings;
 use crate::tenant::Tenant;
-use crate::{certificates, gateway, ingress};
+use crate::{certificates, gateway, ingress, installation};
 
 #[derive(Debug, Default)]
 pub struct Translation {
@@ -63,6 +63,7 @@ pub fn translate_after(
         let accepted = ownership.accepted.remove(&listener).unwrap_or_default();
         let mut hosts = Hosts::group(accepted, &ownership, settings, &mut reports);
         certificates::assign(&routing.certificates, &mut hosts, &mut memory, &mut reports);
+        installation::apply(hosts.tenants.values_mut(), resources, settings);
         tenants.extend(hosts.tenants.into_values().map(|tenant| (tenant.id.clone(), Arc::new(tenant))));
     }
     memory.tenures = ownership.tenures;

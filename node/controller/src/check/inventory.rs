@@ -1,30 +1,45 @@
 //! The resources that a check has read, in the form that the API server would give them.
 
-use graticule_controller_core::Resources;
+use std::collections::{BTreeMap, BTreeSet};
+
 use graticule_controller_core::model::{Kind, Name};
+use graticule_controller_core::{Key, Resources};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
 pub(super) struct Inventory {
     pub(super) resources: Resources,
+    pub(super) foreign_policies: BTreeMap<Key, BTreeSet<String>>,
+    /// What could not be read, but is not essential.
+    pub(super) remarks: Vec<String>,
     /// What could not be read.
     pub(super) errors: Vec<String>,
     default_namespace: String,
 }
 
-/// The kinds that the translation of an Ingress reads: each with its group, version and plural.
-pub(super) const KINDS: [(Kind, &str, &str, &str); 5] = [
+/// The kinds that a check reads: each with its group, version and plural.
+pub(super) const KINDS: [(Kind, &str, &str, &str); 12] = [
     (Kind::Ingress, "networking.k8s.io", "v1", "ingresses"),
     (Kind::Service, "", "v1", "services"),
     (Kind::Secret, "", "v1", "secrets"),
     (Kind::Namespace, "", "v1", "namespaces"),
-    (Kind::ReferenceGrant, "gateway.networking.k8s.io", "v1beta1", "referencegrants"),
+    (Kind::ConfigMap, "", "v1", "configmaps"),
+    (Kind::IngressClass, "networking.k8s.io", "v1", "ingressclasses"),
+    (Kind::GatewayClass, GATEWAY_API, "v1", "gatewayclasses"),
+    (Kind::Gateway, GATEWAY_API, "v1", "gateways"),
+    (Kind::HttpRoute, GATEWAY_API, "v1", "httproutes"),
+    (Kind::GrpcRoute, GATEWAY_API, "v1", "grpcroutes"),
+    (Kind::BackendTlsPolicy, GATEWAY_API, "v1", "backendtlspolicies"),
+    (Kind::ReferenceGrant, GATEWAY_API, "v1beta1", "referencegrants"),
 ];
+pub(super) const GATEWAY_API: &str = "gateway.networking.k8s.io";
 
 impl Inventory {
     pub(super) fn new(default_namespace: &str) -> Self {
         Self {
             resources: Resources::default(),
+            foreign_policies: BTreeMap::new(),
+            remarks: Vec::new(),
             errors: Vec::new(),
             default_namespace: default_namespace.to_owned(),
         }
@@ -60,6 +75,24 @@ impl Inventory {
         } else if let Some((kind, ..)) = KINDS.iter().find(|known| known.0.name() == kind && known.1 == group)
         {
             self.add(origin, *kind, document);
+        } else {
+            self.add_policy(&kind, &document);
+        }
+    }
+
+    /// Notes the targets of a resource, if it attaches to others as the policies of the Gateway API do.
+    pub(super) fn add_policy(&mut self, kind: &str, policy: &Value) {
+        let (metadata, spec) = (&policy["metadata"], &policy["spec"]);
+        let namespace = metadata["namespace"].as_str().unwrap_or(&self.default_namespace);
+        let lists = ["targetRefs", "targetSelectors"].into_iter().filter_map(|key| spec[key].as_array());
+        for target in lists.flatten().chain([&spec["targetRef"]]) {
+            let Some(target_kind) = target["kind"].as_str().and_then(Kind::named) else { continue };
+            let name = Name::new(
+                target["namespace"].as_str().unwrap_or(namespace),
+                target["name"].as_str().unwrap_or_default(),
+            );
+            let title = format!("{kind} {namespace}/{}", metadata["name"].as_str().unwrap_or_default());
+            self.foreign_policies.entry((target_kind, name)).or_default().insert(title);
         }
     }
 
@@ -69,21 +102,22 @@ impl Inventory {
         let Some(name) = text("name").or_else(|| text("generateName")) else {
             return self.errors.push(format!("{origin}: a resource of the kind {} has no name", kind.name()));
         };
-        let namespace =
-            if kind == Kind::Namespace { "" } else { text("namespace").unwrap_or(&self.default_namespace) };
+        let namespace = if matches!(kind, Kind::Namespace | Kind::IngressClass | Kind::GatewayClass) {
+            ""
+        } else {
+            text("namespace").unwrap_or(&self.default_namespace)
+        };
         let name = Name::new(namespace, name);
         let metadata = &mut object["metadata"];
         metadata["name"] = name.name.as_str().into();
         metadata["namespace"] = name.namespace.as_str().into();
-        // Templates often leave out the quotes.
-        for key in ["annotations", "labels"] {
-            for value in metadata[key].as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
-                match value {
-                    Value::Null => *value = "".into(),
-                    Value::Bool(_) | Value::Number(_) => *value = value.to_string().into(),
-                    _ => {}
-                }
-            }
+        quote_values(&mut metadata["annotations"]);
+        quote_values(&mut metadata["labels"]);
+        if kind == Kind::ConfigMap {
+            quote_values(&mut object["data"]);
+        }
+        if let Some(spec) = object.get_mut("spec") {
+            remove_nulls(spec);
         }
         if kind == Kind::Secret
             && let Value::Object(written) = object["stringData"].take()
@@ -98,11 +132,34 @@ impl Inventory {
         }
         match self.resources.set(kind, name.clone(), Some(object)) {
             Ok(_) => {}
-            // The error could quote a value. Without the Secret, its contents are not checked.
-            Err(_) if kind == Kind::Secret => {}
+            // The error could quote a value. Without the resource, its contents are not checked.
+            Err(_) if matches!(kind, Kind::Secret | Kind::ConfigMap) => {}
             Err(error) => {
                 self.errors.push(format!("{origin}: the {} {name} is invalid: {error}", kind.name()));
             }
         }
+    }
+}
+
+/// Templates often leave out the quotes.
+fn quote_values(table: &mut Value) {
+    for value in table.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
+        match value {
+            Value::Null => *value = "".into(),
+            Value::Bool(_) | Value::Number(_) => *value = value.to_string().into(),
+            _ => {}
+        }
+    }
+}
+
+/// Removes the keys without a value, as the API server does. The parsers have limited the depth.
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(table) => {
+            table.retain(|_, value| !value.is_null());
+            table.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
     }
 }

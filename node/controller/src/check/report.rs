@@ -1,18 +1,18 @@
-//! Translates the Ingresses as if they had the controller's class, and says what becomes of each.
+//! The verdicts of a check, as text and as JSON.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 use std::fmt;
 
 use graticule_controller_core::model::{Kind, Name};
-use graticule_controller_core::{CONTESTED, Objection, Resources, Settings, class_of, is_loss, translate};
-use k8s_openapi::api::networking::v1::{IngressClass, IngressClassSpec};
+use graticule_controller_core::{Objection, Preview, PreviewInput, Subject, is_loss};
 use serde::Serialize;
-
-use super::inventory::Inventory;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     ingresses: Vec<Checked>,
+    routes: Vec<Checked>,
+    /// What the verdicts assume, and what concerns no single resource.
+    remarks: Vec<String>,
     /// Whether Services and Secrets that were not read are assumed to exist.
     assumes_references: bool,
     pub(super) errors: Vec<String>,
@@ -20,6 +20,7 @@ pub(super) struct Report {
 
 #[derive(Debug, Serialize)]
 struct Checked {
+    kind: &'static str,
     namespace: String,
     name: String,
     class: Option<String>,
@@ -27,7 +28,6 @@ struct Checked {
     findings: Vec<Finding>,
 }
 
-/// An Event that the controller would report.
 #[derive(Debug, Serialize)]
 struct Finding {
     verdict: Verdict,
@@ -46,98 +46,80 @@ pub(super) enum Verdict {
 }
 
 impl Report {
-    /// `classes` is empty for all.
     pub(super) fn of(
-        inventory: Inventory,
-        settings: &Settings,
+        input: PreviewInput,
         namespace: Option<&str>,
-        classes: &[String],
+        mut remarks: Vec<String>,
+        mut errors: Vec<String>,
     ) -> Self {
-        let Inventory { mut resources, mut errors, .. } = inventory;
-        let is_wanted = |class: &str| classes.is_empty() || classes.iter().any(|wanted| wanted == class);
-        resources.ingresses.retain(|_, ingress| class_of(ingress).is_none_or(is_wanted));
-        let mut by_name: BTreeMap<_, _> = resources
-            .ingresses
-            .iter()
-            .filter(|(name, _)| namespace.is_none_or(|wanted| wanted == name.namespace))
-            .map(|(name, ingress)| (name.clone(), Checked::new(name.clone(), class_of(ingress))))
-            .collect();
-        adopt_all(&mut resources, settings);
-        for ((kind, name), report) in translate(&resources, settings).reports {
-            if kind == Kind::Ingress
-                && let Some(checked) = by_name.get_mut(&name)
-            {
-                report.notes().filter(|note| note.reason != CONTESTED).for_each(|note| checked.add(note));
+        let assumes_references = input.resources.is_partial;
+        let preview = Preview::of(input);
+        remarks.extend(preview.remarks);
+        let (mut ingresses, mut routes) = (Vec::new(), Vec::new());
+        for ((kind, name), subject) in preview.subjects {
+            if namespace.is_none_or(|wanted| wanted == name.namespace) {
+                let list = if kind == Kind::Ingress { &mut ingresses } else { &mut routes };
+                list.push(Checked::new(kind, name, subject));
             }
         }
-        if by_name.is_empty() && errors.is_empty() {
-            errors.push("no Ingress was found".to_owned());
+        if ingresses.is_empty() && routes.is_empty() && errors.is_empty() {
+            errors.push("no Ingress or route was found".to_owned());
         }
-        Self { ingresses: by_name.into_values().collect(), assumes_references: resources.is_partial, errors }
+        Self { ingresses, routes, remarks, assumes_references, errors }
     }
 
     pub(super) fn worst(&self) -> Verdict {
-        self.ingresses.iter().map(|checked| checked.verdict).max().unwrap_or(Verdict::Same)
+        self.ingresses
+            .iter()
+            .chain(&self.routes)
+            .map(|checked| checked.verdict)
+            .max()
+            .unwrap_or(Verdict::Same)
     }
 }
 
 impl Checked {
-    fn new(Name { namespace, name }: Name, class: Option<&str>) -> Self {
-        Self {
-            namespace,
-            name,
-            class: class.map(str::to_owned),
-            verdict: Verdict::Same,
-            findings: Vec::new(),
-        }
-    }
-
-    fn add(&mut self, note: &Objection) {
-        let verdict = if is_loss(note.reason) { Verdict::Loses } else { Verdict::Fails };
-        self.verdict = self.verdict.max(verdict);
-        let at = self.findings.partition_point(|earlier| earlier.verdict >= verdict);
-        self.findings.insert(at, Finding { verdict, reason: note.reason, message: note.message.clone() });
-    }
-}
-
-/// Moves every Ingress to a class of the controller, and leaves out the TLS Secrets that are assumed to be usable.
-fn adopt_all(resources: &mut Resources, settings: &Settings) {
-    let spec = IngressClassSpec { controller: Some(settings.controller_name.clone()), parameters: None };
-    resources
-        .ingress_classes
-        .insert(Name::new("", CLASS), IngressClass { spec: Some(spec), ..IngressClass::default() });
-    for (name, ingress) in &mut resources.ingresses {
-        resources.namespaces.entry(Name::new("", &name.namespace)).or_default();
-        let spec = ingress.spec.get_or_insert_default();
-        spec.ingress_class_name = Some(CLASS.to_owned());
-        for tls in spec.tls.iter_mut().flatten() {
-            tls.secret_name.take_if(|secret| {
-                resources.is_partial && !resources.secrets.contains_key(&Name::new(&name.namespace, secret))
-            });
-        }
+    fn new(kind: Kind, Name { namespace, name }: Name, Subject { class, findings }: Subject) -> Self {
+        let findings = findings.into_iter().map(|Objection { reason, message }| Finding {
+            verdict: if is_loss(reason) { Verdict::Loses } else { Verdict::Fails },
+            reason,
+            message,
+        });
+        let mut findings: Vec<_> = findings.collect();
+        findings.sort_by_key(|finding| Reverse(finding.verdict));
+        let verdict = findings.first().map_or(Verdict::Same, |finding| finding.verdict);
+        Self { kind: kind.name(), namespace, name, class, verdict, findings }
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.ingresses.is_empty() && self.routes.is_empty() {
+            return Ok(());
+        }
         // Manifests must not control the terminal.
         let shown = |text: &str| text.replace(char::is_control, " ");
-        for Checked { namespace, name, verdict, findings, .. } in &self.ingresses {
-            writeln!(f, "{verdict}  {}/{}", shown(namespace), shown(name))?;
+        for Checked { kind, namespace, name, verdict, findings, .. } in
+            self.ingresses.iter().chain(&self.routes)
+        {
+            let suffix = if *kind == Kind::Ingress.name() { String::new() } else { format!(" ({kind})") };
+            writeln!(f, "{verdict}  {}/{}{suffix}", shown(namespace), shown(name))?;
             for finding in findings {
                 writeln!(f, "       {}", shown(&finding.message))?;
             }
         }
-        if self.ingresses.is_empty() {
-            return Ok(());
+        writeln!(f)?;
+        for (title, all) in [("Ingresses", &self.ingresses), ("Routes", &self.routes)] {
+            if !all.is_empty() {
+                let [same, loses, fails] = [Verdict::Same, Verdict::Loses, Verdict::Fails]
+                    .map(|verdict| all.iter().filter(|checked| checked.verdict == verdict).count());
+                writeln!(f, "{title}: {same} the same, {loses} with losses, {fails} with paths that fail.")?;
+            }
         }
-        let [same, loses, fails] = [Verdict::Same, Verdict::Loses, Verdict::Fails]
-            .map(|verdict| self.ingresses.iter().filter(|checked| checked.verdict == verdict).count());
-        writeln!(f, "\nIngresses: {same} the same, {loses} with losses, {fails} with paths that fail.")?;
         if self.assumes_references {
             writeln!(f, "Services and Secrets that were not read are assumed to exist.")?;
         }
-        Ok(())
+        self.remarks.iter().try_for_each(|remark| writeln!(f, "{}", shown(remark)))
     }
 }
 
@@ -150,5 +132,3 @@ impl fmt::Display for Verdict {
         })
     }
 }
-
-const CLASS: &str = "graticule";

@@ -95,6 +95,17 @@ spec:
             {{- if $controller.allowExternalNames }}
             - --allow-external-names
             {{- end }}
+            {{- if kindIs "map" $controller.nginxDefaults }}
+            - {{ print "--nginx-defaults=" (toJson $controller.nginxDefaults) | quote }}
+            {{- else if $controller.nginxDefaults }}
+            - --nginx-defaults
+            {{- end }}
+            {{- with $controller.poolDefaults }}
+            - {{ print "--pool-defaults=" (toJson .) | quote }}
+            {{- end }}
+            {{- if $controller.requestLabels }}
+            - --request-labels
+            {{- end }}
             {{- with $controller.extraArgs }}{{ toYaml . | nindent 12 }}{{ end }}
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }

@@ -46,7 +46,7 @@ impl<'a> Backends<'a> {
         gateways: &BTreeSet<Name>,
     ) -> Result<Pool, Objection> {
         let Self { resources, settings, .. } = *self;
-        let service = Name::new(target.namespace.as_ref().unwrap_or(&route.name.namespace), &target.name);
+        let service = target.name_from(&route.name.namespace);
         if !target.is("", "Service") {
             return Err(Objection::new("InvalidKind", format!("the backend {service} must be a Service")));
         }

@@ -250,7 +250,7 @@ fn check(listener: &Listener, gateway: &Gateway, settings: &Settings) -> Verdict
 }
 
 fn secret(reference: &Reference, gateway: &Source, resources: &Resources) -> Result<Name, Objection> {
-    let name = Name::new(reference.namespace.as_ref().unwrap_or(&gateway.name.namespace), &reference.name);
+    let name = reference.name_from(&gateway.name.namespace);
     if !reference.is("", "Secret") {
         return Err(Objection::new("InvalidCertificateRef", format!("{name} must be a Secret")));
     }

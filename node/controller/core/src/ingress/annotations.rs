@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::model::{Note, Source};
+use crate::nginx::{PREFIX, flag};
 
 /// The annotations of an Ingress, with what its owner is told about the translation.
 pub(super) struct Annotations<'r> {
@@ -37,6 +38,25 @@ impl<'r> Annotations<'r> {
         };
         let foreign = all().map(|(key, _)| key.as_str()).filter(is_foreign).collect();
         Self { unread, foreign, findings: BTreeSet::new(), is_closed: false }
+    }
+
+    pub(super) fn inheriting(mut self, inherited: &BTreeMap<&'r str, &'r str>) -> Self {
+        // The authorizer of the whole controller has only its own settings.
+        if inherited.contains_key("auth-url") {
+            for start in ["auth-method", "auth-response-headers", "auth-signin", "auth-snippet"] {
+                self.skip(start);
+            }
+            self.skip("enable-global-auth");
+        }
+        self.unread.extend(inherited);
+        self
+    }
+
+    /// Returns the harmless annotations of the other controller that a class is named after.
+    pub(super) fn meant_for(&self, class: &str) -> Vec<&'r str> {
+        let is_named =
+            |key: &str| VENDORS.iter().any(|vendor| class.contains(vendor) && key.contains(vendor));
+        self.foreign.iter().copied().filter(|key| is_named(key) && !has_restricting_word(key)).collect()
     }
 
     /// Returns a value, which may be empty.
@@ -117,21 +137,19 @@ impl<'r> Annotations<'r> {
         self.findings.insert((NOT_SERVED, message));
     }
 
-    /// Reports the unread annotations. Returns whether all paths are closed.
+    /// Reports the unread annotations, apart from harmless ones that ingress-nginx ignores too. Returns whether all paths are closed.
     pub(super) fn conclude(&mut self) -> bool {
         let unread = std::mem::take(&mut self.unread);
         for (name, value) in unread {
             if may_restrict(name, value) {
                 self.close(name, UNKNOWN_RESTRICTION);
-            } else if !is_needless(name, value) {
+            } else if !is_needless(name, value) && KNOWN.split(' ').any(|start| name.starts_with(start)) {
                 self.ignore(name, "it is not supported");
             }
         }
         for key in std::mem::take(&mut self.foreign) {
             if has_restricting_word(key) {
                 self.close(key, UNKNOWN_RESTRICTION);
-            } else {
-                self.ignore(key, "it is for another controller");
             }
         }
         self.is_closed
@@ -145,15 +163,6 @@ impl<'r> Annotations<'r> {
 /// Returns the items of a list with commas.
 pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
-}
-
-/// Parses a boolean as Go does.
-fn flag(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
-        _ => None,
-    }
 }
 
 fn may_restrict(name: &str, value: &str) -> bool {
@@ -172,14 +181,28 @@ fn is_needless(name: &str, value: &str) -> bool {
     let is_off =
         flag(value) == Some(false) && (name.starts_with("enable-") || OFF_BY_DEFAULT.contains(&name));
     is_off && name != "enable-access-log"
-        || name.contains("snippet") && value.is_empty()
+        || value.is_empty() && (name.contains("snippet") || !has_restricting_word(name))
         || name.contains("buffer") && !has_restricting_word(name)
         || name.starts_with("auth-keepalive")
         || NEEDLESS.contains(&name)
         || DEFAULTS.contains(&(name, value))
 }
 
-const PREFIX: &str = "nginx.ingress.kubernetes.io/";
+/// The beginnings of the names that ingress-nginx reads.
+const KNOWN: &str = "affinity allowlist-source-range app-root auth- backend-protocol canary client-body-buffer-size \
+    configuration-snippet connection-proxy-header cors- custom-headers custom-http-errors \
+    default-backend denylist-source-range disable-proxy-intercept-errors enable-access-log enable-cors \
+    enable-global-auth enable-modsecurity enable-opentelemetry enable-owasp-core-rules \
+    enable-rewrite-log fastcgi- force-ssl-redirect from-to-www-redirect global-rate-limit \
+    http2-push-preload limit-allowlist limit-burst-multiplier limit-connections limit-rate limit-rpm \
+    limit-rps limit-whitelist load-balance mirror- modsecurity- opentelemetry- permanent-redirect \
+    preserve-trailing-slash proxy-body-size proxy-buffer-size proxy-buffering proxy-buffers-number \
+    proxy-busy-buffers-size proxy-connect-timeout proxy-cookie-domain proxy-cookie-path \
+    proxy-http-version proxy-max-temp-file-size proxy-next-upstream proxy-read-timeout \
+    proxy-redirect-from proxy-redirect-to proxy-request-buffering proxy-send-timeout proxy-ssl- \
+    relative-redirects rewrite-target satisfy server-alias server-snippet service-upstream \
+    session-cookie- ssl-ciphers ssl-passthrough ssl-prefer-server-ciphers ssl-redirect stream-snippet \
+    temporal-redirect upstream-hash-by upstream-vhost use-port-in-redirects use-regex x-forwarded-prefix";
 /// The ends of the prefixes of ingress controllers.
 const CONTROLLERS: [&str; 9] = [
     "ingress.kubernetes.io",
@@ -192,6 +215,7 @@ const CONTROLLERS: [&str; 9] = [
     "apisix.apache.org",
     "ingress.pomerium.io",
 ];
+const VENDORS: [&str; 7] = ["alb", "apisix", "appgw", "haproxy", "kong", "pomerium", "traefik"];
 /// Annotations in which the controller of Google Cloud keeps its state.
 const RECORDS: [&str; 7] = [
     "backends",
@@ -244,6 +268,6 @@ const DEFAULTS: [(&str, &str); 5] = [
 const UNKNOWN_RESTRICTION: &str = "it may restrict access, and is not supported";
 
 const IGNORED: &str = "IgnoredAnnotation";
-pub(super) const DIFFERENT: &str = "DifferentBehaviour";
+pub(crate) const DIFFERENT: &str = "DifferentBehaviour";
 pub(super) const CLOSED: &str = "PathsClosed";
-pub(super) const NOT_SERVED: &str = "NotServed";
+pub(crate) const NOT_SERVED: &str = "NotServed";

@@ -58,4 +58,4 @@ fn placement(
         .min_by_key(|placed| matches!(placed, Ok(Placement { listener: None, warning: None })))
 }
 
-const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
+pub(crate) const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";

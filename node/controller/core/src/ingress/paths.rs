@@ -99,6 +99,22 @@ pub(super) fn expression(path: &HTTPIngressPath, target: Option<&str>) -> Option
     Some(PathRoute { path, rewrite, regex: Some(source), written: Some(text.to_owned()) })
 }
 
+/// Returns what `ImplementationSpecific` means to nginx on other hosts: all paths that begin with the text.
+pub(super) fn beginning(path: &HTTPIngressPath) -> Option<PathRoute> {
+    let text = written(path);
+    Some(PathRoute {
+        path: PathMatch::Prefix(directory(text, false)),
+        rewrite: None,
+        regex: Some(expressions::beginning(&normalized(text)?)),
+        written: Some(text.to_owned()),
+    })
+}
+
+/// Returns whether letter case can decide which requests a path gets.
+pub(super) fn has_case(path: &HTTPIngressPath) -> bool {
+    !is_challenge(path) && written(path).contains(char::is_alphabetic)
+}
+
 /// Lets the longest prefix win on the hosts whose regular expressions have all become prefixes.
 pub(super) fn keep_order_of_prefixes(rules: &mut [Rule]) {
     let with_regex = rules.iter().filter(|rule| rule.condition.path_regex.is_some());

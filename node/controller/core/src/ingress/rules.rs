@@ -156,7 +156,11 @@ impl<'t, 'r> Translation<'t, 'r> {
         let written = paths::written(path);
         let target = if self.redirect.is_some() { None } else { self.rewrite_target };
         match paths::translate(path, self.cluster.with_regex.contains(host), target) {
-            Ok(translated) => {
+            Ok(mut translated) => {
+                translated.is_narrower &= path.path_type != "Prefix" || self.cluster.caseless.contains(host);
+                if self.cluster.settings.nginx_defaults.is_some() {
+                    self.match_like_nginx(host, path, target, &mut translated);
+                }
                 if translated.is_narrower {
                     let is_open = self.ingress.annotations().restrictions().is_empty();
                     let warning =
@@ -177,6 +181,42 @@ impl<'t, 'r> Translation<'t, 'r> {
                 );
                 untranslatable.covers
             }
+        }
+    }
+
+    /// Replaces prefixes by the regular expression that nginx would match, if that differs and the host has room for it.
+    fn match_like_nginx(
+        &mut self,
+        host: &Host,
+        path: &HTTPIngressPath,
+        target: Option<&str>,
+        translated: &mut paths::Translated,
+    ) {
+        let is_caseless = self.cluster.caseless.contains(host);
+        let lacks_case = is_caseless
+            && paths::has_case(path)
+            && translated.routes.iter().all(|route| route.regex.is_none());
+        if !lacks_case && !translated.is_narrower {
+            return;
+        }
+        // Paths that others add to the host must not make a restriction narrower.
+        let has_room = self.cluster.paths_of(host).nth(PATHS_AS_EXPRESSIONS_MAX).is_none()
+            || translated.is_narrower && !self.ingress.annotations().restrictions().is_empty();
+        let needs_prefix = self.forwarded_prefix.is_some() || self.snippet.responds();
+        let route = if !has_room || needs_prefix || path.path_type == "Exact" {
+            None
+        } else if is_caseless {
+            paths::expression(path, target)
+        } else {
+            paths::beginning(path)
+        };
+        if let Some(route) = route {
+            *translated = paths::Translated { routes: vec![route], is_narrower: false };
+        } else if lacks_case {
+            let written = paths::written(path);
+            self.annotations.differ(format!(
+                "`{written}` is not matched as a regular expression, so its letter case counts"
+            ));
         }
     }
 
@@ -393,4 +433,6 @@ impl<'t, 'r> Translation<'t, 'r> {
 
 /// Each path has a rule for each response of the snippet.
 const RULES_WITH_SNIPPET_MAX: usize = 4_096;
+/// A host has room for 64 expressions, and a path takes up to three.
+const PATHS_AS_EXPRESSIONS_MAX: usize = 20;
 const UNAVAILABLE: u16 = 503;

@@ -8,9 +8,9 @@ use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend,
 use super::aliases::Alias;
 use super::annotations::Annotations;
 use super::classes::is_served;
-use super::paths::is_challenge;
-use crate::model::{Host, Kind, Name, Pool, Source, Table};
-use crate::resources::{BackendError, Port, Resources};
+use super::paths::{is_challenge, written};
+use crate::model::{Host, Kind, Name, Pool, Source};
+use crate::resources::{Port, Resources};
 use crate::settings::Settings;
 
 /// What the translation of one Ingress needs to know of all others.
@@ -27,6 +27,8 @@ pub(super) struct Cluster<'r> {
     pub(super) secured: BTreeSet<Host>,
     /// The hosts on which all paths are regular expressions, because those of one Ingress are.
     pub(super) with_regex: BTreeSet<Host>,
+    /// Those of them on which nginx ignores letter case. It passes over a `rewrite-target` that equals its path.
+    pub(super) caseless: BTreeSet<Host>,
 }
 
 pub(super) struct Served<'r> {
@@ -36,6 +38,8 @@ pub(super) struct Served<'r> {
     /// Its own redirects, and the other aliases that its namespace has for its hosts.
     pub(super) aliases: Vec<Alias>,
     ingress: &'r Ingress,
+    /// The annotations that it gets from the adopted configuration of ingress-nginx.
+    inherited: BTreeMap<&'r str, &'r str>,
 }
 
 impl<'r> Cluster<'r> {
@@ -56,12 +60,13 @@ impl<'r> Cluster<'r> {
         let public = listener.is_some().then(|| Box::new(Self::at(None, resources, settings, refused)));
         let ours =
             resources.ingresses.values().filter(|ingress| is_served(ingress, listener, resources, settings));
-        let mut ingresses: Vec<_> = ours.filter_map(Served::of).collect();
+        let mut ingresses: Vec<_> = ours.filter_map(|ingress| Served::of(ingress, settings)).collect();
         ingresses.sort_by(|one, other| one.source.cmp(&other.source));
         add_aliases(&mut ingresses, settings);
         let mut paths = BTreeMap::<_, Vec<_>>::new();
         let mut secured = BTreeSet::new();
         let mut with_regex = BTreeSet::new();
+        let mut caseless = BTreeSet::new();
         for (at, ingress) in ingresses.iter().enumerate().filter(|(_, ingress)| !ingress.is_canary) {
             let is_accepted =
                 |host: &Host| refused.get(host).is_none_or(|all| !all.contains(&ingress.source));
@@ -73,11 +78,16 @@ impl<'r> Cluster<'r> {
             let is_certified = |host: &Host| certified.iter().any(|wider| wider.covers(host));
             secured.extend(hosts.iter().filter(|host| is_certified(host)).cloned());
             let mut annotations = ingress.annotations();
-            if annotations.flag("use-regex") == Some(true) || annotations.text("rewrite-target").is_some() {
+            let (uses_regex, target) =
+                (annotations.flag("use-regex") == Some(true), annotations.text("rewrite-target"));
+            if uses_regex || target.is_some() {
+                let patterns =
+                    ingress.paths().filter(|(_, path)| uses_regex || target != Some(written(path)));
+                caseless.extend(patterns.map(|(host, _)| host).filter(is_accepted));
                 with_regex.extend(hosts);
             }
         }
-        Self { resources, settings, public, ingresses, paths, secured, with_regex }
+        Self { resources, settings, public, ingresses, paths, secured, with_regex, caseless }
     }
 
     /// Returns the Ingresses that can lead to an authorizer: those of this listener, and then those of the default one.
@@ -117,12 +127,7 @@ impl<'r> Cluster<'r> {
     }
 
     pub(super) fn pool(&self, service: &Name, port: Port<'_>) -> Result<Pool, String> {
-        match self.resources.pool(service, port, self.settings) {
-            Err(BackendError::NoService(_)) if self.resources.is_partial => {
-                Ok(Pool { backend: format!("kubernetes:{service}"), settings: Table::new() })
-            }
-            found => found.map_err(|error| error.to_string()),
-        }
+        self.resources.pool(service, port, self.settings).map_err(|error| error.to_string())
     }
 
     /// Returns the name of a Secret that an annotation of `ingress` refers to, or `None` if it is assumed to be usable.
@@ -143,14 +148,23 @@ impl<'r> Cluster<'r> {
 }
 
 impl<'r> Served<'r> {
-    fn of(ingress: &'r Ingress) -> Option<Self> {
+    fn of(ingress: &'r Ingress, settings: &'r Settings) -> Option<Self> {
+        let config = settings.nginx_defaults.as_ref();
+        let inherited = config.map(|config| config.annotations_for(&ingress.metadata)).unwrap_or_default();
         let is_canary = Annotations::of(&ingress.metadata).flag("canary") == Some(true);
         let source = Source::new(Kind::Ingress, &ingress.metadata);
-        Some(Self { source, spec: ingress.spec.as_ref()?, is_canary, aliases: Vec::new(), ingress })
+        Some(Self {
+            source,
+            spec: ingress.spec.as_ref()?,
+            is_canary,
+            aliases: Vec::new(),
+            ingress,
+            inherited,
+        })
     }
 
     pub(super) fn annotations(&self) -> Annotations<'r> {
-        Annotations::of(&self.ingress.metadata)
+        Annotations::of(&self.ingress.metadata).inheriting(&self.inherited)
     }
 
     /// Returns the hosts of its rules, with their aliases.

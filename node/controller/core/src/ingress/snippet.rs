@@ -65,6 +65,10 @@ impl Snippet {
         self.restricts_networks() || !self.exits.is_empty()
     }
 
+    pub(super) fn responds(&self) -> bool {
+        !self.exits.is_empty()
+    }
+
     pub(super) fn restricts_networks(&self) -> bool {
         self.access_list.restricts()
     }
