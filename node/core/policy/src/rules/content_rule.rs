@@ -303,7 +303,7 @@ fn has_one_authorizer<'g>(tables: impl Iterator<Item = &'g GateRoute>) -> bool {
 pub(super) fn explain(explanation: &mut Explanation<'_>) {
     let (gate, matched) = (explanation.gate, explanation.routes);
     if gate.is_exempt_challenge(matched) {
-        for name in ["networks", "access", "ask"] {
+        for name in ["network", "access", "ask"] {
             explanation.remove(name);
         }
     }

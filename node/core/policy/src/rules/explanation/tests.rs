@@ -3,10 +3,12 @@
 use serde_json::json;
 
 use graticule_node_base::Reason;
+use graticule_node_http::headers::Headers;
 
 use super::*;
 use crate::document::testing::{AUTHORIZER, CONSUMERS, Example, gate};
 use crate::gate::{explain_access, explain_stages};
+use crate::policy::Content;
 
 /// Returns an anonymous `GET` request from an unknown address.
 fn anonymous(target: &PathAndQuery) -> Hypothesis<'_> {
@@ -56,6 +58,19 @@ fn stages_have_the_documented_order_also_after_a_refusal() {
         names[5..],
         ["headers.request", "rewrite", "error_pages", "headers.response", "cors", "compression"]
     );
+}
+
+#[test]
+fn exempt_challenge_has_no_stage_for_networks() {
+    let path = "/.well-known/acme-challenge/a-Z_9";
+    let rule = format!("path = '{path}', methods = ['GET'], acme_challenge = true, pool = 'default'");
+    let gate = gate(&format!("networks.allow = ['10.0.0.0/8']\ncontent = [{{ {rule} }}]"));
+    for (path, expected) in [(path, false), ("/", true)] {
+        let content = Content { method: &Method::GET, path, query: "", headers: &Headers::new() };
+        let target = PathAndQuery::from_static(path);
+        let stages = explain_stages(&gate, &gate.match_request(&content), &anonymous(&target));
+        assert_eq!(stages.iter().any(|stage| stage.name == "network"), expected, "{path}");
+    }
 }
 
 #[test]
