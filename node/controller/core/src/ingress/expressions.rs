@@ -11,8 +11,7 @@ pub(super) fn for_paths(source: &str) -> Option<CapturingRegex> {
 }
 
 pub(super) fn compile(source: &str) -> Option<CapturingRegex> {
-    // For nodes, these are the ends of words.
-    if source.len() > SOURCE_BYTES_MAX || source.contains(r"\<") || source.contains(r"\>") {
+    if source.len() > SOURCE_BYTES_MAX {
         return None;
     }
     source.parse().ok()
