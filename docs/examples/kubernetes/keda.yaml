@@ -5,11 +5,14 @@ metadata:
   name: api
 spec:
   scaleTargetRef: { name: api }
+  # 0 needs `wait_for_backends` in the pool.
   minReplicaCount: 0
   maxReplicaCount: 20
   # The first request waits for up to this many seconds, and then for the pod.
   pollingInterval: 2
   cooldownPeriod: 300
+  # Without this, applying the file in an idle moment removes all pods at once.
+  initialCooldownPeriod: 300
   triggers:
     - type: metrics-api
       metadata:
