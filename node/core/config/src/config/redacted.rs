@@ -35,7 +35,8 @@ impl RedactedSettings {
     }
 
     fn add(&mut self, table: &str, key: &str, name: String, node: &Node) {
-        let inner = format!("{table}{key}.");
+        let any = format!("{table}*.");
+        let inner = if shown_keys(&any).is_some() { any } else { format!("{table}{key}.") };
         let is_known_table = shown_keys(&inner).is_some();
         let is_shown =
             shown_keys(table).is_some_and(|keys| keys == "*" || keys.split(' ').any(|one| one == key));
@@ -105,6 +106,8 @@ const SHOWN: &[(&str, &str)] = &[
          header_timeout idle_timeout body_timeout upgrade_timeout tcp_timeout connections_max \
          dns_connections_max dns_responses_per_second_max",
     ),
+    ("ingress.listeners.", ""),
+    ("ingress.listeners.*.", "http https redirect_port proxy_protocol"),
     ("limits.", "requests_in_flight_max"),
     ("log.", "level format"),
     ("mesh.", "listen advertise seeds tunnels_per_region_max open_timeout congestion_control"),
@@ -152,6 +155,14 @@ mod tests {
             "workers = 2",
         ];
         assert_eq!(lines(text), expected);
+    }
+
+    #[test]
+    fn named_listeners_are_shown() {
+        assert_eq!(
+            lines("ingress.listeners.office = { http = ':81', later = 'secret' }"),
+            ["ingress.listeners.office.http = :81", "ingress.listeners.office.later = (withheld)"]
+        );
     }
 
     #[test]
