@@ -32,9 +32,9 @@ run_isolated() { # DIRECTORY [NAME[.CLASS[.TEST]]...]
     done
     wait "${processes[@]}"
     for name in "${names[@]}"; do
-        cat "$work/$name.log"
-        [ -e "$work/$name.passed" ] || failed+=("$name")
+        if [ -e "$work/$name.passed" ]; then cat "$work/$name.log"; else failed+=("$name"); fi
     done
+    for name in "${failed[@]}"; do cat "$work/$name.log"; done
     [ "${#failed[@]}" = 0 ] || fail "${failed[*]}"
     say "passed in $SECONDS s: ${names[*]}"
 }

@@ -242,7 +242,10 @@ run_step() { # NAME COMMAND...
     fi
     status=$?
     set -e
-    [ -z "$job" ] || print_log "$name"
+    if [ -n "$job" ]; then
+        # The output of a failure comes last, where people look for it.
+        case "$status" in 0 | "$SKIPPED") print_log "$name.log" ;; *) mv "$scratch/$name".{log,failure} ;; esac
+    fi
     read -r wall user system < <(tail -1 "$scratch/$name.time")
     echo "${activity:-running} $wall $((user + system))" >>"$scratch/times"
     case "$status" in
@@ -256,9 +259,9 @@ run_step() { # NAME COMMAND...
 }
 
 # Each line names the step, because other steps write at the same time.
-print_log() { # NAME
-    awk -v name="$1" '{ print name " | " $0 }' "$scratch/$1.log"
-    rm "$scratch/$1.log"
+print_log() { # FILE-NAME
+    awk -v name="${1%.*}" '{ print name " | " $0 }' "$scratch/$1"
+    rm "$scratch/$1"
 }
 
 # Descriptor 9 is closed, so that a process that survives its step does not hold the lock.
@@ -329,8 +332,8 @@ finish() {
     # Another signal must not leave a job running.
     trap '' HUP INT TERM
     for group in "${running_jobs[@]}"; do stop_job "$group"; done
-    for log in "$scratch"/*.log; do
-        [ ! -e "$log" ] || print_log "$(basename "$log" .log)"
+    for log in "$scratch"/*.{log,failure}; do
+        [ ! -e "$log" ] || print_log "${log##*/}"
     done
     [ "$status" = 0 ] || verdict=FAILED
     printf '\n%-20s %7s %7s  %s\n' step seconds CPU result

@@ -167,6 +167,11 @@ class Runner(unittest.TestCase):
         self.assertTrue(has_run("graticule_geo-1", 0))
         self.assertEqual([has_run("system-1", 0) for _ in range(2)], [True, True])
 
+    def test_output_of_a_failure_comes_last(self) -> None:
+        self.plan(portless="exit 1")
+        self.run_ci("--keep-going", status=1)
+        self.assertEqual(re.findall(r"output of (\w+)", self.output)[-1], "portless")
+
     def test_any_failure_fails_the_run(self) -> None:
         for step in DEFAULT_STEPS:
             with self.subTest(step):
