@@ -164,6 +164,18 @@ class Connections(Http3Case):
         self.call(staying).release.set()
         staying.served()
 
+    def test_client_is_sent_away_as_soon_as_its_requests_are_refused(self) -> None:
+        self.change_tenant(ANYWHERE)
+        client = self.connect(self.outside, "changing")
+        client.get().served()
+        Connections.version += 1
+        self.add_tenant("changing", RESTRICTED, self.version)
+        refusals = 0
+        while not client.goaways:
+            status = client.get().status
+            refusals += status != 200
+            self.assertLess(refusals, 10, status)
+
     def test_tenant_begins_to_use_client_certificates_during_an_open_connection(self) -> None:
         self.change_tenant(ANYWHERE)
         ticket, client = self.ticket(self.inside, "changing"), self.connect(self.inside, "changing")

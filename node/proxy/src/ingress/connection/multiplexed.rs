@@ -21,7 +21,7 @@ use crate::ingress::http2::{self, KeepAlive, PingTimes};
 use crate::ingress::informational::InformationalWriter;
 use crate::ingress::pending_response::{PendingResponse, RequestInfo};
 use crate::ingress::responder::Responder;
-use crate::ingress::server::{LAST_REQUEST_GRACE, Server};
+use crate::ingress::server::Server;
 use crate::ingress::stream::{ClientStream, Opening};
 use crate::ingress::upload::Upload;
 use crate::ingress::{Client, Handler};
@@ -62,7 +62,7 @@ impl<H: Handler> Server<H> {
                 Poll::Pending if is_shed.get() => Poll::Ready(None),
                 polled => polled,
             }) => ended,
-            () = monitor.shutdown().started() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
+            () = monitor.shutdown().started() => timeout(self.goaway_delay(&client), &mut requests).await.ok(),
             phase = monitor.expired() => {
                 if phase == Phase::Settings {
                     return self.reject_late(Rejection::FirstBytesTimeout);

@@ -11,7 +11,7 @@ use graticule_node_tls::certificates::ServerConfigs;
 use super::persistent::Session;
 use crate::ingress::connection_monitor::ConnectionMonitor;
 use crate::ingress::handshake::{self, TlsConnection};
-use crate::ingress::server::Server;
+use crate::ingress::server::{LAST_REQUEST_GRACE, Server};
 use crate::ingress::stage::Stage;
 use crate::ingress::stream::Opening;
 use crate::ingress::{Client, Handler, OpaqueConnection, Origin, Transport};
@@ -107,10 +107,8 @@ impl<H: Handler> Server<H> {
     /// Begins `closing` when the node shuts down, or may no longer decrypt the connection. In the second case, completes
     /// when its requests have had their time.
     pub(in crate::ingress) async fn close_when_due(self: Rc<Self>, client: Client, closing: ShutdownSignal) {
-        let server_name =
-            client.secured.as_ref().and_then(|tls| tls.server_name.as_deref()).unwrap_or_default();
         let misplaced = async {
-            self.handler.stops_terminating(client.listener, server_name, client.address).await;
+            self.handler.stops_terminating(client.listener, server_name_of(&client), client.address).await;
             closing.begin();
             Box::pin(tokio::time::sleep(MISPLACED_GRACE)).await;
         };
@@ -125,6 +123,18 @@ impl<H: Handler> Server<H> {
             () = shutdown => {}
         }
     }
+
+    /// Returns how long a closing connection waits before GOAWAY. One that this node may no longer decrypt does not wait: it
+    /// would refuse further requests, which a new connection can serve.
+    #[cold]
+    pub(in crate::ingress) fn goaway_delay(&self, client: &Client) -> Duration {
+        let may_decrypt = self.handler.terminates(client.listener, server_name_of(client), client.address);
+        if may_decrypt { LAST_REQUEST_GRACE } else { Duration::ZERO }
+    }
+}
+
+fn server_name_of(client: &Client) -> &str {
+    client.secured.as_ref().and_then(|tls| tls.server_name.as_deref()).unwrap_or_default()
 }
 
 /// How long requests in flight have to end after the rules have excluded this node.

@@ -15,7 +15,6 @@ use tokio::time::timeout;
 use super::session::{Ending, Session, Shared};
 use crate::ingress::connection_monitor::ConnectionMonitor;
 use crate::ingress::quic::{Driver, now};
-use crate::ingress::server::LAST_REQUEST_GRACE;
 use crate::ingress::{Handler, TlsInfo, Transport, handshake};
 use crate::shutdown_notice::ShutdownSignal;
 
@@ -138,7 +137,7 @@ async fn serve_requests<H: Handler>(shared: &Shared<H>, driver: &mut Driver, sec
     let ended = tokio::select! {
         biased;
         ending = poll_fn(|cx| session.poll(cx)) => Some(ending),
-        () = closing.started() => timeout(LAST_REQUEST_GRACE, poll_fn(|cx| session.poll(cx))).await.ok(),
+        () = closing.started() => timeout(session.goaway_delay(), poll_fn(|cx| session.poll(cx))).await.ok(),
         _ = monitor.expired() => None,
     };
     if let Some(ending) = ended {

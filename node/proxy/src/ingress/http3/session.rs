@@ -346,6 +346,10 @@ impl<'a, H: Handler> Session<'a, H> {
         Ok(())
     }
 
+    pub(super) fn goaway_delay(&self) -> Duration {
+        self.shared.server.goaway_delay(&self.client)
+    }
+
     fn watch_residency(&mut self) {
         let closing = self.monitor.shutdown().clone();
         let misplaced = Rc::clone(&self.shared.server).close_when_due(self.client.clone(), closing);
