@@ -83,6 +83,7 @@ impl ClientCertificate {
         now: SystemTime,
     ) -> Result<LeafCertificate<'_>, CertificateRefusal> {
         let (own, intermediates) = self.chain.split_first().ok_or(CertificateRefusal::Invalid)?;
+        let intermediates = intermediates.get(..trusted.intermediates_max).unwrap_or(intermediates);
         let verifier = CertificateVerifier::new(Roots::of_listed(&trusted.authorities));
         let time = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).unwrap_or_default());
         verifier.verify_client(own, intermediates, time).map_err(|error| {
@@ -93,7 +94,7 @@ impl ClientCertificate {
     }
 }
 
-const CHAIN_LENGTH_MAX: usize = 6;
+const CHAIN_LENGTH_MAX: usize = 1 + CertificateAuthorities::INTERMEDIATES_MAX;
 const CHECKS_MAX: usize = 256;
 const CHECK_AGE_MAX: Duration = Duration::from_mins(1);
 
@@ -111,6 +112,7 @@ mod tests {
             authorities: [der.to_vec()].into(),
             names,
             subjects: Vec::new(),
+            intermediates_max: 0,
             headers: Vec::new(),
         };
         (der, trusted)

@@ -434,7 +434,7 @@ const KEYS: &[FormatRow] = &[
     (6, "portal_admins", "claims:free"),
     (7, "content", "path_regex"),
     (7, "pair", "regex"),
-    (7, "consumer", "certificate_headers:free"),
+    (7, "consumer", "certificate_headers:free intermediates_max"),
     (7, "content", "labels:labels"),
     (7, "labels", "namespace ingress route service services:free"),
     (7, "content", "lifts acme_challenge"),

@@ -162,6 +162,8 @@ pub struct CertificateAuthorities {
     pub names: Vec<Arc<[u8]>>,
     /// The names of which a certificate must have one, as header values; empty for all.
     pub subjects: Vec<Box<str>>,
+    /// How many of the certificates that follow a client's own can link it to an authority.
+    pub intermediates_max: usize,
     /// What backends are told about a certificate.
     pub headers: Vec<CertificateHeader>,
 }
@@ -385,6 +387,9 @@ pub(crate) fn granted_names(members: &Map<String, Value>) -> impl Iterator<Item 
 }
 
 impl CertificateAuthorities {
+    /// The default and the limit of `intermediates_max`.
+    pub const INTERMEDIATES_MAX: usize = 5;
+
     /// Returns whether a certificate with this name, as a header value, is accepted.
     pub fn accepts(&self, subject: &str) -> bool {
         self.subjects.is_empty() || self.subjects.iter().any(|accepted| **accepted == *subject)

@@ -7,7 +7,9 @@ use graticule_node_http::url::IssuerUrl;
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, mismatch, non_empty, one_of, text, unix_time, values};
+use graticule_node_reader::value_readers::{
+    boolean, count, mismatch, non_empty, one_of, text, unix_time, values,
+};
 
 use super::certificate_headers::{self, CertificateHeader};
 use super::grants::{claims, scopes};
@@ -109,10 +111,12 @@ fn certificate_authorities(reader: &GateReader<'_>, table: &Table<'_>) -> Certif
         Some(written) if is_pem(written) => read_pem(diagnostics, node.location, written),
         _ => reader.authorities(node),
     });
+    let most = CertificateAuthorities::INTERMEDIATES_MAX as u32;
     CertificateAuthorities {
         names: authorities.iter().flat_map(|certificate| issuer_names(certificate)).collect(),
         authorities,
         subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
+        intermediates_max: table.or("intermediates_max", most, count(0..=most)) as usize,
         headers: table.or("certificate_headers", Vec::new(), certificate_headers::read),
     }
 }
@@ -131,9 +135,11 @@ fn issuer_names(der: &[u8]) -> Vec<Arc<[u8]>> {
 fn verifier(reader: &GateReader<'_>, table: &Table<'_>) -> Digest {
     let value = |key| Canonical::default().maybe(table.entry(key).map(|entry| reader.canonical(&entry.node)));
     // A serving node that believes the edge about a certificate also keeps the headers about it.
-    let headers = table.entry("certificate_headers").map(|entry| reader.canonical(&entry.node));
+    let newer = ["certificate_headers", "intermediates_max"]
+        .into_iter()
+        .filter_map(|key| Some(reader.canonical(&table.entry(key)?.node)));
     Canonical::of("verifier/1")
-        .list(["issuer", "jwks", "issuer_ca", "ca"].map(value).into_iter().chain(headers))
+        .list(["issuer", "jwks", "issuer_ca", "ca"].map(value).into_iter().chain(newer))
         .digest()
 }
 
@@ -319,7 +325,7 @@ const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
     keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
-    keys("users realm models team requested certificate_headers"),
+    keys("users realm models team requested certificate_headers intermediates_max"),
 ];
 const MODELS_MAX: usize = 256;
 const API_KEY_KEYS: &[Key] = &[key("digest", "\"SHA-256\""), keys("name expires")];
@@ -340,7 +346,7 @@ const KINDS: [(&str, &[&str]); 4] = [
             "allow_kinds",
         ],
     ),
-    ("ca", &["ca", "subjects", "certificate_headers"]),
+    ("ca", &["ca", "subjects", "certificate_headers", "intermediates_max"]),
     ("users", &["users", "realm"]),
 ];
 const TOKEN_KINDS: &[(&str, TokenKind)] = &[
@@ -510,6 +516,7 @@ mod tests {
     #[test]
     fn verifier_of_certificates_depends_on_the_contents_of_the_file() {
         let old = verifier("ca = 'ca.pem'", "old authority");
+        assert_ne!(old, verifier("ca = 'ca.pem', intermediates_max = 1", "old authority"));
         assert_eq!(old, verifier("ca = 'ca.pem', subjects = ['a']", "old authority"));
         assert_ne!(old, verifier("ca = 'ca.pem'", "new authority"));
     }
