@@ -298,6 +298,24 @@ class Ingresses(ControllerCase):
         self.site.delete("Secret", "shop/clients")
         self.until_status(503, host, ca=ca, identity=ann)
 
+    def test_depth_of_client_certificates(self) -> None:
+        names = ["root", "upper", "lower", "leaf"]
+        for issuer, name in zip([None, *names], names, strict=False):
+            command = f"openssl req -x509 -newkey ed25519 -nodes -subj /CN={name} -keyout {name}.key -out {name}.pem"
+            command += f" -addext basicConstraints=critical,CA:{'FALSE' if name == 'leaf' else 'TRUE'}"
+            command += f" -CA {issuer}.pem -CAkey {issuer}.key" if issuer else ""
+            subprocess.run(command.split(), cwd=self.directory, capture_output=True, check=True)
+        root, *chain = ((self.directory / f"{name}.pem").read_text() for name in names)
+        identity = self.directory / "chain.pem", self.directory / "leaf.key"
+        identity[0].write_text("".join(reversed(chain)))
+        self.site.create("Secret", "shop/root", stringData={"ca.crt": root})
+        for depth, status in ("2", 200), ("1", 401):
+            host = f"depth-{depth}.test"
+            tls, ca = self.secured(host)
+            annotations = {"auth-tls-secret": "shop/root", "auth-tls-verify-depth": depth}
+            self.ingress(f"depth-{depth}", host, path("/", "web"), annotations=annotations, tls=tls)
+            self.until_status(status, host, ca=ca, identity=identity)
+
     def test_tls_to_backends_is_verified_only_on_request(self) -> None:
         pod, certificate = self.tls_service("secure", "secure.shop.svc")
         self.site.create("Secret", "shop/ca", stringData={"ca.crt": certificate.read_text()})

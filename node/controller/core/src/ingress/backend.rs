@@ -199,9 +199,11 @@ fn cookie_attributes(annotations: &mut Annotations<'_>) -> Value {
 fn tls(cluster: &Cluster<'_>, ingress: &Served<'_>, annotations: &mut Annotations<'_>) -> Value {
     let verifies =
         annotations.text("proxy-ssl-verify").is_some_and(|value| !["off", "false"].contains(&value));
-    // Nodes always send the name, and accept chains of any usual length.
+    // Nodes always send the name.
     annotations.skip("proxy-ssl-server-name");
-    annotations.skip("proxy-ssl-verify-depth");
+    if annotations.text("proxy-ssl-verify-depth").is_some() && verifies {
+        annotations.ignore("proxy-ssl-verify-depth", "nodes accept longer chains from backends");
+    }
     let secret = annotations.text("proxy-ssl-secret").map(|reference| cluster.secret(ingress, reference));
     let value = |key| cluster.resources.secret_text(secret.as_ref()?.as_ref().ok()?.as_ref()?, key);
     if value("tls.key").is_some() {

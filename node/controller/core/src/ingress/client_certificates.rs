@@ -1,6 +1,8 @@
 //! `auth-tls-secret` and its relatives: the certificates that clients need.
 
+use graticule_node_policy::policy::CertificateAuthorities;
 use serde_json::{Value, json};
+use x509_parser::pem::Pem;
 
 use super::annotations::Annotations;
 use super::backend::has_only_certificates;
@@ -27,8 +29,8 @@ impl ClientCertificates {
         let reference = annotations.raw(SECRET);
         let pattern = annotations.text(MATCH_CN);
         let passes_certificate = annotations.flag("auth-tls-pass-certificate-to-upstream") == Some(true);
-        // Nodes accept chains of any usual length.
-        annotations.skip("auth-tls-verify-depth");
+        // OpenSSL counts only the intermediates, and ingress-nginx takes 0 for its default.
+        let depth = annotations.number(DEPTH).unwrap_or_default().max(1) as usize;
         if annotations.text("auth-tls-error-page").is_some() {
             annotations.ignore("auth-tls-error-page", "clients without a valid certificate get 401");
         }
@@ -46,7 +48,7 @@ impl ClientCertificates {
         };
         let secret =
             cluster.secret(ingress, reference).map_err(|why| annotations.close(SECRET, &why)).ok()?;
-        let mut trust = json!({ "ca": "ca.crt" });
+        let mut trust = json!({ "ca": "ca.crt", "intermediates_max": depth.min(CertificateAuthorities::INTERMEDIATES_MAX) });
         if let Some(secret) = &secret {
             let has_revocations = cluster
                 .resources
@@ -61,6 +63,9 @@ impl ClientCertificates {
                     &format!("the Secret {secret} must have only certificates in `ca.crt`, and no `ca.crl`"),
                 );
                 return None;
+            }
+            if has_intermediate(authorities) {
+                annotations.differ(format!("`{DEPTH}` does not count the intermediates in the Secret {secret}, which are trusted like roots"));
             }
             trust["ca"] = authorities.into();
         }
@@ -82,6 +87,12 @@ impl ClientCertificates {
     }
 }
 
+fn has_intermediate(authorities: &str) -> bool {
+    Pem::iter_from_buffer(authorities.as_bytes())
+        .map_while(Result::ok)
+        .any(|block| block.parse_x509().is_ok_and(|one| one.subject().as_raw() != one.issuer().as_raw()))
+}
+
 fn common_names(pattern: &str) -> Option<Vec<String>> {
     let choices = pattern.strip_prefix("CN=")?.trim_end_matches('$');
     let choices = choices.strip_prefix('(').and_then(|group| group.strip_suffix(')')).unwrap_or(choices);
@@ -92,7 +103,8 @@ fn common_names(pattern: &str) -> Option<Vec<String>> {
     choices.split('|').map(literal).collect()
 }
 
-const SECRET: &str = "auth-tls-secret";
+pub(super) const SECRET: &str = "auth-tls-secret";
+const DEPTH: &str = "auth-tls-verify-depth";
 const MATCH_CN: &str = "auth-tls-match-cn";
 const HEADERS: [(&str, &str); 3] = [
     ("ssl-client-verify", "verified"),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::annotations::{Annotations, CLOSED, DIFFERENT};
-use super::client_certificates::ClientCertificates;
+use super::client_certificates::{ClientCertificates, SECRET};
 use super::paths::CHALLENGES;
 use super::served::{Cluster, Served};
 use super::snippet::{CONFIGURATION_SNIPPET, SERVER_SNIPPET, Snippet, SnippetError};
@@ -150,8 +150,12 @@ impl Server {
         if !annotations.has(SERVER_SNIPPET) && !annotations.has("auth-tls-") {
             return None;
         }
-        let snippet = Snippet::read(annotations, SERVER_SNIPPET).unwrap_or_default();
+        let mut snippet = Snippet::read(annotations, SERVER_SNIPPET).unwrap_or_default();
+        let has_secret = annotations.has(SECRET);
         let certificates = ClientCertificates::read(cluster, ingress, annotations);
+        if has_secret && certificates.is_none() {
+            snippet.clear_certificate_headers();
+        }
         Some(Self {
             source: ingress.source.clone(),
             snippet,

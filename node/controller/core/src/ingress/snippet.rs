@@ -78,6 +78,14 @@ impl Snippet {
         &self.headers.of_certificate
     }
 
+    /// Tells backends that the client has no certificate, whatever it claims.
+    pub(super) fn clear_certificate_headers(&mut self) {
+        self.headers.request.insert("ssl-client-verify".to_owned(), "NONE".into());
+        for name in ["ssl-client-subject-dn", "ssl-client-issuer-dn", "ssl-client-cert"] {
+            self.headers.request.insert(name.to_owned(), false.into());
+        }
+    }
+
     pub(super) fn add_networks(&self, policies: &mut Table) {
         self.access_list.apply(policies);
     }

@@ -117,6 +117,23 @@ fn client_certificates_protect_the_other_ingresses_of_the_namespace() {
 }
 
 #[test]
+fn depth_limits_the_intermediates() {
+    for (depth, expected) in [("", 1), ("0", 1), ("2", 2), ("100", 5)] {
+        let mut cluster = annotated(&[("auth-tls-secret", "shop/ca"), ("auth-tls-verify-depth", depth)]);
+        cluster.resources.is_partial = true;
+        let document = cluster.document("a.test");
+        let name = document["content"][0]["access"]["consumers"][0].as_str().unwrap();
+        assert_eq!(document["consumers"][name]["intermediates_max"], expected);
+    }
+}
+
+#[test]
+fn client_cannot_claim_a_certificate_where_verification_is_off() {
+    let cluster = annotated(&[("auth-tls-secret", "shop/ca"), ("auth-tls-verify-client", "off")]);
+    assert_eq!(cluster.document("a.test")["content"][0]["headers"]["request"]["ssl-client-verify"], "NONE");
+}
+
+#[test]
 fn snippet_of_oauth2_proxy_renames_headers() {
     let snippet = r#"auth_request_set $user $upstream_http_x_auth_request_user;
         proxy_set_header X-User $user;

@@ -12,7 +12,7 @@ use crate::model::{Action, Rule, Table};
 /// Values may still have [`Variables`].
 #[derive(Default)]
 pub(super) struct HeaderChanges {
-    request: Table,
+    pub(super) request: Table,
     response: Table,
     /// The variables of `auth_request_set`, each with its header of the authorizer.
     variables: BTreeMap<String, String>,
