@@ -109,6 +109,12 @@ impl NginxConfig {
         all
     }
 
+    pub(crate) fn trusts_proxies(&self) -> bool {
+        ["enable-real-ip", "use-forwarded-headers", "use-proxy-protocol"]
+            .into_iter()
+            .any(|key| self.get(key).and_then(flag) == Some(true))
+    }
+
     pub(crate) fn buffers_requests(&self, ingress: &ObjectMeta) -> bool {
         annotation(ingress, BUFFERING).or(self.get(BUFFERING)) != Some("off")
     }

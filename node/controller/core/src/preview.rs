@@ -148,6 +148,11 @@ impl Preview {
                         "Compare these keys of the ConfigMap {name} with your nodes and plans: {keys}."
                     ));
                 }
+                if config.trusts_proxies() {
+                    self.remarks.insert(format!(
+                        "The ConfigMap {name} takes the addresses of clients from a proxy. Unless your nodes trust that proxy, source ranges admit or refuse all its clients alike."
+                    ));
+                }
                 configs.push((label(&map.metadata, INSTANCE), config));
             }
         }
@@ -255,5 +260,6 @@ fn label<'m>(metadata: &'m ObjectMeta, key: &str) -> Option<&'m str> {
 
 const INSTANCE: &str = "app.kubernetes.io/instance";
 const GENERAL_DIFFERENCES: &str = "Unlike nginx, nodes stream request bodies above 1 MiB, pass on `Server` and headers with \
-    underscores, keep the query in redirects, send only browsers to sign in, and have their own error pages, balancing, \
-    retries and idle timeouts.";
+    underscores, send neither `X-Original-Forwarded-*` nor `X-Auth-Request-Redirect`, keep the query and a final slash \
+    in redirects, apply `add_header` to all responses, send only browsers to sign in, treat an invalid client \
+    certificate like none, and have their own error responses, balancing, retries and idle timeouts.";

@@ -39,6 +39,15 @@ pub(crate) fn differences<'c>(
             .into_iter()
             .map(|key| format!("`{key}` is ignored, but the controller of the class {class} reads it"))
             .collect();
+        if served.spec.tls.as_ref().is_some_and(|entries| !entries.is_empty()) {
+            let unlisted = served
+                .written_hosts()
+                .into_iter()
+                .filter(|host| !host.is_any() && !cluster.secured.contains(host));
+            messages.extend(unlisted.map(|host| {
+                format!("{host} gets neither a certificate of `tls` nor a redirect to HTTPS; list it there")
+            }));
+        }
         for config in configs_of(ingress) {
             let mut unequal = unequal(&ingress.metadata, config, adopted);
             if ignores_case && adopted.is_none() {

@@ -193,6 +193,12 @@ impl<'t, 'r> Translation<'t, 'r> {
         translated: &mut paths::Translated,
     ) {
         let is_caseless = self.cluster.caseless.contains(host);
+        if is_caseless && path.path_type == "Exact" {
+            return self.annotations.differ(format!(
+                "`{}` matches only itself; nginx also routes and restricts the paths that begin like it, in any letter case",
+                paths::written(path)
+            ));
+        }
         let lacks_case = is_caseless
             && paths::has_case(path)
             && translated.routes.iter().all(|route| route.regex.is_none());
@@ -203,7 +209,7 @@ impl<'t, 'r> Translation<'t, 'r> {
         let has_room = self.cluster.paths_of(host).nth(PATHS_AS_EXPRESSIONS_MAX).is_none()
             || translated.is_narrower && !self.ingress.annotations().restrictions().is_empty();
         let needs_prefix = self.forwarded_prefix.is_some() || self.snippet.responds();
-        let route = if !has_room || needs_prefix || path.path_type == "Exact" {
+        let route = if !has_room || needs_prefix {
             None
         } else if is_caseless {
             paths::expression(path, target)

@@ -57,6 +57,9 @@ impl Snippet {
         for difference in snippet.differences.iter().chain(&snippet.headers.differences).chain(of_exits) {
             annotations.differ(format!("`{name}`: {difference}"));
         }
+        if snippet.headers.changes_input && annotations.has("auth-url") {
+            annotations.differ(format!("`{name}`: the authorizer gets the client's headers unchanged"));
+        }
         Some(snippet)
     }
 
@@ -120,6 +123,13 @@ impl Snippet {
         if is_for_server && Variables::NAMES.into_iter().any(|name| text.contains(&format!("${name}"))) {
             snippet.differences.push("the names of the Ingress and its Service are empty here".to_owned());
         }
+        let has_markup = |exit: &Exit| {
+            matches!(&exit.reply, Reply::Text(_, body) if body.trim_start().starts_with('<'))
+                && !exit.headers.has_type()
+        };
+        if !snippet.headers.has_type() && snippet.exits.iter().any(has_markup) {
+            snippet.differences.push("`return` sends plain text; set its `Content-Type`".to_owned());
+        }
         snippet.exits.sort_by_cached_key(|exit| exit.selector.priority());
         if snippet.exits.len() > EXITS_MAX { Err(SnippetError::TooManyExits) } else { Ok(snippet) }
     }
@@ -135,7 +145,10 @@ impl Snippet {
             ["if", ..] if block.iter().all(only_changes_response) => {
                 self.differences.push("an `if` that only changes responses is ignored".to_owned());
             }
-            ["if", ref arguments @ ..] => self.exits.push(Exit::read(Selector::of_if(arguments)?, block)?),
+            ["if", ref arguments @ ..] => {
+                let selector = Selector::of_if(arguments, &mut self.differences)?;
+                self.exits.push(Exit::read(selector, block)?);
+            }
             ["location", ref arguments @ ..] => {
                 self.exits.push(Exit::read(Selector::of_location(arguments)?, block)?)
             }
@@ -166,7 +179,10 @@ impl Exit {
                     headers
                         .read_for_response(&["more_set_headers", &format!("content-type: {media_type}")])?;
                 }
-                _ if is_listed(NEEDLESS, &words) || is_listed(HARMLESS, &words) => {}
+                _ if is_listed(NEEDLESS, &words) => {}
+                [name, ..] if is_listed(HARMLESS, &words) => {
+                    headers.differences.push(format!("`{name:.64}` is ignored"));
+                }
                 _ => headers.read_for_response(&words)?,
             }
         }

@@ -74,6 +74,36 @@ fn secret_that_was_not_read_is_assumed_to_be_usable() {
 }
 
 #[test]
+fn snippet_that_only_resembles_nginx_is_a_finding() {
+    for (snippet, expected) in [
+        ("if ($request_uri ~ ^/admin) { return 403; }", ""),
+        ("if ($request_uri ~ /etc/passwd) { return 403; }", "without its query"),
+        ("if ($arg_debug) { return 403; }", "the case of its name"),
+        ("more_clear_input_headers X-User;", "the authorizer gets"),
+        ("location /a { expires 1h; return 204; }", "`expires` is ignored"),
+        ("location /a { return 200 <p>; }", "plain text"),
+        ("location /a { default_type text/html; return 200 <p>; }", ""),
+    ] {
+        let mut cluster = files(Some("{}"));
+        let annotations = [("auth-url", "http://web.shop.svc"), ("configuration-snippet", snippet)];
+        cluster.add(Kind::Ingress, "shop/a", ingress("a.test", &["/"], &annotations));
+        assert_finds(cluster, Kind::Ingress, expected);
+    }
+}
+
+#[test]
+fn exact_path_among_expressions_and_host_that_tls_omits_are_findings() {
+    for expected in ["matches only itself", "a.test gets neither"] {
+        let mut cluster = files(Some("{}"));
+        let mut web = ingress("a.test", &["/"], &[("use-regex", "true")]);
+        web["spec"]["rules"][0]["http"]["paths"][0]["pathType"] = json!("Exact");
+        web["spec"]["tls"] = json!([{"hosts": ["b.test"]}]);
+        cluster.add(Kind::Ingress, "shop/a", web);
+        assert_finds(cluster, Kind::Ingress, expected);
+    }
+}
+
+#[test]
 fn internal_class_is_checked_at_a_listener_of_its_own() {
     let mut cluster = files(Some("{}"));
     for (name, class) in [("shop/older", "nginx"), ("shop/a", "nginx-internal")] {

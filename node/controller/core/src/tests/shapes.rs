@@ -68,6 +68,7 @@ fn snippet_that_is_not_understood_closes_its_paths() {
         "proxy_set_header X-User $remote_user;",
         "proxy_set_header X-Forwarded-User '';",
         "more_clear_input_headers 'X-Auth-*';",
+        "more_clear_input_headers Upgrade;",
         "limit_except GET { deny all; }",
         "location /a { allow ::1; deny all; proxy_pass http://b; }",
         "if ($http_x_key != secret) { return 403; }",

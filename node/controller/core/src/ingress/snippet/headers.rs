@@ -20,6 +20,8 @@ pub(super) struct HeaderChanges {
     of_authorizer: BTreeMap<String, String>,
     /// The table `certificate_headers`.
     pub(super) of_certificate: Table,
+    /// Whether nginx makes some changes before it asks an authorizer.
+    pub(super) changes_input: bool,
     /// What is not as in nginx. It has no values, which can be secrets.
     pub(super) differences: Vec<String>,
 }
@@ -65,11 +67,13 @@ impl HeaderChanges {
     pub(super) fn read_for_request(&mut self, words: &[&str]) -> Option<()> {
         match *words {
             ["proxy_set_header" | "grpc_set_header", name, value] => self.set_in_request(name, value),
-            ["more_set_input_headers" | "more_clear_input_headers", ref lines @ ..] => lines
-                .iter()
-                .copied()
-                .map(split_line)
-                .try_for_each(|(name, value)| self.set_in_request(name, value)),
+            ["more_set_input_headers" | "more_clear_input_headers", ref lines @ ..] => {
+                self.changes_input = true;
+                lines.iter().copied().map(split_line).try_for_each(|(name, value)| {
+                    // Unlike `proxy_set_header`, this keeps WebSockets from the backend.
+                    if name.eq_ignore_ascii_case("upgrade") { None } else { self.set_in_request(name, value) }
+                })
+            }
             ["auth_request_set", variable, source] => {
                 self.variables
                     .extend(header_of(source, "$upstream_http_").map(|name| (variable.to_owned(), name)));
@@ -77,6 +81,10 @@ impl HeaderChanges {
             }
             _ => None,
         }
+    }
+
+    pub(super) fn has_type(&self) -> bool {
+        self.response.contains_key("content-type")
     }
 
     /// Adds the changes for the headers that a rule does not change yet.

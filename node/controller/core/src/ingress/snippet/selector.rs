@@ -48,7 +48,7 @@ impl Selector {
         }
     }
 
-    pub(super) fn of_if(arguments: &[&str]) -> Option<Self> {
+    pub(super) fn of_if(arguments: &[&str], differences: &mut Vec<String>) -> Option<Self> {
         let mut words = arguments.to_vec();
         let last = words.pop()?.strip_suffix(')')?;
         words.extend((!last.is_empty()).then_some(last));
@@ -58,6 +58,13 @@ impl Selector {
             [variable, operator, value] => (variable, operator, value),
             _ => return None,
         };
+        let is_prefix = value.starts_with('^') && !value.trim_end_matches(".*").contains(['$', '*', '+']);
+        if variable == "$request_uri" && !is_prefix {
+            differences.push("`$request_uri` is tested without its query".to_owned());
+        } else if variable.starts_with("$arg_") {
+            differences
+                .push("a parameter is tested after decoding, and the case of its name counts".to_owned());
+        }
         match (variable, operator, value) {
             ("$host" | "$http_host", ..) => Some(Self::Host {
                 regex: regex(operator.trim_start_matches('!'), value)?,
