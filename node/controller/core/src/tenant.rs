@@ -368,7 +368,9 @@ fn precedence(rule: &Rule) -> impl Ord + use<> {
         Stage::Location => (Some(path), None),
         Stage::Content => (Some(path), Some(others)),
     };
-    (host, path, others, rule.yields, rule.source.clone())
+    // A snippet that denies hidden files must not keep a CA from its challenge.
+    let is_ordinary = !rule.policies.contains_key("acme_challenge");
+    (host, is_ordinary, path, others, rule.yields, rule.source.clone())
 }
 
 pub(crate) fn shadows(earlier: &Condition, later: &Condition) -> bool {

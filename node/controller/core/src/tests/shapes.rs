@@ -135,6 +135,17 @@ fn client_cannot_claim_a_certificate_where_verification_is_off() {
 }
 
 #[test]
+fn solver_comes_before_the_locations_of_a_server() {
+    let mut cluster = annotated(&[("server-snippet", "location ~ /[.] { deny all; }")]);
+    cluster.resources.is_partial = true;
+    let mut solver = ingress("a.test", &["/.well-known/acme-challenge/token"], &[]);
+    solver["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"] =
+        json!("cm-acme-http-solver-x");
+    cluster.add(Kind::Ingress, "shop/solver", solver);
+    assert_eq!(cluster.document("a.test")["content"][0]["acme_challenge"], true);
+}
+
+#[test]
 fn snippet_of_oauth2_proxy_renames_headers() {
     let snippet = r#"auth_request_set $user $upstream_http_x_auth_request_user;
         proxy_set_header X-User $user;
