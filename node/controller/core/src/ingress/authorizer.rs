@@ -18,6 +18,8 @@ pub(super) struct Authorizer<'r> {
     url: Url<'r>,
     headers: Vec<String>,
     sign_in: Option<String>,
+    /// Whether the address to return to is written without its host.
+    returns_to_path: bool,
 }
 
 impl<'r> Authorizer<'r> {
@@ -38,7 +40,11 @@ impl<'r> Authorizer<'r> {
         }
         let parameter = annotations.text("auth-signin-redirect-param").unwrap_or("rd");
         let expected = "a URL whose only variables are its host and the address to return to, at its end";
-        let sign_in = annotations.parsed("auth-signin", expected, |text| sign_in(text, parameter));
+        let mut returns_to_path = false;
+        let sign_in = annotations.parsed("auth-signin", expected, |text| {
+            returns_to_path = text.ends_with("=$escaped_request_uri") || text.ends_with("=$request_uri");
+            sign_in(text, parameter)
+        });
         let url =
             Url::parse(written).filter(|url| !written.starts_with('/') && !url.rest.contains(['$', '#']));
         if url.is_none() {
@@ -49,7 +55,7 @@ impl<'r> Authorizer<'r> {
         }
         // Clients always get the cookies of an approval.
         annotations.flag("auth-always-set-cookie");
-        Some(Self { url: url?, headers, sign_in })
+        Some(Self { url: url?, headers, sign_in, returns_to_path })
     }
 
     /// Returns the table `ask` with its pool for one host of `ingress`, or why there is none.
@@ -72,7 +78,11 @@ impl<'r> Authorizer<'r> {
         }
         let mut ask = json!({ "pool": pool.name(), "path": target, "headers": self.headers });
         if let Some(sign_in) = &self.sign_in {
-            ask["sign_in"] = sign_in.as_str().into();
+            // After a URL, nodes append a URL, which oauth2-proxy accepts only for the domains on its list.
+            ask["sign_in"] = match sign_in.strip_prefix(&format!("https://{host}")) {
+                Some(path) if self.returns_to_path && path.starts_with('/') => path.into(),
+                _ => sign_in.as_str().into(),
+            };
         }
         Ok((ask, pool))
     }

@@ -229,6 +229,7 @@ fn authorizer_at_the_own_host_is_the_backend_of_that_path() {
     for (written, sign_in) in [
         ("https://$host/oauth2/start?rd=$escaped_request_uri", "/oauth2/start?rd="),
         ("https://sso.example/start?rd=https%3A%2F%2F$host$request_uri", "https://sso.example/start?rd="),
+        ("https://a.example/start?rd=$escaped_request_uri", "/start?rd="),
         ("https://sso.example?a=b", "https://sso.example/?a=b&rd="),
         ("https://sso.example?rm=$request_method", "https://sso.example/?rm=GET&rd="),
     ] {
