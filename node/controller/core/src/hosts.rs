@@ -189,7 +189,7 @@ fn closures(mut surplus: Vec<Rule>, room: usize) -> Vec<Rule> {
     closed
 }
 
-/// The most that a document can have.
-const RULES_MAX: usize = 1_024;
+/// The most that a document can have, less the two that block user agents and referers.
+const RULES_MAX: usize = 1_022;
 /// The others are kept for closing the paths of resources that do not fit.
 const SERVED_RULES_MAX: usize = 1_000;

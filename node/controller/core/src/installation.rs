@@ -1,10 +1,10 @@
-//! Adds what the installation asks of all rules: defaults of pools, the headers of ingress-nginx, and labels.
+//! Adds what the installation asks of all rules: defaults of pools, the headers and blocks of ingress-nginx, and labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::model::{Action, Kind, Rule};
+use crate::model::{Action, Condition, Host, Kind, PathMatch, Rule, Stage, Table};
 use crate::nginx::NginxConfig;
 use crate::pool_defaults::{BUFFER, PoolDefaults};
 use crate::resources::Resources;
@@ -18,8 +18,15 @@ pub(crate) fn apply<'t>(
 ) {
     let config: NginxConfig = settings.nginx_defaults.clone().unwrap_or_default();
     let (headers, nginx_pools) = (config.response_headers(), PoolDefaults::of_nginx());
+    // A CGI program would take `Proxy` for the variable `HTTP_PROXY`.
+    let request = Table::from_iter([
+        ("proxy".to_owned(), false.into()),
+        ("x-scheme".to_owned(), json!({"template": "{scheme}"})),
+    ]);
+    let blocked = config.blocked_headers();
     for tenant in tenants {
         let Traffic::Http(entries) = &mut tenant.traffic else { continue };
+        add_blocks(&blocked, &tenant.host, entries);
         for Entry { rule, .. } in entries {
             let is_ingress = rule.source.kind == Kind::Ingress;
             let is_like_nginx = is_ingress && settings.nginx_defaults.is_some();
@@ -38,17 +45,47 @@ pub(crate) fn apply<'t>(
                     }
                 }
             }
-            if is_like_nginx && !headers.is_empty() {
-                let own = &mut rule.policies.entry("headers").or_insert(Value::Null)["response"];
-                let mut all = headers.clone();
-                all.extend(own.as_object().cloned().unwrap_or_default());
-                *own = all.into();
+            if is_like_nginx {
+                add_headers("response", &headers, rule);
+                if matches!(rule.action, Action::Forward(_)) {
+                    add_headers("request", &request, rule);
+                }
             }
             // Last, because the names of pools depend on their settings.
             if settings.request_labels {
                 let labels = labels(rule);
                 rule.policies.insert("labels".to_owned(), labels);
             }
+        }
+    }
+}
+
+/// Puts the refusals first, if an Ingress serves the host.
+fn add_blocks(blocked: &[(String, String)], host: &Host, entries: &mut Vec<Entry>) {
+    for header in blocked {
+        let mut rules = entries.iter().map(|entry| &entry.rule);
+        let Some(oldest) =
+            rules.find(|rule| rule.source.kind == Kind::Ingress && !rule.is_closed() && !rule.is_challenge())
+        else {
+            return;
+        };
+        let condition = Condition {
+            path: PathMatch::Prefix("/".to_owned()),
+            header_regexes: vec![header.clone()],
+            stage: Stage::Server,
+            ..Condition::default()
+        };
+        let rule = Rule::new(oldest.source.clone(), host.clone(), condition, Action::Close(403));
+        entries.insert(0, Entry { rule, regions: BTreeMap::new() });
+    }
+}
+
+/// Adds the changes of the headers that a rule does not change itself.
+fn add_headers(direction: &str, changes: &Table, rule: &mut Rule) {
+    for (name, change) in changes {
+        let own = &mut rule.policies.entry("headers").or_insert(Value::Null)[direction][name];
+        if own.is_null() {
+            own.clone_from(change);
         }
     }
 }

@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use crate::dry_run::{self, Refusal};
 use crate::model::Table;
 
+mod blocks;
+
 /// The keys of the `ConfigMap` that differ from the defaults. It is parsed from a JSON object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NginxConfig(BTreeMap<String, String>);
@@ -25,6 +27,8 @@ pub enum NginxConfigError {
     MaxAge,
     #[error("`hide-headers`: {0}")]
     Headers(#[from] Refusal),
+    #[error("`block-user-agents` or `block-referers`: {0}")]
+    Blocks(Refusal),
 }
 
 /// What becomes of a key of the `ConfigMap`.
@@ -59,6 +63,12 @@ impl FromStr for NginxConfig {
         if !headers.is_empty() {
             let keys = Table::from_iter([("headers".to_owned(), json!({"response": headers}))]);
             dry_run::read_settings(Table::new(), keys)?;
+        }
+        let rule = |(name, regex): &(String, String)| json!({"header": {"name": name, "regex": regex}, "respond": {"status": 403}});
+        let rules: Vec<_> = config.blocked_headers().iter().map(rule).collect();
+        if !rules.is_empty() {
+            let keys = Table::from_iter([("content".to_owned(), rules.into())]);
+            dry_run::read_settings(Table::new(), keys).map_err(NginxConfigError::Blocks)?;
         }
         Ok(config)
     }
@@ -109,6 +119,19 @@ impl NginxConfig {
         all
     }
 
+    /// Returns the names of request headers, each with the regular expression for the values that get 403.
+    pub(crate) fn blocked_headers(&self) -> Vec<(String, String)> {
+        blocks::KEYS
+            .into_iter()
+            .filter_map(|(key, name)| Some((name.to_owned(), blocks::regex(self.get(key)?)?)))
+            .collect()
+    }
+
+    /// Returns whether this is the data of a `ConfigMap`, which shows whether there is a global authorizer.
+    pub(crate) fn has_data(&self) -> bool {
+        !self.0.is_empty()
+    }
+
     pub(crate) fn trusts_proxies(&self) -> bool {
         ["enable-real-ip", "use-forwarded-headers", "use-proxy-protocol"]
             .into_iter()
@@ -154,7 +177,10 @@ pub(crate) fn flag(text: &str) -> Option<bool> {
 
 fn support(key: &str) -> Support {
     let begins = |starts: &str| starts.split(' ').any(|start| key.starts_with(start));
-    if begins(INHERITED) || begins("global-auth- hide-headers hsts") || key == BUFFERING {
+    if begins(INHERITED)
+        || begins("block-referers block-user-agents global-auth- hide-headers hsts")
+        || key == BUFFERING
+    {
         Support::Adopted
     } else if key.ends_with("-snippet") || begins("allowlist- block- enable-modsecurity plugins") {
         Support::LostRestriction

@@ -43,13 +43,19 @@ impl<'r> Annotations<'r> {
     pub(super) fn inheriting(mut self, inherited: &BTreeMap<&'r str, &'r str>) -> Self {
         // The authorizer of the whole controller has only its own settings.
         if inherited.contains_key("auth-url") {
-            for start in ["auth-method", "auth-response-headers", "auth-signin", "auth-snippet"] {
-                self.skip(start);
-            }
-            self.skip("enable-global-auth");
+            self.skip_authorizer();
         }
         self.unread.extend(inherited);
         self
+    }
+
+    /// Skips the annotations that have no effect without an `auth-url` of the Ingress.
+    pub(super) fn skip_authorizer(&mut self) {
+        for start in
+            ["auth-method", "auth-response-headers", "auth-signin", "auth-snippet", "enable-global-auth"]
+        {
+            self.skip(start);
+        }
     }
 
     /// Returns the harmless annotations of the other controller that a class is named after.

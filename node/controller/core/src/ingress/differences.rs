@@ -82,9 +82,11 @@ fn unequal(ingress: &ObjectMeta, config: &NginxConfig, adopted: Option<&NginxCon
     let is_grpc = annotation(ingress, "backend-protocol")
         .is_some_and(|name| name.to_ascii_uppercase().starts_with("GRPC"));
     let buffers = both.map(|one| !is_grpc && one.is_some_and(|one| one.buffers_requests(ingress)));
+    let blocked = both.map(|one| one.map(NginxConfig::blocked_headers).unwrap_or_default());
     let general = [
         ("HSTS", before.remove(HSTS) != after.remove(HSTS)),
         ("`hide-headers`", before != after),
+        ("the user agents and referers that it blocks", blocked[0] != blocked[1]),
         ("request buffering", buffers[0] != buffers[1]),
     ];
     let [before, after] = both.map(|one| one.map(|one| one.annotations_for(ingress)).unwrap_or_default());

@@ -18,6 +18,7 @@ use super::snippet::{CONFIGURATION_SNIPPET, Snippet};
 use super::variables::Variables;
 use crate::auxiliary::SOLVERS;
 use crate::model::{Action, Condition, Host, Passthrough, PathMatch, Routing, Rule, Scheme, Share, Stage};
+use crate::nginx::NginxConfig;
 
 /// An Ingress whose annotations have been read.
 struct Translation<'t, 'r> {
@@ -46,6 +47,11 @@ pub(super) fn translate<'r>(
     routing: &mut Routing,
 ) -> Vec<Guard> {
     let mut annotations = ingress.annotations();
+    if cluster.settings.nginx_defaults.as_ref().is_some_and(NginxConfig::has_data)
+        && !annotations.has("auth-url")
+    {
+        annotations.skip_authorizer();
+    }
     let restrictions = annotations.restrictions();
     let app_root = redirect::app_root(&mut annotations);
     let is_passthrough = annotations.flag("ssl-passthrough") == Some(true);
@@ -172,6 +178,7 @@ impl<'t, 'r> Translation<'t, 'r> {
                 for route in translated.routes {
                     self.add(host, route, &path.backend, canary);
                 }
+                self.add_slash_redirect(host, written);
                 Vec::new()
             }
             Err(untranslatable) => {
@@ -181,6 +188,19 @@ impl<'t, 'r> Translation<'t, 'r> {
                 );
                 untranslatable.covers
             }
+        }
+    }
+
+    /// Redirects `/a` to the path `/a/` that was just added, as nginx does unless the host has both.
+    fn add_slash_redirect(&mut self, host: &Host, written: &str) {
+        if self.cluster.settings.nginx_defaults.is_some()
+            && let Some(bare) = written.strip_suffix('/').filter(|bare| paths::is_plain(bare))
+            && !self.cluster.caseless.contains(host)
+            && self.rules.last().is_some_and(|rule| !rule.is_closed())
+            && self.cluster.paths_of(host).all(|(_, other)| paths::written(other) != bare)
+        {
+            let respond = json!({ "status": 301, "redirect": { "path": written } });
+            self.push(host, PathMatch::Exact(bare.to_owned()), Action::Respond(respond));
         }
     }
 

@@ -49,7 +49,10 @@ fn annotation_comes_before_the_config_map() {
     let config = json!({"hsts": false, "hide-headers": "Server", "whitelist-source-range": "10.0.0.0/8"});
     let mut cluster = like_nginx(&config);
     let (first, _) = with_annotations(&mut cluster, &[]);
-    assert_eq!(first["headers"], json!({"response": {"server": false}}));
+    assert_eq!(
+        first["headers"],
+        json!({"request": {"proxy": false, "x-scheme": {"template": "{scheme}"}}, "response": {"server": false}})
+    );
     assert_eq!(first["networks"]["allow"], json!(["10.0.0.0/8"]));
     let own = [
         ("allowlist-source-range", "192.0.2.0/24"),
@@ -73,6 +76,31 @@ fn global_authorizer_applies_unless_an_ingress_declines_or_replaces_it() {
         let (first, pool) = with_annotations(&mut cluster, &[annotation]);
         assert_eq!((first["ask"]["path"].as_str(), pool.is_object()), (expected, true), "{annotation:?}");
     }
+}
+
+#[test]
+fn sign_in_without_an_authorizer_closes_paths_unless_the_config_map_is_known() {
+    for (config, is_served) in [(json!({}), false), (json!({"hsts": false}), true)] {
+        let (_, pool) = with_annotations(&mut like_nginx(&config), &[("auth-signin", "https://sso.test")]);
+        assert_eq!(pool.is_object(), is_served);
+    }
+}
+
+#[test]
+fn blocked_user_agents_are_refused_first() {
+    let (first, _) =
+        with_annotations(&mut like_nginx(&json!({"block-user-agents": "a.b, ~*c,'~d e',"})), &[]);
+    assert_eq!(first["header"], json!([{"name": "user-agent", "regex": r"(?i:^a\.b$)|(?i:c)|(?:d e)"}]));
+    assert_eq!(first["respond"]["status"], 403);
+    assert!(r#"{"block-referers": "~(?!a)"}"#.parse::<NginxConfig>().is_err());
+}
+
+#[test]
+fn path_without_its_final_slash_is_redirected() {
+    let mut cluster = like_nginx(&json!({}));
+    cluster.add(Kind::Ingress, "shop/a", ingress("a.test", &["/app/"], &[]));
+    let (first, _) = first_rule(&cluster);
+    assert_eq!(json!([first["path"], first["respond"]["redirect"]["path"]]), json!(["/app", "/app/"]));
 }
 
 #[test]
