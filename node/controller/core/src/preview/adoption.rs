@@ -86,7 +86,15 @@ impl Adoption<'_> {
                     "The Service of its listener must have the `addresses` of the Gateway {name}."
                 ));
             }
-            let is_separate = !is_placed && (has_addresses || is_foreign && why_separate(gateway).is_some());
+            // They may be what keeps the Gateway internal.
+            let has_parameters = is_foreign && gateway.spec.infrastructure.parameters_ref.take().is_some();
+            if has_parameters {
+                self.remarks.insert(format!(
+                    "The Gateway {name} is served only once you remove its `parametersRef`."
+                ));
+            }
+            let is_separate = !is_placed
+                && (has_addresses || has_parameters || is_foreign && why_separate(gateway).is_some());
             if !self.place(&mut gateway.metadata, &format!("Gateway {name}"), is_separate) && !is_placed {
                 sharing.push(name.to_string());
             }

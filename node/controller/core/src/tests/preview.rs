@@ -104,6 +104,17 @@ fn exact_path_among_expressions_and_host_that_tls_omits_are_findings() {
 }
 
 #[test]
+fn parameters_of_a_foreign_gateway_are_a_remark() {
+    let mut cluster = files(None);
+    let listeners = json!([{"name": "http", "protocol": "HTTP", "port": 80}]);
+    let spec =
+        json!({"gatewayClassName": "other", "listeners": listeners, "infrastructure": {"parametersRef": {}}});
+    cluster.add(Kind::Gateway, "shop/edge", json!({"spec": spec}));
+    cluster.route("shop/a", "a.test", &[rule("/", "web")]);
+    assert!(assert_finds(cluster, Kind::HttpRoute, "").contains("remove its `parametersRef`"));
+}
+
+#[test]
 fn internal_class_is_checked_at_a_listener_of_its_own() {
     let mut cluster = files(Some("{}"));
     for (name, class) in [("shop/older", "nginx"), ("shop/a", "nginx-internal")] {
