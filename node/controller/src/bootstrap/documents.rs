@@ -37,7 +37,18 @@ pub(super) fn add_cluster(fleet: &mut Table, settings: &Settings, cluster: &Clus
             plans.push(plan);
         }
     }
+    // A signer of 0.4.0 gains the claim only from the values, because an upgrade must not need the root key.
+    let any_host = Value::from("any-host");
+    let may_claim_any_host = signer(fleet, cluster).is_none_or(|signer| {
+        signer.get("may_claim").and_then(Value::as_array).is_some_and(|claims| claims.contains(&any_host))
+    });
     let mut signer = settings.signer.clone();
+    if may_claim_any_host
+        && let Some(Value::Array(claims)) = signer.get_mut("may_claim")
+        && !claims.contains(&any_host)
+    {
+        claims.push(any_host);
+    }
     signer.insert("plans".to_owned(), plans.into());
     signer.extend(key.map(|key| ("key".to_owned(), key.into())));
     merge(fleet, nested("signers", cluster.signer(), signer));
@@ -112,6 +123,19 @@ mod tests {
                         signers.controller-eu = { key = 'old', plans = ['gold', 'default'], may_route = true }";
         assert!(is_same(expected, &fleet), "{fleet:?}");
         assert!(!is_same(&format!("{expected}\nrevoked = []"), &fleet));
+    }
+
+    #[test]
+    fn only_a_new_signer_gains_the_claim_of_any_host() {
+        let mut settings = settings(&json!({}));
+        settings.signer.insert("may_claim".to_owned(), Value::Array(Vec::new()));
+        for (text, claims) in [("", 1), ("signers.controller-eu.may_claim = []", 0)] {
+            let mut fleet: Table = text.parse().unwrap();
+            for _ in 0..2 {
+                add_cluster(&mut fleet, &settings, &settings.cluster, None);
+                assert_eq!(fleet["signers"]["controller-eu"]["may_claim"].as_array().unwrap().len(), claims);
+            }
+        }
     }
 
     #[test]

@@ -80,7 +80,8 @@ subjects:
 {{- end -}}
 {{- $plans := dict -}}
 {{- range $name, $plan := $controller.plans }}{{ if $plan }}{{ $_ := set $plans $name $plan }}{{ end }}{{ end -}}
-{{- $claims := concat $controller.mayClaim (list "any-host") | uniq -}}
+{{- $needsAnyHost := or $controller.allowAnyHost (eq (toString $controller.isolation) "enforce") -}}
+{{- $claims := concat $controller.mayClaim (ternary (list "any-host") list $needsAnyHost) | uniq | default list -}}
 {{- $settings := dict
   "namespace" .Release.Namespace
   "cluster" (dict "name" (include "graticule.name" .) "region" .Values.region "replicas" $replicas "location" (include "graticule.location" $controller.location | fromJson))
