@@ -233,7 +233,12 @@ impl<'a> Ownership<'a> {
         if self.is_platform_of(claim.namespace(), host) {
             return true;
         }
-        let is_foreign = self.owned(host).is_some() && self.input.plan(claim.namespace()) != Some(plan);
+        // Narrower hosts inherit such a redirect, so one team's wildcard must not take it from all the others.
+        let is_shared = (host.is_any() || host.wildcard_labels().is_some())
+            && claim.rules.iter().all(Rule::is_https_redirect)
+            && self.permissions.has_shared_gateway(claim.namespace());
+        let is_foreign =
+            !is_shared && self.owned(host).is_some() && self.input.plan(claim.namespace()) != Some(plan);
         if is_foreign && !claim.rules.iter().all(Rule::is_challenge) {
             self.refuse(&claim.source, host, plan_conflict(host, plan), reports);
             return false;

@@ -81,6 +81,11 @@ impl Permissions {
         }
     }
 
+    /// Returns whether routes of other namespaces are attached to a Gateway in this one.
+    pub(crate) fn has_shared_gateway(&self, namespace: &str) -> bool {
+        self.gateway_users.get(namespace).is_some_and(|users| users.iter().any(|user| user != namespace))
+    }
+
     /// Returns whether a route of `user` is attached to a Gateway in `namespace`.
     pub(crate) fn has_gateway_for(&self, namespace: &str, user: &str) -> bool {
         self.gateway_users.get(namespace).is_some_and(|users| users.contains(user))

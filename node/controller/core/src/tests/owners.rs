@@ -219,3 +219,13 @@ fn only_a_solver_of_the_team_or_its_gateway_skips_the_plan() {
         assert!(!document.to_string().contains("blog"));
     }
 }
+
+#[test]
+fn shared_redirect_outlasts_an_ingress_without_a_host() {
+    let mut cluster = three_teams();
+    let filter = json!({"type": "RequestRedirect", "requestRedirect": {"scheme": "https"}});
+    cluster.route("shop/redirect", "", &[json!({"filters": [filter]})]);
+    cluster.route("blog/a", "a.test", &[rule("/a", "web")]);
+    cluster.add(Kind::Ingress, "bank/all", ingress("", &["/"], &[]));
+    assert_eq!(cluster.rules("a.test"), ["/a kubernetes:blog/web:http", "/ 302"]);
+}
