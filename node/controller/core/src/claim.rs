@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use graticule_node_policy::policy::ListenerName;
 
-use crate::model::{Action, Condition, Host, Kind, Passthrough, PathMatch, Routings, Rule, Source, Stage};
+use crate::model::{
+    Action, Condition, Host, Kind, Passthrough, PathMatch, Routings, Rule, Scheme, Source, Stage,
+};
 use crate::report::{Objection, Reports};
 use crate::tenant::shadows;
 
@@ -57,6 +59,7 @@ impl Claim {
     pub(crate) fn give_way(&mut self, seniors: &[Self], owner: Option<&str>, reports: &mut Reports) -> bool {
         let seniors = seniors.iter().filter(|senior| senior.listener == self.listener);
         let rivals: Vec<_> = seniors.flat_map(|senior| &senior.rules).filter(|rule| !rule.yields).collect();
+        self.split_by_scheme(&rivals, owner);
         let is_ingress = self.source.kind == Kind::Ingress;
         let mut has_lost = false;
         self.rules.retain_mut(|rule| {
@@ -83,6 +86,28 @@ impl Claim {
             self.rules.clear();
         }
         !is_displaced
+    }
+
+    /// Splits the rules that another namespace has for only one scheme, so that this half can give way.
+    fn split_by_scheme(&mut self, rivals: &[&Rule], owner: Option<&str>) {
+        let mut foreign = rivals.to_vec();
+        foreign.retain(|rival| rival.source.namespace() != self.namespace());
+        if foreign.is_empty() {
+            return;
+        }
+        let is_lost = |rule: &Rule| foreign.iter().any(|rival| displaces(rival, rule, owner));
+        for rule in std::mem::take(&mut self.rules) {
+            let halves = [Scheme::Http, Scheme::Https].map(|scheme| {
+                let mut half = rule.clone();
+                half.condition.scheme.get_or_insert(scheme);
+                half
+            });
+            if !is_lost(&rule) && halves.iter().any(is_lost) {
+                self.rules.extend(halves);
+            } else {
+                self.rules.push(rule);
+            }
+        }
     }
 }
 

@@ -229,3 +229,17 @@ fn shared_redirect_outlasts_an_ingress_without_a_host() {
     cluster.add(Kind::Ingress, "bank/all", ingress("", &["/"], &[]));
     assert_eq!(cluster.rules("a.test"), ["/a kubernetes:blog/web:http", "/ 302"]);
 }
+
+#[test]
+fn recreated_route_for_one_scheme_comes_before_a_guest_for_both() {
+    let mut cluster = three_teams();
+    cluster.listeners(&[listener("https", "HTTPS", 443)]);
+    cluster.route("shop/a", "a.test", &[rule("/", "web")]);
+    cluster.add(Kind::Ingress, "blog/a", ingress("a.test", &["/"], &[]));
+    let first = cluster.translate();
+    assert_eq!(events(&first, "blog/a"), ["Shadowed"]);
+    cluster.route("shop/a", "a.test", &[rule("/", "web")]);
+    let recreated = after(&cluster, &first.memory, 1);
+    assert_eq!(served(&recreated), [BLOG, SHOP]);
+    assert_eq!(recreated.tenants["a.test"].document()["content"][0]["scheme"], "http");
+}
