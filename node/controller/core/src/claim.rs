@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use graticule_node_policy::policy::ListenerName;
 
-use crate::model::{
-    Action, Condition, Host, Kind, Passthrough, PathMatch, Routings, Rule, Scheme, Source, Stage,
-};
+use crate::model::{Action, Host, Kind, Passthrough, PathMatch, Routings, Rule, Scheme, Source, Stage};
 use crate::report::{Objection, Reports};
 use crate::tenant::shadows;
 
@@ -82,8 +80,8 @@ impl Claim {
         let is_path = |rule: &Rule| !rule.yields && rule.condition.stage == Stage::Content;
         let is_displaced = has_lost && !self.rules.iter().any(is_path);
         if is_displaced && is_ingress {
-            // Its snippets would only affect the paths of others.
-            self.rules.clear();
+            // Its `server-snippet` also protects the other Ingresses of its namespace.
+            self.rules.retain(|rule| rule.condition.is_of_server());
         }
         !is_displaced
     }
@@ -114,19 +112,16 @@ impl Claim {
 fn displaces(senior: &Rule, junior: &Rule, owner: Option<&str>) -> bool {
     let namespace = senior.source.namespace();
     let is_foreign = namespace != junior.source.namespace();
-    if is_foreign && senior.is_closed() && owner != Some(namespace) {
+    if is_foreign && (senior.is_closed() || senior.condition.is_of_server()) && owner != Some(namespace) {
         return false;
     }
     let (first, second) = (&senior.condition, &junior.condition);
-    if first.stage != second.stage {
-        return false;
-    }
     let are_ingresses = senior.source.kind == Kind::Ingress && junior.source.kind == Kind::Ingress;
-    if is_foreign && are_ingresses && first.stage == Stage::Content {
-        // The redirect and the canary of a path go with it.
-        let whole =
-            |part: &Condition| Condition { scheme: None, headers: Vec::new(), cookie: None, ..part.clone() };
-        return first.path == second.path && shadows(&whole(first), &whole(second));
+    if is_foreign && are_ingresses && first.stage == Stage::Content && !second.is_of_server() {
+        // The redirect, the canary and the snippet of a path go with it.
+        return first.path == second.path && first.path_regex == second.path_regex;
     }
-    shadows(first, second) && (first.path == PathMatch::Rest) == (second.path == PathMatch::Rest)
+    first.stage == second.stage
+        && shadows(first, second)
+        && (first.path == PathMatch::Rest) == (second.path == PathMatch::Rest)
 }

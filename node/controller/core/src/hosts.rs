@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::claim::Claim;
+use crate::ingress::confine_guests;
 use crate::model::{Action, Host, Kind, Pool, Rule, Source};
 use crate::ownership::Ownership;
 use crate::report::{Objection, Reports};
@@ -85,7 +86,8 @@ impl<'a> Hosts<'a> {
             && input.memory.owner(host).is_some_and(is_local)
     }
 
-    fn traffic(&self, tenant: &Tenant, claims: Vec<Claim>, reports: &mut Reports) -> Traffic {
+    fn traffic(&self, tenant: &Tenant, mut claims: Vec<Claim>, reports: &mut Reports) -> Traffic {
+        confine_guests(&mut claims, tenant.owner(), reports);
         let (mut served, mut surplus) = (Vec::new(), Vec::new());
         for Claim { source, rules, passthrough, .. } in claims {
             if let Some(passthrough) = passthrough {

@@ -15,6 +15,7 @@ mod conflicts;
 mod cors;
 mod differences;
 mod expressions;
+mod guests;
 mod paths;
 mod policies;
 mod redirect;
@@ -30,6 +31,7 @@ use canary::Canary;
 pub use classes::class_of;
 pub(crate) use classes::{DEFAULT_CLASS, report_all};
 pub(crate) use differences::differences;
+pub(crate) use guests::confine_guests;
 use served::Cluster;
 
 /// Adds what the Ingresses of the classes of `settings.listener` ask for.

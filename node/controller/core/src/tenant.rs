@@ -343,7 +343,7 @@ fn closes_foreign_path<'r>(rule: &Rule, later: impl Iterator<Item = &'r Rule>, o
 
 /// Orders rules as the Gateway API does. Rules that no request can share are ordered by their text and not by their age,
 /// so that all clusters arrive at the same document.
-fn precedence(rule: &Rule) -> impl Ord + use<> {
+pub(crate) fn precedence(rule: &Rule) -> impl Ord + use<> {
     let Condition {
         path,
         method,

@@ -243,3 +243,22 @@ fn recreated_route_for_one_scheme_comes_before_a_guest_for_both() {
     assert_eq!(served(&recreated), [BLOG, SHOP]);
     assert_eq!(recreated.tenants["a.test"].document()["content"][0]["scheme"], "http");
 }
+
+#[test]
+fn snippets_of_a_guest_respond_only_for_its_own_paths() {
+    let blog = "/blog kubernetes:blog/web:http";
+    for (annotation, snippet, expected) in [
+        ("server-snippet", "return 403;", &["/blog 403", SHOP][..]),
+        ("server-snippet", "location ~ php$ { deny all; }", &["php$ 403", blog, SHOP][..]),
+        ("server-snippet", "location /blog/a { deny all; }", &["^/blog/a 403", blog, SHOP][..]),
+        ("configuration-snippet", "return 403;", &["/blog 403", SHOP][..]),
+    ] {
+        let mut cluster = three_teams();
+        cluster.add(Kind::Ingress, "shop/a", ingress("a.test", &["/"], &[]));
+        for (name, path) in [("blog/copy", "/"), ("blog/a", "/blog")] {
+            cluster.add(Kind::Ingress, name, ingress("a.test", &[path], &[(annotation, snippet)]));
+        }
+        assert_eq!(cluster.rules("a.test"), expected, "{annotation}: {snippet}");
+        assert_eq!(cluster.document("a.test")["content"][0]["path_prefix"], "/blog");
+    }
+}
