@@ -146,6 +146,17 @@ impl Reports {
         }
     }
 
+    /// Appends a text to the notes that have this reason.
+    pub(crate) fn amend(&mut self, source: &Source, reason: &str, text: &str) {
+        let Some(report) = self.0.get_mut(&source.key()) else { return };
+        for mut note in std::mem::take(&mut report.notes) {
+            if note.reason == reason {
+                note.message.push_str(text);
+            }
+            report.notes.insert(note);
+        }
+    }
+
     pub(crate) fn note(&mut self, source: &Source, note: Objection) {
         if let Some(report) = self.0.get_mut(&source.key()) {
             report.notes.insert(note);

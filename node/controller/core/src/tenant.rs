@@ -121,6 +121,20 @@ impl Tenant {
         }
     }
 
+    /// Returns the guests with a closed rule that the document leaves out.
+    pub(crate) fn unclosed_sources(&self) -> Vec<&Source> {
+        let Traffic::Http(entries) = &self.traffic else { return Vec::new() };
+        let rules = || entries.iter().map(|entry| &entry.rule);
+        let unclosed = rules().filter(|rule| {
+            closes_foreign_path(
+                rule,
+                rules().filter(|other| precedence(rule) < precedence(other)),
+                self.owner(),
+            )
+        });
+        unclosed.map(|rule| &rule.source).collect()
+    }
+
     /// Returns whether both tenants do the same for a source.
     pub(crate) fn agrees_about(&self, source: &Source, other: &Self) -> bool {
         let is_own = |entry: &&Entry| entry.rule.source == *source;

@@ -56,7 +56,7 @@ pub fn translate_after(
         (routings, reports) = read(resources, settings, &ownership.refused);
         ownership = Ownership::decide(input, &mut routings, &mut reports);
     }
-    let mut tenants = BTreeMap::new();
+    let mut tenants = BTreeMap::<String, Arc<Tenant>>::new();
     let mut memory = Memory::default();
     for (listener, routing) in routings {
         let settings = &settings.at(listener);
@@ -65,6 +65,14 @@ pub fn translate_after(
         certificates::assign(&routing.certificates, &mut hosts, &mut memory, &mut reports);
         installation::apply(hosts.tenants.values_mut(), resources, settings);
         tenants.extend(hosts.tenants.into_values().map(|tenant| (tenant.id.clone(), Arc::new(tenant))));
+    }
+    let unclosed: BTreeSet<_> = tenants.values().flat_map(|tenant| tenant.unclosed_sources()).collect();
+    for source in unclosed {
+        reports.amend(
+            source,
+            ingress::CLOSED,
+            "; but requests that match a path of another namespace go there",
+        );
     }
     memory.tenures = ownership.tenures;
     let addresses = settings.listeners.iter().map(|(name, addresses)| (*name, addresses.resolve(resources)));

@@ -275,5 +275,5 @@ const UNKNOWN_RESTRICTION: &str = "it may restrict access, and is not supported"
 
 const IGNORED: &str = "IgnoredAnnotation";
 pub(crate) const DIFFERENT: &str = "DifferentBehaviour";
-pub(super) const CLOSED: &str = "PathsClosed";
+pub(crate) const CLOSED: &str = "PathsClosed";
 pub(crate) const NOT_SERVED: &str = "NotServed";

@@ -86,6 +86,8 @@ fn guest_is_served_without_the_owner_and_cannot_close_its_paths() {
     let first = cluster.translate();
     let blog = "/blog kubernetes:blog/web:http";
     assert_eq!(served(&first), ["/blog/admin 503", blog, SHOP]);
+    let report = &first.reports[&(Kind::Ingress, parse("blog/closed"))];
+    assert!(report.notes().any(|note| note.message.ends_with("another namespace go there")));
     delete(&mut cluster, Kind::Ingress, "shop/a");
     assert_eq!(served(&after(&cluster, &recalled(&first), 0)), ["/blog/admin 503", "/checkout 503", blog]);
 }
