@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use graticule_node_policy::policy::ListenerName;
 
-use crate::model::{Action, Host, Kind, Passthrough, PathMatch, Routings, Rule, Scheme, Source, Stage};
+use crate::model::{
+    Action, Condition, Host, Kind, Passthrough, PathMatch, Routings, Rule, Scheme, Source, Stage,
+};
 use crate::report::{Objection, Reports};
 use crate::tenant::shadows;
 
@@ -77,7 +79,7 @@ impl Claim {
             // A shadowed route is still accepted, so its status must follow the tenant.
             !(is_foreign && is_ingress)
         });
-        let is_path = |rule: &Rule| !rule.yields && rule.condition.stage == Stage::Content;
+        let is_path = |rule: &Rule| !rule.yields && !rule.condition.is_of_server();
         let is_displaced = has_lost && !self.rules.iter().any(is_path);
         if is_displaced && is_ingress {
             // Its `server-snippet` also protects the other Ingresses of its namespace.
@@ -116,10 +118,18 @@ fn displaces(senior: &Rule, junior: &Rule, owner: Option<&str>) -> bool {
         return false;
     }
     let (first, second) = (&senior.condition, &junior.condition);
-    let are_ingresses = senior.source.kind == Kind::Ingress && junior.source.kind == Kind::Ingress;
-    if is_foreign && are_ingresses && first.stage == Stage::Content && !second.is_of_server() {
+    if is_foreign
+        && junior.source.kind == Kind::Ingress
+        && first.stage == Stage::Content
+        && !second.is_of_server()
+    {
         // The redirect, the canary and the snippet of a path go with it.
-        return first.path == second.path && first.path_regex == second.path_regex;
+        if senior.source.kind == Kind::Ingress {
+            return first.path == second.path && first.path_regex == second.path_regex;
+        }
+        let Condition { path, host_labels, scheme, path_regex, .. } = second.clone();
+        return path != PathMatch::Rest
+            && shadows(first, &Condition { path, host_labels, scheme, path_regex, ..Condition::default() });
     }
     first.stage == second.stage
         && shadows(first, second)
