@@ -171,7 +171,7 @@ class Connections(Http3Case):
         Connections.version += 1
         self.add_tenant("changing", RESTRICTED, self.version)
         refusals = 0
-        while not client.goaways:
+        while not client.goaways():
             status = client.get().status
             refusals += status != 200
             self.assertLess(refusals, 10, status)
