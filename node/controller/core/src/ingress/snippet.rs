@@ -150,12 +150,12 @@ impl Snippet {
                 self.exits.push(Exit::read(selector, block)?);
             }
             ["location", ref arguments @ ..] => {
-                self.exits.push(Exit::read(Selector::of_location(arguments)?, block)?)
+                self.exits.push(Exit::read(Selector::of_location(arguments)?, block)?);
             }
             ["access_by_lua_block", code] if only_copies_cookie(code) => {}
             _ if is_listed(NEEDLESS, words) || matches!(words, ["ssl_verify_client", "off"]) => {}
             [name, ..] if is_listed(HARMLESS, words) => {
-                self.differences.push(format!("`{name:.64}` is ignored"))
+                self.differences.push(format!("`{name:.64}` is ignored"));
             }
             _ => self.headers.read_for_response(words).or_else(|| self.headers.read_for_request(words))?,
         }

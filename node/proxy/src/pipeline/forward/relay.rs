@@ -100,11 +100,7 @@ impl RelayAttempt<'_> {
             let request = attested.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
             tenant_header::add_life(&mut request.headers, life);
         }
-        if self.facts.request.is_deduplicated
-            || rationale.is_portal
-            || rationale.spilled_to().is_some()
-            || self.facts.listener.is_some()
-        {
+        if self.has_announcements(rationale) {
             self.announce(rationale, protects_identity, &mut attested);
         }
         let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
@@ -148,6 +144,14 @@ impl RelayAttempt<'_> {
             outcome.is_by_second.set(responses::is_marked_as_second_rejection(response.headers()));
         }
         Ok(response)
+    }
+
+    #[inline]
+    fn has_announcements(&self, rationale: &Rationale) -> bool {
+        self.facts.request.is_deduplicated
+            || rationale.is_portal
+            || rationale.spilled_to().is_some()
+            || self.facts.listener.is_some()
     }
 
     /// Tells the peer that the request is for the portal, that this node relies on its `Idempotency-Key`, that it is
