@@ -262,4 +262,6 @@ const INSTANCE: &str = "app.kubernetes.io/instance";
 const GENERAL_DIFFERENCES: &str = "Unlike nginx, nodes stream request bodies above 1 MiB, pass on `Server` and headers with \
     underscores, send neither `X-Original-Forwarded-*` nor `X-Auth-Request-Redirect`, keep the query and a final slash \
     in redirects, apply `add_header` to all responses, send only browsers to sign in, treat an invalid client \
-    certificate like none, and have their own error responses, balancing, retries and idle timeouts.";
+    certificate like none, and have their own error responses, balancing, retries and idle timeouts. They refuse \
+    ambiguous paths, restrict other spellings of a restricted path too, and keep a client's `Authorization` and \
+    `Cookie` unless the authorizer sends its own.";

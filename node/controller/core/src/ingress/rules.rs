@@ -219,10 +219,13 @@ impl<'t, 'r> Translation<'t, 'r> {
                 paths::written(path)
             ));
         }
-        let lacks_case = is_caseless
-            && paths::has_case(path)
+        // Unlike a prefix, `.+` needs a further letter, and a group has its slashes decoded and merged.
+        let has_rest =
+            paths::written(path).contains('+') || target.is_some_and(|target| target.contains('$'));
+        let is_inexact = is_caseless
+            && (has_rest || paths::has_case(path))
             && translated.routes.iter().all(|route| route.regex.is_none());
-        if !lacks_case && !translated.is_narrower {
+        if !is_inexact && !translated.is_narrower {
             return;
         }
         // Paths that others add to the host must not make a restriction narrower.
@@ -238,10 +241,10 @@ impl<'t, 'r> Translation<'t, 'r> {
         };
         if let Some(route) = route {
             *translated = paths::Translated { routes: vec![route], is_narrower: false };
-        } else if lacks_case {
+        } else if is_inexact {
             let written = paths::written(path);
             self.annotations.differ(format!(
-                "`{written}` is not matched as a regular expression, so its letter case counts"
+                "`{written}` is not matched as a regular expression, so letter case counts and slashes stay as they are"
             ));
         }
     }

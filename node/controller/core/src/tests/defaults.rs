@@ -104,6 +104,15 @@ fn path_without_its_final_slash_is_redirected() {
 }
 
 #[test]
+fn expression_without_letters_stays_one_if_a_prefix_would_differ() {
+    for (path, annotation) in [("/.+", ("use-regex", "true")), ("/(.*)", ("rewrite-target", "/$1"))] {
+        let mut cluster = like_nginx(&json!({}));
+        cluster.add(Kind::Ingress, "shop/a", ingress("a.test", &[path], &[annotation]));
+        assert_eq!(first_rule(&cluster).0["path_regex"], format!("(?i)^{path}"));
+    }
+}
+
+#[test]
 fn paths_become_expressions_while_the_host_has_room() {
     let mut cluster = like_nginx(&json!({}));
     assert_eq!(with_annotations(&mut cluster, &[("use-regex", "true")]).0["path_regex"], "(?i)^/app");
