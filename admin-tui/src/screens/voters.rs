@@ -60,10 +60,8 @@ pub(super) fn describe(fleet: &Fleet) -> Description {
 pub(super) fn cell(fleet: &Fleet, voters: &Voters, node: &str) -> Cell {
     if !voters.names.iter().any(|name| name == node) {
         Cell::text("-")
-    } else if voters.leader.as_deref() == Some(node) {
-        Cell::text("leader")
     } else if is_up(fleet, voters, node) {
-        Cell::text("up")
+        Cell::text(if voters.leader.as_deref() == Some(node) { "leader" } else { "up" })
     } else {
         Cell::text("down").at(Level::Error)
     }
@@ -77,13 +75,10 @@ fn up(fleet: &Fleet, voters: &Voters) -> usize {
     voters.names.iter().filter(|name| is_up(fleet, voters, name)).count()
 }
 
-/// A leader knows which voters respond. Without one, only gossip can tell.
+/// A leader knows which voters respond, but gossip notices a loss up to 10 s sooner, unless this node is cut off.
 fn is_up(fleet: &Fleet, voters: &Voters, name: &str) -> bool {
-    if voters.leader.is_some() {
-        !voters.silent.iter().any(|silent| silent == name)
-    } else {
-        fleet.nodes.items.get(name).is_some_and(|node| node.alive)
-    }
+    let is_silent = voters.leader.is_some() && voters.silent.iter().any(|silent| silent == name);
+    !is_silent && (voters.is_cut_off || fleet.nodes.items.get(name).is_some_and(|node| node.alive))
 }
 
 #[cfg(test)]
@@ -92,10 +87,10 @@ mod tests {
     use crate::fleet::Answer;
     use crate::view::testing;
 
-    fn fleet(leader: Option<&str>) -> Fleet {
+    fn fleet(names: [&str; 3], leader: Option<&str>) -> Fleet {
         let voters = Voters {
-            names: ["ap-south-1", "eu-central-1", "forgotten-1"].map(str::to_owned).into(),
-            silent: vec!["forgotten-1".to_owned()],
+            names: names.map(str::to_owned).into(),
+            silent: vec!["eu-central-2".to_owned()],
             leader: leader.map(str::to_owned),
             is_cut_off: false,
         };
@@ -103,17 +98,22 @@ mod tests {
     }
 
     #[test]
-    fn leader_says_which_voters_are_up() {
-        let fleet = fleet(Some("eu-central-1"));
-        assert_eq!(note(&fleet).unwrap(), "2 of 3 voters up, 2 needed");
-        let fields = testing::fields(&describe(&fleet));
-        assert_eq!(fields[0], "!Changes: possible, but frozen if one more voter fails");
-        assert_eq!(fields[1..], ["ap-south-1: up", "eu-central-1: leader", "!forgotten-1: down"]);
+    fn voter_is_down_if_the_leader_or_gossip_says_so() {
+        for lost in ["eu-central-2", "ap-south-1"] {
+            let fleet = fleet(["us-east-1", "eu-central-1", lost], Some("eu-central-1"));
+            assert_eq!(note(&fleet).unwrap(), "2 of 3 voters up, 2 needed");
+            let fields = testing::fields(&describe(&fleet));
+            assert_eq!(fields[0], "!Changes: possible, but frozen if one more voter fails");
+            assert_eq!(
+                fields[1..],
+                ["us-east-1: up", "eu-central-1: leader", format!("!{lost}: down").as_str()]
+            );
+        }
     }
 
     #[test]
     fn without_a_leader_dead_and_forgotten_voters_are_down() {
-        let fleet = fleet(None);
+        let fleet = fleet(["ap-south-1", "eu-central-1", "forgotten-1"], None);
         assert_eq!(note(&fleet).unwrap(), "no leader: 1 of 3 voters up, 2 needed");
         assert!(testing::fields(&describe(&fleet))[0].starts_with("!Changes: frozen until a majority"));
     }
