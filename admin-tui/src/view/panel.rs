@@ -77,6 +77,7 @@ impl<'s> Panel<'s> {
             Link::Connected(_) if name == "requests" => {
                 "none yet; requests that a node may not record are not shown"
             }
+            Link::Connected(_) if !self.screen.lists.iter().all(|list| fleet.is_loaded(*list)) => "loading",
             Link::Connected(_) => "nothing",
             Link::Connecting | Link::Lost(..) => "no data yet",
         }
