@@ -59,11 +59,12 @@ impl<'f> CapacityColumn<'f> {
 
     /// Returns a cell that sorts by the share of the capacity.
     pub(super) fn cell(&self, id: PoolId<'f>) -> Cell {
+        let without_share = |cell| Cell { number: Some(0.0), ..cell };
         let Some(pool) = self.pools.get(&id) else {
-            return Cell::text(if self.is_complete { "idle" } else { "unknown" });
+            return without_share(Cell::text(if self.is_complete { "idle" } else { "unknown" }));
         };
         let Some((is_sufficient, capacity)) = pool.sufficient.zip(pool.capacity) else {
-            return Cell::text(format!("{}, unknown", pool.failover));
+            return without_share(Cell::text(format!("{}, unknown", pool.failover)));
         };
         let text = format!("{} {} {capacity}", pool.failover, if is_sufficient { "of" } else { "over" });
         let share = f64::from(pool.failover) / f64::from(capacity.max(1));
@@ -86,11 +87,14 @@ fn verdict(pool: &PoolCapacity) -> (&'static str, Level) {
 
 fn sentence(pool: &PoolCapacity) -> String {
     let PoolCapacity { tenant, pool: name, region, demand, expected, failover, .. } = pool;
-    let lost = pool.failover_from.as_deref().unwrap_or("any other region");
+    let loss = pool
+        .failover_from
+        .as_ref()
+        .map_or_else(|| "no more after a loss".to_owned(), |lost| format!("{failover} without {lost}"));
     let capacity = pool.capacity.map_or_else(|| "unknown".to_owned(), |capacity| capacity.to_string());
     let source = pool.capacity_source.as_ref().map(|source| format!(" ({source})")).unwrap_or_default();
     format!(
-        "{tenant}/{name} in {region}: {demand} now, {expected} expected\n{failover} without {lost}; capacity {capacity}{source}"
+        "{tenant}/{name} in {region}: {demand} now, {expected} expected\n{loss}; capacity {capacity}{source}"
     )
 }
 
