@@ -91,14 +91,16 @@ pub(super) async fn of_fleet(
     let policy = Arc::clone(&state.shared.snapshot().policy);
     let summing = state.background.run(move || {
         let mut sums = Sums::default();
-        let mut unanswered: Vec<_> = answers.missing.iter().map(|(node, _)| node.to_string()).collect();
+        let mut unanswered = regions;
         for (node, reply) in answers.replies {
-            match (regions.get(&node), reply.parse()) {
-                (Some(region), Ok(load)) => sums.add(region, load),
-                _ => unanswered.push(node.to_string()),
+            if let Ok(load) = reply.parse()
+                && let Some(region) = unanswered.remove(&node)
+            {
+                sums.add(&region, load);
             }
         }
-        sums.finish(&policy, unanswered)
+        sums.incomplete_regions = unanswered.values().cloned().collect();
+        sums.finish(&policy, unanswered.keys().map(ToString::to_string).collect())
     });
     summing.await.ok_or_else(panicked)
 }

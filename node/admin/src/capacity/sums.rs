@@ -1,7 +1,7 @@
 //! Sums the loads of nodes by pool and region, finds the worst loss for each, and compares it with the capacity.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_gossip_core::RegionName;
 use graticule_node_api::{Capacity, PoolCapacity};
@@ -16,6 +16,8 @@ use super::load::{NODE_POOLS_MAX, NodeLoad, Observation};
 pub(super) struct Sums {
     pools: BTreeMap<Place, Sum>,
     ready_nodes: BTreeMap<RegionName, u32>,
+    /// The regions of the nodes that have not reported, and whose part of the capacity is therefore unknown.
+    pub(super) incomplete_regions: BTreeSet<RegionName>,
     /// The most that any pool can lack because nodes have left it out.
     omitted: Option<f32>,
 }
@@ -80,6 +82,7 @@ impl Sums {
         let failover = sum.demand.saturating_add(worst.map_or(0, |(gain, _)| gain));
         let nodes = self.ready_nodes.get(&place.region).map_or(1, |nodes| (*nodes).max(1));
         let capacity = match declared_capacity(place.settings(policy)?, place.tenant == PoolId::SHARED) {
+            _ if self.incomplete_regions.contains(&place.region) => None,
             Some(of_node) => Some((of_node.saturating_mul(nodes), "declared")),
             None => sum.observed().map(|capacity| (capacity, "observed")),
         };
@@ -158,6 +161,8 @@ mod tests {
             };
             sums.add(&region, NodeLoad { ready: true, pools: vec![load], omitted });
         }
+        sums.incomplete_regions
+            .extend(unanswered.map(|node| node.trim_end_matches("-1").parse::<RegionName>().unwrap()));
         let mut tenant = document("shop", &[&[0, 1, 2]]);
         let mut pools = tenant.pools.to_vec();
         pools[0].1.limits.requests_max = requests_max;
@@ -184,6 +189,13 @@ mod tests {
         assert_eq!(row(Some(99), Some("us-1"), None).sufficient, None);
         assert_eq!(row(Some(25), None, Some(1.0)).sufficient, None);
         assert_eq!(row(Some(99), None, Some(1.0)).sufficient, Some(true));
+    }
+
+    #[test]
+    fn pool_is_not_too_small_because_one_of_its_nodes_has_not_reported() {
+        let partial = row(Some(24), Some("r000-1"), None);
+        assert_eq!((partial.capacity, partial.sufficient), (None, None));
+        assert_eq!(row(Some(24), Some("r001-1"), None).sufficient, Some(false));
     }
 
     #[test]
