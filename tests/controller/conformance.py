@@ -139,7 +139,7 @@ def comparable(report):
 
 def main(arguments):
     tests = [argument for argument in arguments if argument != "--write"]
-    flags = "--allow-any-host", f"--publish-address={REGIONS[REGION][0]}", OFFICE_FLAG
+    flags = "--allow-any-host", "--host-retention=10m", f"--publish-address={REGIONS[REGION][0]}", OFFICE_FLAG
     with tempfile.TemporaryDirectory() as name, sites(Path(name), [REGION], flags, OFFICE_SETTING) as (site,):
         site.cluster.start_controllers("namespace", "garbagecollector")
         site.install_gateway_api()

@@ -44,7 +44,7 @@ pub(crate) fn assign(
         choices.push((next_upload(&tenant.host, supplier.unwrap_or(Supplier::Nobody), hosts), certificate));
     }
     for (tenant, (upload, certificate)) in hosts.tenants.values_mut().zip(choices) {
-        if matches!(tenant.traffic, Traffic::Tls { .. }) {
+        if tenant.is_passthrough() {
             continue;
         }
         tenant.certificate = certificate;

@@ -89,6 +89,11 @@ impl Tenant {
         self.namespaces.split_whitespace().next()
     }
 
+    /// Returns whether nodes forward its connections without decrypting them.
+    pub fn is_passthrough(&self) -> bool {
+        matches!(self.traffic, Traffic::Tls { .. })
+    }
+
     /// Returns the body for the tenant API.
     pub fn document(&self) -> Table {
         self.partial_document(&vec![Extent::Whole; self.sources().count()])
