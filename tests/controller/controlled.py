@@ -102,6 +102,7 @@ class Site(contextlib.ExitStack):
         super().__init__()
         self.cluster = cluster
         self.node = node
+        node.token = "operator"
         self.flags = flags
         self.ports = itertools.count(9902)
         (cluster.home / "token").write_text(TOKEN)
