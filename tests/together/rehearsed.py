@@ -38,7 +38,7 @@ class Verdict(IntEnum):
 
 
 VERDICTS = {"refused": Verdict.REFUSED, "primary-lost": Verdict.WRITES_REFUSED, "refused-locally": Verdict.REFUSED_LOCALLY}
-VERDICTS |= dict.fromkeys(("moved", "slower", "quota-limited"), Verdict.SERVED)
+VERDICTS |= dict.fromkeys(("moved", "slower"), Verdict.SERVED)
 
 
 class RehearsedRun(Run):
@@ -63,6 +63,7 @@ class RehearsedRun(Run):
     async def story(self) -> None:
         # The rehearsal takes all cores, so it comes before the nodes.
         findings = rehearse(self.documents)
+        print(f"{now():.0f} s, rehearsed {findings['classes']} classes of requests")
         await self.publish()
         seen = set()
         for number, fault in enumerate(self.draw_faults()):
@@ -138,15 +139,17 @@ class RehearsedRun(Run):
 
     async def compare(self, title: str, expected: dict[Tenant, Verdict], isolated: tuple, patience_s: float) -> None:
         deadline = now() + patience_s
-        tenants = self.tenants
+        tenants, repeated = self.tenants, set()
         while tenants:
             is_last = now() > deadline
             results = dict(zip(tenants, await asyncio.gather(*map(self.probe, tenants)), strict=True))
             tenants = [tenant for tenant in tenants if real_verdict(results[tenant], isolated) != expected[tenant]]
             differences = "\n".join(describe(tenant, expected[tenant], results[tenant]) for tenant in tenants)
             assert not (is_last and tenants), f"{title}: {len(tenants)} tenants differ\n{differences}"
+            repeated.update(tenants)
             await asyncio.sleep(1 if tenants else 0)
-        print(f"{now():.0f} s, {title}:", dict(Counter(verdict.name for verdict in sorted(expected.values()))))
+        counts = Counter(verdict.name for verdict in sorted(expected.values()))
+        print(f"{now():.0f} s, {title}: {dict(counts)}, {len(repeated)} tried again")
 
     async def probe(self, tenant: Tenant) -> list[Exchange]:
         async with self.probe_slots:
