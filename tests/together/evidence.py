@@ -95,7 +95,7 @@ def evidence_bounds(journal: Journal, possible: PossibleRules, life, gaps: list)
 def is_counted_at_entry(journal: Journal, possible: PossibleRules, exchange) -> bool:
     """Returns whether the node that the client has called has certainly read the request, and known it as its life's."""
     life = exchange.life
-    if life.is_confined or exchange.request.kind == "tcp" or exchange.status is None:
+    if life.is_confined or exchange.is_misdirected or exchange.request.kind == "tcp" or exchange.status is None:
         return False
     if exchange.is_served:
         return True

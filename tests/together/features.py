@@ -186,6 +186,17 @@ UPLOAD = Feature(
     shows=lambda exchange: exchange.certificate,
 )
 
+# It has a valid key, but goes to the default listener.
+MISDIRECTED_REQUEST = replace(BASE_REQUEST)
+LISTENER = Feature(
+    "named listener",
+    plan={"listener": "office"},
+    requests=(MISDIRECTED_REQUEST,) * 4,
+    refusal=404,
+    excludes=("own domain with an automatic certificate",),
+    shows=lambda exchange: exchange.reached("backend"),
+)
+
 FEATURES = (
     Feature(
         "shared host",
@@ -212,6 +223,7 @@ FEATURES = (
     UPLOAD,
     PROOF,
     PORTAL,
+    LISTENER,
     Feature(
         "TLS in the tenant's regions only",
         tenant=lambda _: {"residency": {"receive": "allowed"}},

@@ -79,6 +79,12 @@ def requests_never_reach_a_stranger(journal, _):
             yield exchange.life.tenant, f"the stranger who claims {exchange.host} got {exchange} in {arrival.region}"
 
 
+def internal_tenants_are_unknown_in_public(journal, _):
+    for exchange in journal.exchanges.values():
+        if exchange.is_misdirected and (exchange.is_served or exchange.reached("backend") or exchange.certificate):
+            yield exchange.life.tenant, f"the default listener served {exchange}, or presented its tenant's certificate"
+
+
 def requests_follow_the_rules(journal, possible):
     """Both the edge and the serving node check a request: its region and provider, its key, and whether its tenant is active."""
     for exchange, arrival in arrivals(journal):
@@ -155,8 +161,8 @@ def quic_handshakes_fail_outside(journal, possible):
     """QUIC is never forwarded. A node outside has to refuse the handshake, also if it has a wildcard for the host."""
     for exchange in journal.exchanges.values():
         life = exchange.life
-        # A host that is not yet proven belongs to no tenant.
-        if exchange.is_http3 and life.is_confined and not life.unproven_until:
+        # A host that is not yet proven, or is at another listener, belongs to no tenant.
+        if exchange.is_http3 and life.is_confined and not life.unproven_until and not exchange.is_misdirected:
             timeline = journal.timelines[life.tenant]
             signed_up = timeline.arrival(next(one for one in timeline.changes if one.rules.life == life.number), exchange.entry)
             rules = possible.at(exchange.entry, life.tenant, exchange.sent, exchange.responded)
@@ -416,6 +422,7 @@ INVARIANTS = (
     backends_get_the_true_identity,
     unproven_claims_serve_nothing,
     requests_never_reach_a_stranger,
+    internal_tenants_are_unknown_in_public,
     requests_follow_the_rules,
     posts_arrive_at_most_once,
     writes_reach_only_the_primary,

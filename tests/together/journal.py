@@ -5,7 +5,7 @@ import time
 from collections import defaultdict
 from dataclasses import dataclass, field
 
-from features import BASE_HOST
+from features import BASE_HOST, LISTENER, MISDIRECTED_REQUEST
 from markers import Hidden, Marker, Secret
 from timeline import Timeline
 
@@ -109,6 +109,14 @@ class Exchange:
     @property
     def is_encrypted(self):
         return any(feature.is_encrypted for feature in self.features)
+
+    @property
+    def is_at_named_listener(self) -> bool:
+        return LISTENER in self.features and not self.is_misdirected
+
+    @property
+    def is_misdirected(self) -> bool:
+        return self.request is MISDIRECTED_REQUEST
 
     @property
     def host(self):

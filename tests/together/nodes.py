@@ -14,7 +14,7 @@ from harness.pebble import NameServer, Pebble
 from harness.s3 import S3
 from journal import now
 from markers import PLATFORM, Secret
-from places import REGIONS, SERVICE_PORTS, STRANGER, WILDCARD_DOMAINS, acme_host, bucket_of, server
+from places import OFFICE_PORTS, REGIONS, SERVICE_PORTS, STRANGER, WILDCARD_DOMAINS, acme_host, bucket_of, server
 
 
 class Fleet(BaseFleet["Node"]):
@@ -115,6 +115,7 @@ class Node(harness.Node):
             "ingress.https": f"{self.address}:443",
             "ingress.http3": True,
             "ingress.certificates": "../certificates",
+            "ingress.listeners.office": {scheme: f"{self.address}:{port}" for scheme, port in OFFICE_PORTS.items()},
             "ingress.tcp": [f"{self.address}:{port}" for port in SERVICE_PORTS.values()],
             "acme": {"email": "ops@example.com", "directory": pebble.url, "ca": str(pebble.api_certificate)},
             "backends": {"secrets": str(self.secrets)},

@@ -20,6 +20,9 @@ SERVERS = "backend", "service", "authorizer", "provider", "engine", "collector",
 SERVER_PORTS = {kind: 3000 + number for number, kind in enumerate(SERVERS)}
 # Each id of a tenant has a port for the lives in which it is a TCP service.
 SERVICE_PORTS = {f"shop{number}": 5000 + number for number in range(16)}
+# The ports of each node's default listener, and of its named one.
+PUBLIC_PORTS = {"http": 80, "https": 443}
+OFFICE_PORTS = {"http": 8081, "https": 8444}
 # The id and the plan of a tenant that claims the domains of all others.
 STRANGER = "stranger"
 # Every node has a file with a certificate for all hosts below these.

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from features import BASE_PLAN, FEATURES, Feature
+from features import BASE_PLAN, FEATURES, LISTENER, Feature
 
 PAIRS = 5
 
@@ -44,7 +44,7 @@ class Deck:
 
 def draw_plans(random):
     """Returns plans of which several have each feature, and several lack it."""
-    of_plans = [feature for feature in FEATURES if not feature.tenant]
+    of_plans = [feature for feature in FEATURES if not feature.tenant and feature is not LISTENER]
     pairs = [[Plan(f"plan{number}{letter}", ()) for letter in "ab"] for number in range(PAIRS)]
     for first, second in pairs:
         first.sibling, second.sibling = second, first
@@ -55,6 +55,8 @@ def draw_plans(random):
         for group in random.sample(fitting, min(random.choice(counts), len(fitting))):
             for plan in group:
                 plan.features += (feature,)
+    # A named listener has neither HTTP/3 nor automatic certificates, so more plans with it would leave those untried.
+    plans.append(Plan("office", (*random.choice(plans).features, LISTENER)))
     alone = (feature for feature in FEATURES if feature.is_alone)
     return plans + [Plan(f"alone{number}", (feature,)) for number, feature in enumerate(alone)]
 

@@ -8,10 +8,10 @@ from urllib.parse import urlencode
 
 import wire
 from domains import PATIENCE_S, repeat
-from features import SCOPE
+from features import LISTENER, SCOPE
 from journal import Visit, now
 from markers import ADMIN, APPLICATION, Name, Secret, markers_in, names_in
-from places import REGIONS, portal_host
+from places import OFFICE_PORTS, PUBLIC_PORTS, REGIONS, portal_host
 from timeline import Change
 
 OTHER_TEAM = "others"
@@ -144,10 +144,11 @@ class PortalUsers:
     async def send(self, path: str, headers: dict, body: bytes = b"") -> Reply:
         """Sends a request to any node."""
         address = self.random.choice(list(REGIONS.values())).node
+        ports = OFFICE_PORTS if LISTENER in self.life.features else PUBLIC_PORTS
         with contextlib.suppress(*wire.BROKEN), contextlib.ExitStack() as stack:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 tls = self.run.tls["http/1.1"]
-                reader, writer = await asyncio.open_connection(address, 443, ssl=tls, server_hostname=self.host)
+                reader, writer = await asyncio.open_connection(address, ports["https"], ssl=tls, server_hostname=self.host)
                 stack.callback(writer.transport.abort)
                 writer.write(wire.head(f"{'POST' if body else 'GET'} {path} HTTP/1.1", {"host": self.host} | headers) + body)
                 _, words, pairs = await wire.read_head(reader)

@@ -9,6 +9,7 @@ from features import (
     BY_KEY,
     IDEMPOTENCY_KEYS,
     INVALID_ORDER,
+    MISDIRECTED_REQUEST,
     PAYMENT,
     PAYMENT_WITH_KEY,
     UNGRANTED_REQUEST,
@@ -82,6 +83,16 @@ class Invariants(unittest.TestCase):
             self.expect()
             self.send(20.1)
             self.expect("requests_follow_the_rules")
+
+    def test_default_listener_neither_serves_an_internal_tenant_nor_has_its_certificate(self) -> None:
+        refused = self.send(5, MISDIRECTED_REQUEST, is_billed=False)
+        refused.status, refused.arrivals = 404, []
+        self.expect()
+        refused.certificate = "01"
+        self.expect("internal_tenants_are_unknown_in_public")
+        self.setUp()
+        self.send(5, MISDIRECTED_REQUEST)
+        self.expect("internal_tenants_are_unknown_in_public")
 
     def write(self, sent: float, epoch: int, request: Request = PAYMENT) -> Exchange:
         exchange = self.send(sent, request)

@@ -12,7 +12,7 @@ import wire
 from features import BASE_REQUEST, PARTNER_REQUEST, UNGRANTED_REQUEST
 from journal import Exchange, now
 from markers import ANONYMOUS, PLATFORM, Marker, client_address, hidden_in, markers_in, secrets_in, tick, ticks_in, traceparent
-from places import REGIONS, SERVICE_PORTS, acme_host, upload_host
+from places import OFFICE_PORTS, PUBLIC_PORTS, REGIONS, SERVICE_PORTS, acme_host, upload_host
 from servers import TICK_S
 from timeline import GRACE_S
 
@@ -70,7 +70,8 @@ class Clients:
         # A third of the requests would be too few for a node to judge its region within the life of a tenant.
         entry = journal.failing_region or self.random.choice(list(REGIONS))
         exchange = Exchange(marker, life, life.features, request, key, entry, now())
-        exchange.tries_http3 = not request.is_http2 and self.protocols.random() < HTTP3_SHARE[request.kind]
+        may_use_http3 = not request.is_http2 and not exchange.is_at_named_listener
+        exchange.tries_http3 = may_use_http3 and self.protocols.random() < HTTP3_SHARE[request.kind]
         journal.exchanges[marker.serial] = exchange
         life.exchanges.append(exchange)
         return exchange
@@ -95,7 +96,8 @@ class Clients:
         options = {"local_addr": (client_address(exchange.marker), 0)}
         if exchange.is_encrypted:
             options |= {"ssl": self.run.tls["h2" if exchange.request.is_http2 else "http/1.1"], "server_hostname": exchange.host}
-        port = SERVICE_PORTS[tenant] if exchange.request.kind == "tcp" else 443 if exchange.is_encrypted else 80
+        ports = OFFICE_PORTS if exchange.is_at_named_listener else PUBLIC_PORTS
+        port = SERVICE_PORTS[tenant] if exchange.request.kind == "tcp" else ports["https" if exchange.is_encrypted else "http"]
         reader, writer = await asyncio.open_connection(address, 443 if exchange.request.has_hello else port, **options)
         self.note_connected(exchange, (writer.get_extra_info("peercert") or {}).get("serialNumber"))
         return reader, writer
