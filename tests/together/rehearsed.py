@@ -13,6 +13,7 @@ from customers import secret_names
 from domains import upload_certificate
 from faults import start_dropping, stop_dropping, until_listed, until_ready
 from features import UPLOAD, Request
+from harness import eventually
 from journal import Exchange, Fault, now
 from main import Run, perform_run
 from nodes import toml
@@ -82,7 +83,8 @@ class RehearsedRun(Run):
             for tenant in self.tenants:
                 node.replace_secrets(tenant.life, secret_names(tenant.life))
         await self.start_fleet([tenant.life.tenant for tenant in self.tenants])
-        await asyncio.to_thread(self.fleet.command, "apply", self.documents, "--key", self.fleet.root_key, "--require-all")
+        apply = "apply", self.documents, "--key", self.fleet.root_key, "--require-all"
+        await asyncio.to_thread(eventually, "all nodes have the tenants", lambda: [self.fleet.command(*apply)], RECOVERY_S)
         for tenant in self.tenants:
             if UPLOAD in tenant.life.features:
                 await upload_certificate(self, tenant.life, frozenset(tenant.tiers[0]))
