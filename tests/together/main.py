@@ -29,14 +29,14 @@ from tasks import Tasks
 class Run:
     """What the customers and clients of a run share."""
 
-    def __init__(self, options, directory):
+    def __init__(self, options, directory, without_settings: tuple[str, ...] = ()):
         self.options = options
         self.requests_per_s = options.rate
         plans = draw_plans(self.random("plans"))
         self.plans = Deck(self.random("sign-ups"), plans)
         self.steps = Deck(self.random("steps"), STEPS)
         self.primary_moves = Deck(self.random("moves of primaries"), PRIMARY_MOVES)
-        self.fleet = Fleet(directory, plans)
+        self.fleet = Fleet(directory, plans, without_settings)
         # The settings of clients, by application protocol.
         self.tls = {}
         # What clients of HTTP/3 trust, by the id of their tenant.

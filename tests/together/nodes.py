@@ -18,7 +18,7 @@ from places import OFFICE_PORTS, REGIONS, SERVICE_PORTS, STRANGER, WILDCARD_DOMA
 
 
 class Fleet(BaseFleet["Node"]):
-    def __init__(self, directory, plans):
+    def __init__(self, directory, plans, without: tuple[str, ...]):
         super().__init__(directory, "together")
         self.usage_file = directory / "usage.jsonl"
         # By their ids. Each has the time at which its first export began in `exported`.
@@ -42,11 +42,12 @@ class Fleet(BaseFleet["Node"]):
         self.by_region = {node.region: node for node in self}
         self.history_settings = self.create_root_key()
         for node in self:
-            self.configure(node, has_documents=True)
+            self.configure(node, has_documents=True, without=without)
 
-    def configure(self, node: "Node", has_documents: bool) -> None:
+    def configure(self, node: "Node", has_documents: bool, without: tuple[str, ...] = ()) -> None:
         archive = {"archive": self.s3.settings(bucket_of(node.region), save_interval="5s")}
-        node.configure(self, self.history_settings + toml(node.settings(self.pebble) | archive), has_documents)
+        settings = {key: value for key, value in (node.settings(self.pebble) | archive).items() if key not in without}
+        node.configure(self, self.history_settings + toml(settings), has_documents)
 
     def command(self, *words) -> str:
         return run("graticule", *words, "--admin", ",".join(node.admin_address for node in self))

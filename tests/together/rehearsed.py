@@ -44,7 +44,8 @@ VERDICTS |= dict.fromkeys(("moved", "slower"), Verdict.SERVED)
 
 class RehearsedRun(Run):
     def __init__(self, options: argparse.Namespace, directory: Path) -> None:
-        super().__init__(options, directory)
+        # No verdict depends on these, and their constant work costs a busy machine its leader.
+        super().__init__(options, directory, without_settings=("archive", "otlp", "usage", "webhooks"))
         for plan in self.plans.items:
             plan.features = tuple(feature for feature in plan.features if feature in USED_FEATURES)
             self.fleet.write(f"plans/{plan.name}.toml", toml(plan.document()))

@@ -11,7 +11,7 @@ from places import REGIONS
 from random_tenants import Tenant
 
 # A slow body keeps a request in flight, but neither lowers the pool's limit nor makes nodes spill.
-DOWNLOAD = Request("/reports/{marker}", body_delay_s=2)
+DOWNLOAD = Request("/reports/{marker}", body_delay_s=5)
 # The clients that each remaining region serves. Twice as many move to it, so that the lost region is the worst for it.
 CLIENTS = 20
 
