@@ -51,7 +51,7 @@ def draw_tenants(random: Random, plans: list[Plan]) -> list[Tenant]:
 
 
 def draw_tenant(random: Random, number: int, plan: Plan, rules: Deck) -> Tenant:
-    life = Life(number + 1, f"shop{number}", plan, draw_own_features(random, plan), None)
+    life = Life(number + 1, f"shop{number}", plan, draw_own_features(random, plan), None, unambiguous_since=0)
     life.keys = [] if plan.is_alone else [Secret(life.number, "alice"), Secret(life.number, "bob")]
     home = PRIMARY.plan["primary"]["region"] if PRIMARY in life.features else random.choice(list(REGIONS))
     regions = [home, *random.sample(sorted(REGIONS.keys() - {home}), random.choice([0, 1, 1, 2]))]

@@ -12,8 +12,9 @@ from pathlib import Path
 from customers import secret_names
 from domains import upload_certificate
 from faults import start_dropping, stop_dropping, until_listed, until_ready
-from features import UPLOAD, Request
+from features import LISTENER, MISDIRECTED_REQUEST, UPLOAD, Request
 from harness import eventually
+from invariants import internal_tenants_are_unknown_in_public
 from journal import Exchange, Fault, now
 from main import Run, perform_run
 from nodes import toml
@@ -74,6 +75,7 @@ class RehearsedRun(Run):
             incident = find_incident(findings, fault)
             expected = {tenant: rehearsed_verdict(incident, tenant) for tenant in self.tenants}
             await self.compare(incident["title"], expected, fault.regions, PATIENCE_S)
+            await self.try_wrong_listener()
             seen.update(expected.values())
             await self.repair(fault)
         assert seen == set(Verdict), f"the incidents have led only to {seen}"
@@ -153,6 +155,13 @@ class RehearsedRun(Run):
             await asyncio.sleep(1 if tenants else 0)
         counts = Counter(verdict.name for verdict in sorted(expected.values()))
         print(f"{now():.0f} s, {title}: {dict(counts)}, {len(repeated)} tried again")
+
+    async def try_wrong_listener(self) -> None:
+        internal = (tenant for tenant in self.tenants if LISTENER in tenant.life.features)
+        exchanges = [await self.send(tenant, MISDIRECTED_REQUEST, edge) for tenant in internal for edge in self.edges()]
+        print("statuses at the wrong listener:", dict(Counter(exchange.status for exchange in exchanges)))
+        violations = list(internal_tenants_are_unknown_in_public(self.journal, None))
+        assert not violations, violations
 
     async def probe(self, tenant: Tenant) -> list[Exchange]:
         async with self.probe_slots:
