@@ -80,7 +80,7 @@ fn end_of_a_dial_restores_the_older_one() {
         "kind = 'dial', at = '2s', for = '1s', region = 'us'",
     ]);
     let expected = [(1, 25), (2, 100), (3, 25), (4, 0)]
-        .map(|(at, percent)| format!("{at}s eu-1 /v1/dial?region=us&percent={percent}&over_s=0"));
+        .map(|(at, percent)| format!("{at}s eu-1 /v1/dial?over_s=0&percent={percent}&region=us"));
     assert_eq!(calls, expected);
 }
 
