@@ -110,6 +110,10 @@ pool = "canary"
 [[content]]
 path_prefix = "/part"
 split = { default = 9, canary = 1 }
+[[content]]
+path = "/.well-known/acme-challenge/a"
+methods = ["GET"]
+pool = "default"
 [named_pools.canary.de]
 backends = ["10.0.1.1:80"]
 [pools.de]
@@ -353,6 +357,8 @@ const CASES: &[(&str, &[Case])] = &[
         Case("name", "\"/part\"", "'/part'\nname = 'a'", &["rule for /part: name a added"]),
         Case("primary", "\"/part\"", "'/part'\nprimary = true", &["rule for /part: primary true added"]),
         Case("labels", "\"/part\"", "'/part'\nlabels.route = 'a'", &["rule for /part: labels added"]),
+        Case("acme_challenge", "challenge/a\"", "challenge/a\"\nacme_challenge = true",
+            &["~ rule for GET exactly /.well-known/acme-challenge/a: acme_challenge added"]),
         Case("fail", "\"/part\"", "'/part'\nfail.weight = 1", &["rule for /part: fail added"]),
         Case("methods", "[\"GET\"]", "[\"PUT\", \"GET\"]", &[
             "rule for GET,PUT /api?v=2 with x-beta: 1 added",
