@@ -251,7 +251,7 @@ fn snippets_of_a_guest_respond_only_for_its_own_paths() {
     let blog = "/blog kubernetes:blog/web:http";
     for (annotation, snippet, expected) in [
         ("server-snippet", "return 403;", &["/blog 403", SHOP][..]),
-        ("server-snippet", "location ~ php$ { deny all; }", &["php$ 403", blog, SHOP][..]),
+        ("server-snippet", "location ~ php$ { return 403; }", &["php$ 403", blog, SHOP][..]),
         ("server-snippet", "location /blog/a { deny all; }", &["^/blog/a 403", blog, SHOP][..]),
         ("configuration-snippet", "return 403;", &["/blog 403", SHOP][..]),
     ] {
