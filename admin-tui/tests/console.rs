@@ -463,6 +463,11 @@ fn small_terminal_shows_certificates_consumers_holds_and_voters() {
     terminal.describe("nodes", "us-east-1");
     terminal.scroll_to(&["archive off", "evidence working", "firewall off", "webhooks off"]);
 
+    demo.output(
+        "graticule",
+        &["tenant", "add", "lamps", "--plan", "api", "budgets.monthly.quota=1000/month"],
+    );
+    demo.output("graticule", &["tenant", "key", "add", "lamps", "app"]);
     terminal.describe("tenants", "^lamps$");
     terminal.scroll_to(&["Quotas monthly", "of 1000 requests left"]);
     terminal.scroll_to(&["Usage", "does not record usage"]);
