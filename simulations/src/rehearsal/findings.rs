@@ -216,7 +216,7 @@ impl Findings {
             ("All changes are frozen", titles(|incident| incident.changes_frozen)),
             ("You have to run `graticule tenant failover`", titles(|incident| incident.needs_failover)),
             (
-                "Requests stay where they fail",
+                "Some requests cannot leave a degraded region",
                 titles(|incident| incident.tenants_with(Outcome::Degraded).next().is_some()),
             ),
             (
