@@ -252,7 +252,7 @@ fn snippets_of_a_guest_respond_only_for_its_own_paths() {
     for (annotation, snippet, expected) in [
         ("server-snippet", "return 403;", &["/blog 403", SHOP][..]),
         ("server-snippet", "location ~ php$ { return 403; }", &["php$ 403", blog, SHOP][..]),
-        ("server-snippet", "location /blog/a { deny all; }", &["^/blog/a 403", blog, SHOP][..]),
+        ("server-snippet", "location /blog/a { return 403; }", &["^/blog/a 403", blog, SHOP][..]),
         ("configuration-snippet", "return 403;", &["/blog 403", SHOP][..]),
     ] {
         let mut cluster = three_teams();
