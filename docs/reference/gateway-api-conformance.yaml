@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-29T16:42:55Z"
+date: "2027-01-02T03:41:43Z"
 gatewayAPIChannel: standard
 gatewayAPIVersion: v1.6.3
 implementation:
@@ -16,28 +16,8 @@ profiles:
     result: success
     statistics:
       Failed: 0
-      Passed: 14
+      Passed: 36
       Skipped: 0
-  name: GATEWAY-GRPC
-  summary: Core tests succeeded.
-- core:
-    result: partial
-    skippedTests:
-    - TLSRouteHostnameIntersection
-    statistics:
-      Failed: 0
-      Passed: 18
-      Skipped: 1
-  name: GATEWAY-TLS
-  summary: Core tests partially succeeded with 1 test skips.
-- core:
-    result: partial
-    skippedTests:
-    - HTTPRouteMultipleGateways
-    statistics:
-      Failed: 0
-      Passed: 35
-      Skipped: 1
   extended:
     result: success
     statistics:
@@ -85,4 +65,22 @@ profiles:
     - HTTPRouteRetryConnectionError
     - ListenerSet
   name: GATEWAY-HTTP
-  summary: Core tests partially succeeded with 1 test skips. Extended tests succeeded.
+  summary: Core tests succeeded. Extended tests succeeded.
+- core:
+    result: success
+    statistics:
+      Failed: 0
+      Passed: 14
+      Skipped: 0
+  name: GATEWAY-GRPC
+  summary: Core tests succeeded.
+- core:
+    result: partial
+    skippedTests:
+    - TLSRouteHostnameIntersection
+    statistics:
+      Failed: 0
+      Passed: 18
+      Skipped: 1
+  name: GATEWAY-TLS
+  summary: Core tests partially succeeded with 1 test skips.
