@@ -31,6 +31,10 @@ class Tenant:
     def uses_shared_pool(self) -> bool:
         return (self.life.plan.document() | self.document)["pools"] == "app"
 
+    @property
+    def needs_leader(self) -> bool:
+        return "unconfirmed_max" in self.document or "exact" in self.document.get("budgets", {})
+
     def add(self, **keys) -> None:
         self.document = merged(self.document, keys)
 

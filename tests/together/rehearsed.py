@@ -122,7 +122,7 @@ class RehearsedRun(Run):
 
     async def cause_under_load(self, fault: Fault) -> None:
         sending = self.tasks.start(self.load.run(self.send, self.edges, self.random("load")))
-        await asyncio.sleep(SAMPLING_S)
+        await self.load.until_steady(self.journal, has_moved=False, patience_s=RECOVERY_S)
         # The first call makes the nodes sample their requests.
         await self.get(self.load.lost, "/v1/capacity")
         await asyncio.sleep(SAMPLING_S)
@@ -131,7 +131,7 @@ class RehearsedRun(Run):
             assert now() < deadline, capacity
             await asyncio.sleep(1)
         await self.cause(fault)
-        await asyncio.sleep(SAMPLING_S)
+        await self.load.until_steady(self.journal, has_moved=True, patience_s=RECOVERY_S)
         for region in self.load.successors:
             (pool,) = (pool for pool in capacity["pools"] if (pool["pool"], pool["region"]) == ("app", region))
             measured = (await self.get(region, "/v1/demand?pool=app"))["demand"]
@@ -139,8 +139,7 @@ class RehearsedRun(Run):
             assert pool["failover_from"] == self.load.lost, pool
             assert measured > 1.5 * pool["demand"], "too little has moved to test the prediction"
             assert abs(pool["failover"] - measured) <= DEMAND_TOLERANCE * measured, "the predicted demand is wrong"
-        self.load.is_over = True
-        await sending
+        sending.cancel()
 
     async def compare(self, title: str, expected: dict[Tenant, Verdict], isolated: tuple, patience_s: float) -> None:
         deadline = now() + patience_s

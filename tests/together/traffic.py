@@ -79,7 +79,7 @@ class Clients:
     async def perform(self, exchange):
         with contextlib.suppress(*wire.BROKEN), contextlib.ExitStack() as stack:
             stack.callback(exchange.note_end)
-            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S + exchange.request.body_delay_s):
                 if exchange.tries_http3 and (writer := await self.connect_by_quic(exchange, stack)):
                     parts = await self.start_http3_response(exchange, writer)
                 else:
