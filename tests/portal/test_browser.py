@@ -238,6 +238,8 @@ def try_call(window: Window, key: str) -> str:
     """Calls the first operation of the present page, and returns the response as it is shown."""
     window.fill("API key", key)
     window.click("GET")
+    # The parameters are drawn later, and would push the button away from under the pointer.
+    window.until_shown("limit", "#swagger-ui .opblock-get .parameters")
     window.click("Execute")
     window.until_shown("Response body", RESPONSE)
     return window.text(RESPONSE)
