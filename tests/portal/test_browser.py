@@ -140,6 +140,16 @@ class InChromium(PortalCase):
         window.enter("Sign out")
         self.assertEqual(window.text("#user"), "")
 
+    def test_operation_can_be_executed_as_soon_as_its_button_appears(self) -> None:
+        window = self.window("developer")
+        window.open("/apis/orders")
+        window.run("""new MutationObserver((_, observer) => {
+            const button = document.querySelector('#swagger-ui .execute')
+            if (button) { observer.disconnect(); button.click() }
+        }).observe(document.body, { childList: true, subtree: true })""")
+        window.click("GET")
+        window.until_shown("401", RESPONSE)
+
     def test_browser_refuses_inline_scripts_and_other_origins(self) -> None:
         window = self.window("developer")
         neighbour = f"https://{self.sign_up()}.api.test"
@@ -238,8 +248,6 @@ def try_call(window: Window, key: str) -> str:
     """Calls the first operation of the present page, and returns the response as it is shown."""
     window.fill("API key", key)
     window.click("GET")
-    # The parameters are drawn later, and would push the button away from under the pointer.
-    window.until_shown("limit", "#swagger-ui .opblock-get .parameters")
     window.click("Execute")
     window.until_shown("Response body", RESPONSE)
     return window.text(RESPONSE)

@@ -59,6 +59,13 @@
     },
   });
 
+  // Swagger UI offers Execute before it has resolved an operation. That call fails, and leaves the button disabled.
+  const executeWhenResolved = ({ React }) => ({
+    wrapComponents: {
+      execute: (Execute) => (props) => (props.operation?.size ? React.createElement(Execute, props) : null),
+    },
+  });
+
   SwaggerUIBundle({
     domNode: root,
     url: description,
@@ -69,7 +76,7 @@
     displayRequestDuration: true,
     defaultModelsExpandDepth: 0,
     syntaxHighlight: false,
-    plugins: [withoutOAuth],
+    plugins: [withoutOAuth, executeWhenResolved],
     requestInterceptor: addKey,
   });
 })();
