@@ -9,6 +9,7 @@ use super::AdminState;
 
 mod collector;
 mod diagnosis;
+mod erasure;
 mod export;
 mod fleet;
 mod own;

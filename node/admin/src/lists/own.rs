@@ -8,6 +8,7 @@ use graticule_gossip_core::MemberState;
 use graticule_node_api as api;
 use graticule_node_api::List;
 use graticule_node_base::Reason;
+use graticule_node_consensus::history::Erasures;
 use graticule_node_diagnosis::traffic::TrafficMonitor;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_shared::Moment;
@@ -19,6 +20,7 @@ use tokio::sync::watch;
 
 use super::super::events::ObservedState;
 use super::super::{AdminState, budget_states, certificates, features, findings, history, responses};
+use super::erasure::remove_records;
 use super::rates::Rates;
 
 /// All lists that were requested recently. Only the background thread takes the lock.
@@ -64,6 +66,8 @@ pub(crate) enum Audience {
 struct OwnList {
     log: ChangeLog,
     source: Source,
+    /// The erasures that were applied to its events or requests.
+    erasures: Erasures,
     requested_at: Moment,
     /// The time of the last sample, and the earliest time of the next one.
     sampled: Option<Moment>,
@@ -143,10 +147,13 @@ impl OwnList {
             List::Requests => Source::Requests(state.shared.request_tails.open(key.filter.clone()), id),
             _ => Source::Whole,
         };
-        Self { log: ChangeLog::new(id), source, requested_at: now, sampled: None, due: now }
+        let erasures = state.shared.erasure.progress.borrow().done.clone();
+        Self { log: ChangeLog::new(id), source, erasures, requested_at: now, sampled: None, due: now }
     }
 
     fn sample(&mut self, state: &AdminState, key: &ListKey) {
+        // Read first, so that the sample includes the removal of each of these tenants.
+        let erasures = state.shared.erasure.progress.borrow().done.clone();
         let (records, number) = match &mut self.source {
             Source::Whole => return self.log.replace("", &items(state, key)),
             Source::Events(before, number) => (new_events(state, before, key.audience), number),
@@ -157,6 +164,10 @@ impl OwnList {
             self.log.set(&number.to_string(), &record);
         }
         self.log.trim(RECORDS_MAX);
+        if erasures.digest() != self.erasures.digest() {
+            remove_records(&mut self.log, &erasures.since(&self.erasures).map(|(id, _)| id).collect());
+            self.erasures = erasures;
+        }
     }
 
     /// Sets the time of the next sample, after one that began at `now` and took `cost`.
