@@ -80,9 +80,9 @@ impl Sums {
         let gains = sum.gains.iter().map(|(region, gain)| (requests(*gain), region));
         let worst = gains.filter(|(gain, _)| *gain > 0).max();
         let failover = sum.demand.saturating_add(worst.map_or(0, |(gain, _)| gain));
-        let nodes = self.ready_nodes.get(&place.region).map_or(1, |nodes| (*nodes).max(1));
+        let nodes = self.ready_nodes.get(&place.region).copied().unwrap_or(0);
         let capacity = match declared_capacity(place.settings(policy)?, place.tenant == PoolId::SHARED) {
-            _ if self.incomplete_regions.contains(&place.region) => None,
+            _ if nodes == 0 || self.incomplete_regions.contains(&place.region) => None,
             Some(of_node) => Some((of_node.saturating_mul(nodes), "declared")),
             None => sum.observed().map(|capacity| (capacity, "observed")),
         };
@@ -196,6 +196,30 @@ mod tests {
         let partial = row(Some(24), Some("r000-1"), None);
         assert_eq!((partial.capacity, partial.sufficient), (None, None));
         assert_eq!(row(Some(24), Some("r001-1"), None).sufficient, Some(false));
+    }
+
+    #[test]
+    fn region_without_a_ready_node_is_never_sufficient() {
+        let mut tenant = document("shop", &[&[0, 1]]);
+        let mut pools = tenant.pools.to_vec();
+        pools[0].1.limits.requests_max = Some(8);
+        tenant.pools = pools.into();
+        let policy = policy(2, vec![tenant]);
+        let [region, other] = ["r000", "r001"].map(|name| name.parse::<RegionName>().unwrap());
+        for (ready, sufficient) in [(None, None), (Some(false), None), (Some(true), Some(true))] {
+            let load = PoolLoad {
+                tenant: "shop".to_owned(),
+                pool: "default".to_owned(),
+                moves: BTreeMap::from([(region.clone(), 2.0)]),
+                ..PoolLoad::default()
+            };
+            let mut sums = Sums::default();
+            sums.add(&other, NodeLoad { ready: true, pools: vec![load], omitted: None });
+            if let Some(ready) = ready {
+                sums.add(&region, NodeLoad { ready, pools: Vec::new(), omitted: None });
+            }
+            assert_eq!(sums.finish(&policy, Vec::new()).pools[0].sufficient, sufficient, "{ready:?}");
+        }
     }
 
     #[test]
