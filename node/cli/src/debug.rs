@@ -1,8 +1,9 @@
 //! `graticule debug`: writes an archive for a bug report, without secrets or requests.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
@@ -44,6 +45,7 @@ pub(super) fn run(DebugOptions { file, admin }: &DebugOptions) -> Result<(), Fai
     let path = file.clone().unwrap_or_else(|| default_name.into());
     let name = display_path(&path);
     let unwritable = |error: io::Error| Failure::with_cause(format!("cannot write {name}"), error);
+    check_destination(&path).map_err(unwritable)?;
 
     let nodes = block_on(call_as(admin.at(), &client::nodes()))??;
     let direct = block_on(callers_by_node(admin.access.at_each()?))?;
@@ -64,6 +66,22 @@ pub(super) fn run(DebugOptions { file, admin }: &DebugOptions) -> Result<(), Fai
         ));
     }
     if missing.is_empty() { Ok(()) } else { Err(Failure::Found) }
+}
+
+/// Keeps a mistake such as `graticule debug node.toml` from destroying that file.
+fn check_destination(path: &Path) -> io::Result<()> {
+    if path == Path::new("-") {
+        return Err(io::Error::other("standard output is not supported; name a file"));
+    }
+    let mut start = Vec::new();
+    if path.is_file() {
+        File::open(path)?.take(GZIP_MAGIC.len() as u64).read_to_end(&mut start)?;
+    }
+    if start.is_empty() || start == GZIP_MAGIC {
+        Ok(())
+    } else {
+        Err(io::Error::other("it exists and is not an archive; choose another name"))
+    }
 }
 
 /// Finds out which node is at each address. One that does not respond there is asked through the mesh.
@@ -169,3 +187,22 @@ fn add_node(bundle: &mut Bundle, name: &NodeName, contribution: Contribution) ->
 
 /// Each report can have megabytes, and must cross the called node's tunnels within 3 s.
 const CONCURRENT_NODES_MAX: usize = 4;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_archive_or_an_empty_file_is_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("report");
+        check_destination(&path).unwrap();
+        let archive = Bundle::new(std::time::UNIX_EPOCH).finish().unwrap();
+        for (contents, is_replaced) in [(&archive[..], true), (b"", true), (b"region = 'eu'", false)] {
+            std::fs::write(&path, contents).unwrap();
+            assert_eq!(check_destination(&path).is_ok(), is_replaced);
+        }
+        assert!(check_destination(Path::new("-")).is_err());
+    }
+}

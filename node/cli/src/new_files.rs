@@ -122,8 +122,10 @@ pub(super) fn replace_secret_file(path: &Path, contents: &[u8]) -> io::Result<()
     if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("expected a regular file, or a new name"));
     }
+    // Opened first, because the error of a temporary file would name that file.
+    let directory = File::open(parent(path))?;
     replace(path, contents, 0o600)?;
-    File::open(parent(path))?.sync_all()
+    directory.sync_all()
 }
 
 fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
