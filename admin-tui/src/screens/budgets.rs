@@ -45,6 +45,7 @@ fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
 
 fn row(budget: &Budget) -> Row {
     let is_broken = budget.warning().is_some();
+    let rate = |per_s| Cell::optional(has_rates(budget).then_some(per_s), rate);
     let cells = vec![
         Cell::text(budget.key()),
         rate(budget.demand_per_s)
@@ -60,11 +61,43 @@ fn row(budget: &Budget) -> Row {
 fn summary(state: &Budget) -> String {
     let Budget { enforcement, used_per_s, demand_per_s, .. } = state;
     let warning = state.warning().map(|warning| format!("; {warning}")).unwrap_or_default();
+    if !has_rates(state) {
+        return format!("{enforcement}{warning}");
+    }
     format!(
         "{enforcement}, share {}, {used_per_s:.1} of {demand_per_s:.1} per second{warning}",
         state.share_shown()
     )
 }
 
+/// Describes a limit, and how much passes it.
+pub(super) fn limit_and_use(budget: &Budget) -> String {
+    let Budget { used_per_s, demand_per_s, .. } = budget;
+    let limit = budget.limit_shown();
+    let unit = budget.unit.as_deref().unwrap_or("requests");
+    if has_rates(budget) {
+        format!("{limit}; {used_per_s:.1} of {demand_per_s:.1} {unit}/s pass")
+    } else {
+        limit
+    }
+}
+
+/// Nodes measure no rates for a quota.
+fn has_rates(budget: &Budget) -> bool {
+    !budget.limit.starts_with("quota")
+}
+
 /// Demand and use are estimates, so small differences do not mean that requests are rejected.
 const DEMAND_TOLERANCE: f64 = 1.05;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quota_is_shown_without_rates() {
+        let quota = Budget { limit: "quota 9/day".into(), enforcement: "exact".into(), ..Budget::default() };
+        assert_eq!([limit_and_use(&quota), summary(&quota)], ["quota 9/day", "exact"]);
+        assert!(row(&quota).cells[1..3].iter().all(|cell| cell.text == "-"));
+    }
+}

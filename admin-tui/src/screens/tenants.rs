@@ -6,6 +6,7 @@ use std::time::Duration;
 use graticule_node_api::tenants::PlacementResource;
 use graticule_node_api::{Budget, Finding, List, Tenant};
 
+use super::budgets::limit_and_use;
 use super::{Cell, Row, Screen, account, capacity, flag, pools, rate, summary, titles};
 use crate::description::{Description, format_duration, joined};
 use crate::fleet::Fleet;
@@ -69,18 +70,7 @@ pub(super) fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
     let budgets = Budget::totals(
         fleet.budgets.items.values().map(|state| &state.item).filter(|budget| budget.tenant == key),
     );
-    let budgets = budgets.iter().map(|budget| {
-        (
-            &budget.name,
-            format!(
-                "{}; {:.1} of {:.1} {}/s pass",
-                budget.limit_shown(),
-                budget.used_per_s,
-                budget.demand_per_s,
-                budget.unit.as_deref().unwrap_or("requests")
-            ),
-        )
-    });
+    let budgets = budgets.iter().map(|budget| (&budget.name, limit_and_use(budget)));
     let problems = Description::default()
         .problems(fleet.problems_where(|finding| finding.tenants.iter().any(|id| id == key)));
     Some(

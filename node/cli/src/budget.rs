@@ -56,7 +56,7 @@ pub(super) fn run(
     if let Some(tenant) = query.tenant {
         states.sort_by(|one, other| one.item.name.cmp(&other.item.name));
         print(format_args!("\n{}", by_node(&states)));
-        if states.iter().any(|state| state.item.limit.starts_with("quota")) {
+        if states.iter().any(|state| is_quota(&state.item)) {
             let call = client::quotas(&QuotaQuery { tenant, consumer: None });
             print(format_args!("\n{}", quotas(&block_on(call_as(admin.at(), &call))??)));
         }
@@ -78,8 +78,7 @@ fn warnings(states: &[Reported<Budget>]) -> Vec<String> {
 /// Returns a table with one row for each budget.
 pub(super) fn totals(budgets: &[Budget]) -> String {
     let row = |budget: &Budget| {
-        let demand = rate(budget.demand_per_s);
-        let used = rate(budget.used_per_s);
+        let [demand, used] = rates(budget);
         vec![
             budget.key(),
             budget.limit_shown(),
@@ -97,8 +96,7 @@ pub(super) fn totals(budgets: &[Budget]) -> String {
 fn by_node(states: &[Reported<Budget>]) -> String {
     let row = |Reported { reporter, item, .. }: &Reported<Budget>| {
         let share = item.share_shown();
-        let demand = rate(item.demand_per_s);
-        let used = rate(item.used_per_s);
+        let [demand, used] = rates(item);
         vec![
             item.key(),
             reporter.to_string(),
@@ -129,7 +127,7 @@ fn quotas(usage: &[QuotaUsage]) -> String {
             format!("{}{used}", if usage.complete { "" } else { "at least " }),
             remaining,
             minute(Some(usage.resets_s)),
-            minute(usage.runs_out_s),
+            if usage.remaining == 0 { "used up".to_owned() } else { minute(usage.runs_out_s) },
         ]
     };
     let rows: Vec<_> = usage.iter().map(row).collect();
@@ -141,8 +139,14 @@ fn minute(time_s: Option<u64>) -> String {
     or_dash(time.map(|time| format!("{} {:02}:{:02}", time.date(), time.hour(), time.minute())))
 }
 
-fn rate(per_second: f64) -> String {
-    format!("{per_second:.1}")
+/// Returns the demand and the use. Nodes measure neither for a quota.
+fn rates(budget: &Budget) -> [String; 2] {
+    [budget.demand_per_s, budget.used_per_s]
+        .map(|rate| or_dash((!is_quota(budget)).then(|| format!("{rate:.1}"))))
+}
+
+fn is_quota(budget: &Budget) -> bool {
+    budget.limit.starts_with("quota")
 }
 
 fn or_dash(value: Option<impl ToString>) -> String {
@@ -192,6 +196,15 @@ acme/exports  eu-1  -       0.0       0.0     0          local";
 QUOTA         CONSUMER  LIMIT     USED        REMAINING  RESETS UTC        RUNS OUT UTC
 acme/monthly  -         10/month  at least 4  6          2027-01-01 00:00  2026-12-31 00:00";
         assert_eq!(quotas(&[usage]), expected);
+    }
+
+    #[test]
+    fn quota_has_no_rates_and_says_when_it_is_used_up() {
+        assert_eq!(
+            rates(&Budget { limit: "quota 10/day".to_owned(), ..budget("daily", "exact") }),
+            ["-", "-"]
+        );
+        assert!(quotas(&[QuotaUsage { limit: 10, used: 10, ..QuotaUsage::default() }]).ends_with("used up"));
     }
 
     #[test]
