@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use graticule_node_api::{List, WhyQuery};
 use ratatui::crossterm::event::KeyEvent;
+use ratatui::layout::Size;
 
 use crate::description::Description;
 use crate::fleet::{Answer, Fleet};
@@ -35,8 +36,8 @@ pub enum Event {
     Title(usize),
     /// The mouse wheel was turned, down if this is positive.
     Wheel(i8),
-    /// The terminal has this many lines.
-    Resized(u16),
+    /// The terminal has this size.
+    Resized(Size),
     /// The admin API has sent a response or a list update.
     Answer(Box<Answer>),
     /// The admin API has sent a keep-alive.
@@ -71,7 +72,7 @@ pub enum Link {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mode {
     Rows,
-    /// The details of the row with this key, from this entry on.
+    /// The details of the row with this key, from this line on.
     Detail(String, u16),
     Help,
     /// The rows, and a prompt with the text typed so far.
@@ -127,7 +128,7 @@ pub struct State {
     /// The screens to go back to.
     history: Vec<(usize, RequestFilter, Table)>,
     tables: [Table; SCREENS.len()],
-    lines: u16,
+    size: Size,
 }
 
 impl State {
@@ -153,13 +154,13 @@ impl State {
             screen: 0,
             history: Vec::new(),
             tables: Default::default(),
-            lines: 24,
+            size: Size::new(80, 24),
         }
     }
 
     /// Returns a state on the same screen, without the data, filters and marks of this fleet.
     pub(crate) fn without_fleet(&self) -> Self {
-        Self { now: self.now, screen: self.screen, lines: self.lines, ..Self::new(self.theme) }
+        Self { now: self.now, screen: self.screen, size: self.size, ..Self::new(self.theme) }
     }
 
     pub(crate) fn set_context(&mut self, name: Option<String>, is_read_only: bool) {
@@ -273,7 +274,7 @@ impl State {
             Event::Title(column) => self.table_mut().sort_by(column),
             Event::Wheel(1..) => self.step(Step::On(WHEEL_LINES)),
             Event::Wheel(_) => self.step(Step::Back(WHEEL_LINES)),
-            Event::Resized(lines) => self.lines = lines,
+            Event::Resized(size) => self.size = size,
             Event::Answer(answer) => self.handle_answer(*answer),
             Event::KeepAlive => self.last_message_at = now,
             Event::Unselected(reason) => {

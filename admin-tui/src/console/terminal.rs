@@ -10,6 +10,7 @@ use ratatui::crossterm::event::{
     MouseEventKind,
 };
 use ratatui::crossterm::execute;
+use ratatui::layout::Size;
 use tokio::sync::mpsc;
 
 use crate::state::{Event, State};
@@ -21,8 +22,8 @@ pub(super) enum Input {
     /// A pressed key.
     Key(KeyEvent),
     Mouse(MouseEvent),
-    /// The terminal was resized to this many lines.
-    Resized(u16),
+    /// The terminal was resized to this size.
+    Resized(Size),
     /// An event that does not come from the terminal.
     Event(Event),
 }
@@ -49,9 +50,9 @@ impl Screen {
         let (sender, inputs) = mpsc::channel(INPUTS_MAX);
         let screen = Self { terminal, was_terminal: io::stdout().is_terminal(), inputs };
         execute!(io::stdout(), EnableMouseCapture)?;
-        let height = screen.terminal.size()?.height;
+        let size = screen.terminal.size()?;
         std::thread::spawn(move || {
-            if sender.blocking_send(Input::Resized(height)).is_ok() {
+            if sender.blocking_send(Input::Resized(size)).is_ok() {
                 forward_inputs(&sender);
             }
         });
@@ -71,7 +72,7 @@ impl Screen {
     pub(super) fn event(&self, input: Input, state: &State) -> Event {
         match input {
             Input::Key(key) => Event::Key(key),
-            Input::Resized(lines) => Event::Resized(lines),
+            Input::Resized(size) => Event::Resized(size),
             Input::Event(event) => event,
             Input::Mouse(mouse) => match mouse.kind {
                 MouseEventKind::ScrollDown => Event::Wheel(1),
@@ -116,7 +117,7 @@ fn forward_inputs(inputs: &mpsc::Sender<Input>) {
                 MouseEventKind::Moved | MouseEventKind::Drag(_) | MouseEventKind::Up(_) => continue,
                 _ => Input::Mouse(mouse),
             },
-            event::Event::Resize(_, lines) => Input::Resized(lines),
+            event::Event::Resize(columns, lines) => Input::Resized(Size::new(columns, lines)),
             _ => continue,
         };
         if inputs.blocking_send(input).is_err() {

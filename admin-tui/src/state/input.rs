@@ -10,6 +10,7 @@ use crate::filter::Filter;
 use crate::keys::{self, Action};
 use crate::lookups::Account;
 use crate::subscriptions::DrainAction;
+use crate::view;
 
 impl State {
     /// Handles a key according to the mode. Returns `Break` if the operator quits.
@@ -116,11 +117,9 @@ impl State {
     /// Scrolls the details if they are open; otherwise moves the selection.
     pub(super) fn step(&mut self, step: Step) {
         if let Mode::Detail(key, first) = &self.mode {
-            let last = self.description(key).map_or(0, |description| description.0.len().saturating_sub(1));
-            self.mode = Mode::Detail(
-                key.clone(),
-                step.from(usize::from(*first)).min(last).min(DETAIL_ENTRIES_MAX) as u16,
-            );
+            let last = view::detail_overflow(self, key, self.size);
+            let first = step.from(usize::from(*first).min(last)).min(last);
+            self.mode = Mode::Detail(key.clone(), first.try_into().unwrap_or(u16::MAX));
             return;
         }
         let rows = self.rows();
@@ -129,19 +128,19 @@ impl State {
 
     /// Returns the number of rows on a page.
     fn page(&self) -> usize {
-        usize::from(self.lines.saturating_sub(LINES_AROUND_ROWS)).max(1)
+        usize::from(self.size.height.saturating_sub(LINES_AROUND_ROWS)).max(1)
     }
 }
 
 /// The header, the footer, the frame of the rows and their titles.
 const LINES_AROUND_ROWS: u16 = 6;
-const DETAIL_ENTRIES_MAX: usize = 10_000;
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use ratatui::crossterm::event::KeyCode;
+    use ratatui::layout::Size;
 
     use super::*;
     use crate::state::Event;
@@ -171,18 +170,39 @@ mod tests {
     #[test]
     fn page_follows_the_height_of_the_terminal_and_has_at_least_one_row() {
         let mut state = testing::state("nodes");
-        selected_after(&mut state, Event::Resized(LINES_AROUND_ROWS + 2));
+        selected_after(&mut state, Event::Resized(Size::new(80, LINES_AROUND_ROWS + 2)));
         assert_eq!(selected_after(&mut state, key(KeyCode::PageDown)), 2);
-        selected_after(&mut state, Event::Resized(0));
+        selected_after(&mut state, Event::Resized(Size::ZERO));
         assert_eq!(selected_after(&mut state, key(KeyCode::PageUp)), 1);
     }
 
     #[test]
     fn keys_scroll_open_details_and_leave_the_selection() {
         let mut state = testing::state("nodes");
+        selected_after(&mut state, Event::Resized(Size::new(80, 6)));
         let _ = press(&mut state, "j\njjk");
         assert_eq!(state.mode, Mode::Detail("eu-central-1".into(), 1));
         assert_eq!(selected_after(&mut state, key(KeyCode::Esc)), 1);
+    }
+
+    #[test]
+    fn pages_of_details_skip_no_line_and_end_with_a_full_one() {
+        let body = |state: &State, height| -> Vec<String> {
+            let text = view::as_text(state, (40, height));
+            text.lines().filter(|line| line.starts_with('│')).map(str::to_owned).collect()
+        };
+        let mut state = testing::state("tenants");
+        selected_after(&mut state, Event::Resized(Size::new(40, 12)));
+        let _ = press(&mut state, "\n");
+        let mut all = body(&state, 200);
+        all.truncate(all.iter().rposition(|line| line.contains(char::is_alphanumeric)).unwrap() + 1);
+        let mut seen = Vec::new();
+        for _ in &all {
+            seen.extend(body(&state, 12));
+            selected_after(&mut state, key(KeyCode::PageDown));
+        }
+        assert!(all.len() > 16 && all.iter().all(|line| seen.contains(line)), "{seen:#?}");
+        assert!(all.ends_with(&body(&state, 12)));
     }
 
     #[test]

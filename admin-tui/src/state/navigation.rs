@@ -3,6 +3,7 @@
 use graticule_node_api::WhyQuery;
 
 use super::{Mode, State, Table};
+use crate::filter::Filter;
 use crate::fleet::Fleet;
 use crate::keys::{Action, BINDINGS, Binding};
 use crate::screens::{Row, SCREENS, Screen};
@@ -22,7 +23,11 @@ impl State {
             }
             _ => {}
         }
-        self.enter(screen, scope(&SCREENS[screen], &self.fleet, words)?);
+        self.enter(screen, scope(&SCREENS[screen], &self.fleet, &mut words)?);
+        // A screen without a scope leaves its arguments.
+        if words.peek().is_some() {
+            self.table_mut().filter = Filter::new(&words.collect::<Vec<_>>().join(" "));
+        }
         Ok(())
     }
 
@@ -127,6 +132,11 @@ mod tests {
     fn arguments_of_why_may_have_any_order() {
         let query = |command| testing::state_after(command, []).subscriptions().why.unwrap();
         assert_eq!(query("why acme eu-1 /a 192.0.2.1"), query("why acme 192.0.2.1 /a eu-1"));
+    }
+
+    #[test]
+    fn argument_filters_a_screen_without_a_scope() {
+        assert_eq!(keys(&testing::state("tenants globex")), ["globex"]);
     }
 
     #[test]

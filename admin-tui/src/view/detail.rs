@@ -10,18 +10,28 @@ use super::within;
 use crate::description::{Description, Entry};
 use crate::state::State;
 
-/// Draws the entries from `first` on.
+/// Draws the lines from `first` on.
 pub(super) fn draw(state: &State, key: &str, first: u16, area: Rect) -> Paragraph<'static> {
     let mut block = Block::bordered().title(format!(" {} {key} ", state.screen().name));
-    let Some(Description(entries)) = state.description(key) else {
+    let Some(mut lines) = lines(state, key, within(area).width.into()) else {
         return Paragraph::new("This is no longer reported.").block(block);
     };
+    let overflow = lines.len().saturating_sub(within(area).height.into());
+    let first = usize::from(first).min(overflow);
+    if first < overflow {
+        block = block.title_bottom(" Down: more ");
+    }
+    Paragraph::new(lines.split_off(first)).block(block)
+}
+
+/// Returns all lines, unless the row has disappeared.
+pub(super) fn lines(state: &State, key: &str, columns: usize) -> Option<Vec<Line<'static>>> {
+    let Description(entries) = state.description(key)?;
     let theme = state.theme;
-    let columns = usize::from(within(area).width);
     let label_width = |entry: &Entry| if let Entry::Field { label, .. } = entry { width(label) } else { 0 };
     let indent = entries.iter().map(label_width).max().unwrap_or(0).min(columns / 2);
     let mut lines = Vec::new();
-    for entry in entries.iter().skip(first.into()).take(area.height.into()) {
+    for entry in &entries {
         match entry {
             Entry::Heading(heading) => {
                 lines.extend([Line::default(), Line::styled(*heading, Modifier::BOLD)]);
@@ -36,8 +46,5 @@ pub(super) fn draw(state: &State, key: &str, first: u16, area: Rect) -> Paragrap
             }
         }
     }
-    if lines.len() > within(area).height.into() {
-        block = block.title_bottom(" Down: more ");
-    }
-    Paragraph::new(lines).block(block)
+    Some(lines)
 }
