@@ -155,9 +155,9 @@ impl<T> KeyedList<T> {
 
 impl<T> RecordList<T> {
     /// Adds records, the newest first by `time`. Records remain valid, so a complete update does not
-    /// remove those that it lacks.
+    /// remove those that it lacks. Only an erasure removes some.
     fn apply<O: Ord>(&mut self, update: Update<T>, now: Duration, time: impl Fn(&T) -> O) {
-        self.items.retain(|(key, _)| !update.items.contains_key(key));
+        self.items.retain(|(key, _)| !update.items.contains_key(key) && !update.removed.contains(key));
         self.items.extend(update.items);
         self.items.make_contiguous().sort_by_cached_key(|(_, item)| Reverse(time(item)));
         self.items.truncate(RECORDS_MAX);
@@ -314,6 +314,8 @@ mod tests {
         list.apply(update(true, &[("a", 1), ("b", 3)], &[]), NOW, |time| *time);
         list.apply(update(true, &[("b", 3), ("c", 2)], &[]), NOW, |time| *time);
         assert_eq!(list.items.iter().map(|(key, _)| key).collect::<Vec<_>>(), ["b", "c", "a"]);
+        list.apply(update(false, &[], &["c"]), NOW, |time| *time);
+        assert_eq!(list.items.iter().map(|(key, _)| key).collect::<Vec<_>>(), ["b", "a"]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_api::List;
+use graticule_node_consensus::history::Erasures;
 use graticule_node_control::peer_calls::{
     Answers, Audience, CallError, CallRefusal, Deadline, LargeJson, Pace,
 };
@@ -15,6 +16,7 @@ use graticule_node_telemetry::change_log::LogPosition;
 use tokio::time::{sleep, timeout};
 
 use super::super::{AdminState, responses};
+use super::erasure;
 use super::fleet::{FleetKey, FleetList, Reader};
 use super::part::{Part, Progress, Reporter, is_own, is_record, retain_nodes};
 use super::report::{ReadList, Report};
@@ -33,6 +35,7 @@ type Positions = BTreeMap<NodeName, String>;
 pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, list: Arc<FleetList>) {
     let collector = Collector { state, key, list };
     let mut positions = Positions::new();
+    let mut erasures = erasure::done(&collector.state.shared);
     let mut used = collector.state.clock.now();
     for round in 0_u64.. {
         let now = collector.state.clock.now();
@@ -41,6 +44,7 @@ pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, list: Arc<FleetLi
         } else if now.since(used) >= UNUSED_TIME_MAX {
             return;
         }
+        erasures = collector.remove_erased(erasures).await;
         if used < now {
             sleep(INTERVAL).await;
             continue;
@@ -149,6 +153,19 @@ impl Collector {
         let nodes: BTreeSet<_> = reporters.iter().map(|reporter| reporter.node.to_string()).collect();
         let list = Arc::clone(&self.list);
         self.state.background.run(move || list.update(|log| retain_nodes(log, &nodes))).await;
+    }
+
+    /// Applies the erasures since `earlier`, and returns all. A node that is down or was restarted cannot withdraw its records.
+    async fn remove_erased(&self, earlier: Erasures) -> Erasures {
+        let done = erasure::done(&self.state.shared);
+        if is_record(self.key.list.list) && done.digest() != earlier.digest() {
+            let (list, erasures) = (Arc::clone(&self.list), done.clone());
+            self.state
+                .background
+                .run(move || list.update(|log| erasure::apply(log, &erasures, &earlier)))
+                .await;
+        }
+        done
     }
 
     fn part(&self, reporter: &Reporter) -> Part {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_consensus::history::Erasures;
+use graticule_node_state::NodeState;
 use graticule_node_telemetry::change_log::ChangeLog;
 use serde::Deserialize;
 
@@ -11,18 +13,32 @@ struct Record {
     tenant: Option<String>,
     topic: Option<String>,
     subject: Option<String>,
+    /// A list of the fleet wraps each record.
+    item: Option<Box<Record>>,
 }
 
 impl Record {
     fn tenant(&self) -> Option<&str> {
         match self.topic.as_deref() {
             Some("backend" | "primary") => self.subject.as_ref()?.split('/').next(),
-            _ => self.tenant.as_deref(),
+            _ => self.tenant.as_deref().or_else(|| self.item.as_ref()?.tenant()),
         }
     }
 }
 
-pub(super) fn remove_records(log: &mut ChangeLog, tenants: &BTreeSet<&str>) {
+/// Returns the erasures that this node has carried out.
+pub(super) fn done(node: &NodeState) -> Erasures {
+    node.erasure.progress.borrow().done.clone()
+}
+
+/// Removes the records of the tenants that were erased since `earlier`.
+pub(super) fn apply(log: &mut ChangeLog, erasures: &Erasures, earlier: &Erasures) {
+    if erasures.digest() != earlier.digest() {
+        remove_records(log, &erasures.since(earlier).map(|(id, _)| id).collect());
+    }
+}
+
+fn remove_records(log: &mut ChangeLog, tenants: &BTreeSet<&str>) {
     let is_erased = |record: Record| record.tenant().is_some_and(|id| tenants.contains(id));
     let erased = log.entries().filter(|(_, json)| serde_json::from_str(json).is_ok_and(is_erased));
     for key in erased.map(|(key, _)| key.to_owned()).collect::<Vec<_>>() {
@@ -51,6 +67,7 @@ mod tests {
         }
         log.set("4", r#"{"tenant":"acme"}"#);
         log.set("5", r#"{"tenant":null}"#);
+        log.set("6", r#"{"reporter":"eu-1","item":{"tenant":"acme"}}"#);
         remove_records(&mut log, &BTreeSet::from(["acme"]));
         assert_eq!(log.entries().map(|(key, _)| key).collect::<Vec<_>>(), ["1", "3", "5"]);
     }

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use super::super::events::ObservedState;
 use super::super::{AdminState, budget_states, certificates, features, findings, history, responses};
-use super::erasure::remove_records;
+use super::erasure;
 use super::rates::Rates;
 
 /// All lists that were requested recently. Only the background thread takes the lock.
@@ -147,13 +147,13 @@ impl OwnList {
             List::Requests => Source::Requests(state.shared.request_tails.open(key.filter.clone()), id),
             _ => Source::Whole,
         };
-        let erasures = state.shared.erasure.progress.borrow().done.clone();
+        let erasures = erasure::done(&state.shared);
         Self { log: ChangeLog::new(id), source, erasures, requested_at: now, sampled: None, due: now }
     }
 
     fn sample(&mut self, state: &AdminState, key: &ListKey) {
         // Read first, so that the sample includes the removal of each of these tenants.
-        let erasures = state.shared.erasure.progress.borrow().done.clone();
+        let erasures = erasure::done(&state.shared);
         let (records, number) = match &mut self.source {
             Source::Whole => return self.log.replace("", &items(state, key)),
             Source::Events(before, number) => (new_events(state, before, key.audience), number),
@@ -164,10 +164,8 @@ impl OwnList {
             self.log.set(&number.to_string(), &record);
         }
         self.log.trim(RECORDS_MAX);
-        if erasures.digest() != self.erasures.digest() {
-            remove_records(&mut self.log, &erasures.since(&self.erasures).map(|(id, _)| id).collect());
-            self.erasures = erasures;
-        }
+        erasure::apply(&mut self.log, &erasures, &self.erasures);
+        self.erasures = erasures;
     }
 
     /// Sets the time of the next sample, after one that began at `now` and took `cost`.

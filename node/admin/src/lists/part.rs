@@ -79,9 +79,6 @@ impl Part {
     }
 
     fn remove(&self, log: &mut ChangeLog, names: &[impl AsRef<str>]) {
-        if is_record(self.list) {
-            return;
-        }
         for name in names {
             log.remove(&self.key(name.as_ref()));
         }
@@ -135,7 +132,7 @@ pub(super) fn is_own(list: List) -> bool {
     matches!(list, List::Nodes | List::Regions | List::Tenants | List::Rollouts | List::Domains)
 }
 
-/// Returns whether items are records of past events, which stay valid.
+/// Returns whether items are records of past events, which stay valid until their tenant is erased.
 pub(super) fn is_record(list: List) -> bool {
     matches!(list, List::Events | List::Requests)
 }

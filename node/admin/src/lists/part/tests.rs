@@ -59,13 +59,14 @@ fn partial_report_adds_and_removes_items() {
 }
 
 #[test]
-fn earlier_events_stay_valid() {
+fn earlier_events_stay_until_their_node_removes_them() {
     let mut log = ChangeLog::new(1);
     let part = part(List::Events, "us-1");
     part.merge_answer(&mut log, report(true, &["1"], &[]));
     part.merge_answer(&mut log, report(true, &["2"], &[]));
+    assert_eq!(keys(&log), ["us-1/1", "us-1/2"]);
     part.merge_answer(&mut log, report(false, &["3"], &["1"]));
-    assert_eq!(keys(&log), ["us-1/1", "us-1/2", "us-1/3"]);
+    assert_eq!(keys(&log), ["us-1/2", "us-1/3"]);
 }
 
 #[test]
