@@ -4,8 +4,11 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use graticule_node_api::Finding;
+use ratatui::style::Modifier;
+use ratatui::text::{Line, Span};
 
-use crate::theme::Level;
+use crate::text::{cut, width, wrapped};
+use crate::theme::{Level, Theme};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Description(pub Vec<Entry>);
@@ -17,6 +20,30 @@ pub enum Entry {
 }
 
 impl Description {
+    /// Lays the entries out in this many columns.
+    pub(crate) fn lines(&self, columns: usize, theme: Theme) -> Vec<Line<'static>> {
+        let label_width =
+            |entry: &Entry| if let Entry::Field { label, .. } = entry { width(label) } else { 0 };
+        let indent = self.0.iter().map(label_width).max().unwrap_or(0).min(columns / 2);
+        let mut lines = Vec::new();
+        for entry in &self.0 {
+            match entry {
+                Entry::Heading(heading) => {
+                    lines.extend([Line::default(), Line::styled(*heading, Modifier::BOLD)]);
+                }
+                Entry::Field { label, text, level } => {
+                    let mut label = cut(label, indent);
+                    for line in wrapped(text, columns.saturating_sub(indent + 2)) {
+                        let label =
+                            Span::styled(format!("{:<indent$}  ", std::mem::take(&mut label)), theme.title());
+                        lines.push(Line::from(vec![label, Span::styled(line, theme.text(*level))]));
+                    }
+                }
+            }
+        }
+        lines
+    }
+
     /// Adds a value, unless its text is empty.
     pub(crate) fn field(self, label: impl Display, value: impl Display) -> Self {
         self.marked(label, value, Level::Normal)

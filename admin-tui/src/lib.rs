@@ -15,6 +15,7 @@ pub mod recording;
 pub mod screens;
 pub mod state;
 pub mod subscriptions;
+mod text;
 pub mod theme;
 pub mod view;
 

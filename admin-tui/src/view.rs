@@ -24,7 +24,6 @@ mod rows;
 mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;
-mod text;
 
 use panel::Panel;
 pub use snapshot::{as_svg, as_text};
@@ -67,13 +66,6 @@ pub fn draw(state: &State, frame: &mut Frame<'_>) {
         frame.render_widget(Clear, area);
         frame.render_widget(text, area);
     }
-}
-
-/// Returns how many lines of a row's details do not fit into a terminal with this size.
-pub(crate) fn detail_overflow(state: &State, key: &str, size: Size) -> usize {
-    let area = within(Areas::of(state, Rect::new(0, 0, size.width, size.height)).body);
-    detail::lines(state, key, area.width.into())
-        .map_or(0, |lines| lines.len().saturating_sub(area.height.into()))
 }
 
 /// Returns the part at a position of a terminal with this size.

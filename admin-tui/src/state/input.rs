@@ -10,7 +10,6 @@ use crate::filter::Filter;
 use crate::keys::{self, Action};
 use crate::lookups::Account;
 use crate::subscriptions::DrainAction;
-use crate::view;
 
 impl State {
     /// Handles a key according to the mode. Returns `Break` if the operator quits.
@@ -117,7 +116,10 @@ impl State {
     /// Scrolls the details if they are open; otherwise moves the selection.
     pub(super) fn step(&mut self, step: Step) {
         if let Mode::Detail(key, first) = &self.mode {
-            let last = view::detail_overflow(self, key, self.size);
+            let columns = self.size.width.saturating_sub(COLUMNS_AROUND_DETAILS).into();
+            let lines =
+                self.description(key).map_or(0, |description| description.lines(columns, self.theme).len());
+            let last = lines.saturating_sub(self.size.height.saturating_sub(LINES_AROUND_DETAILS).into());
             let first = step.from(usize::from(*first).min(last)).min(last);
             self.mode = Mode::Detail(key.clone(), first.try_into().unwrap_or(u16::MAX));
             return;
@@ -134,6 +136,9 @@ impl State {
 
 /// The header, the footer, the frame of the rows and their titles.
 const LINES_AROUND_ROWS: u16 = 6;
+/// The header, the footer and the frame.
+const LINES_AROUND_DETAILS: u16 = 4;
+const COLUMNS_AROUND_DETAILS: u16 = 2;
 
 #[cfg(test)]
 mod tests {
@@ -145,7 +150,7 @@ mod tests {
     use super::*;
     use crate::state::Event;
     use crate::state::tests::press;
-    use crate::view::testing;
+    use crate::view::{self, testing};
 
     /// Handles an event, and returns the position of the selected row.
     fn selected_after(state: &mut State, event: Event) -> usize {

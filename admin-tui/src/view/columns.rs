@@ -1,7 +1,7 @@
 //! Chooses the columns that fit. Names, times and numbers are shown whole or not at all.
 
-use super::text::width;
 use crate::screens::{Row, Screen};
+use crate::text::width;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Column {

@@ -7,8 +7,8 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::Paragraph;
 
 use super::panel::Panel;
-use super::text::{cut, width};
 use super::{Hit, within};
+use crate::text::{cut, width};
 
 pub(super) fn draw(panel: &Panel<'_>, frame: &mut Frame<'_>, area: Rect) {
     if panel.rows.is_empty() {

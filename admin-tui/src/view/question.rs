@@ -4,9 +4,9 @@ use graticule_node_api::Forecast;
 use ratatui::layout::Rect;
 use ratatui::widgets::{Block, Paragraph};
 
-use super::text::wrapped;
 use crate::state::{Change, State};
 use crate::subscriptions::DrainAction;
+use crate::text::wrapped;
 
 /// Returns the question with the forecast, and the area in which to draw it.
 pub(super) fn draw(state: &State, change: &Change, body: Rect) -> (Paragraph<'static>, Rect) {

@@ -8,9 +8,9 @@ use ratatui::widgets::{self, Paragraph, Table};
 
 use super::columns::{self, Column};
 use super::panel::Panel;
-use super::text::cut;
 use super::{Hit, within};
 use crate::screens::Cell;
+use crate::text::cut;
 use crate::theme::Theme;
 
 /// Draws the rows with their titles, or why there are none.

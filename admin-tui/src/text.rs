@@ -3,12 +3,12 @@
 use ratatui::text::Span;
 
 /// Returns the number of terminal columns that a text takes.
-pub(super) fn width(text: &str) -> usize {
+pub(crate) fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
 
 /// Truncates a text that is too wide, and appends `~` to it.
-pub(super) fn cut(text: &str, width_max: usize) -> String {
+pub(crate) fn cut(text: &str, width_max: usize) -> String {
     let text = printable(text);
     if width(&text) <= width_max {
         text
@@ -18,7 +18,7 @@ pub(super) fn cut(text: &str, width_max: usize) -> String {
 }
 
 /// Breaks lines between words, and within those that are longer than a line.
-pub(super) fn wrapped(text: &str, width_max: usize) -> Vec<String> {
+pub(crate) fn wrapped(text: &str, width_max: usize) -> Vec<String> {
     // Every character must fit.
     let width_max = width_max.max(4);
     let mut lines = Vec::new();
