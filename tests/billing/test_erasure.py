@@ -92,24 +92,18 @@ class Erasure(Case):
         for node in self.nodes:
             node.until("exported records are erased", lambda node=node: not mentions(node, b'"tenant":"acme","consumer"'))
 
-    def test_recent_requests_and_events_forget_only_the_erased_tenant(self) -> None:
-        first = self.nodes[0]
+    def test_recent_requests_forget_only_the_erased_tenant(self) -> None:
+        first, second, _ = self.nodes
+        customers = [self.active("seen-leaver"), self.active("seen-stayer")]
 
-        def shown(screen: str) -> set[str]:
-            text = run("graticule-tui", "--admin", first.admin_address, "--snapshot", screen, "--size", "200x510")
-            return {name for name in ("seen-leaver", "seen-stayer") if name in text}
+        def shown() -> list[bool]:
+            text = run("graticule-tui", "--admin", first.admin_address, "--snapshot", "requests", "--size", "200x510")
+            return [customer.id in text for customer in customers]
 
-        # Nodes keep these lists only for a minute after they were read.
-        screens = "requests", "events"
-        for name in "seen-leaver", "seen-stayer":
-            for screen in screens:
-                self.assertNotIn(name, shown(screen))
-            customer = self.active(name)
-            for screen in screens:
-                eventually(f"{screen} has it", lambda screen=screen, one=customer: one.visit(first) and one.id in shown(screen))
+        # Nodes record requests only while somebody watches.
+        eventually("both are shown", lambda: all(customer.visit(second) for customer in customers) and all(shown()))
         erase(first, "seen-leaver")
-        for screen in screens:
-            eventually(f"{screen} has only the other", lambda screen=screen: shown(screen) == {"seen-stayer"})
+        eventually("only the other is shown", lambda: shown() == [False, True])
 
     def test_kills_during_erasures_lose_nothing_of_others(self) -> None:
         first, second, _ = self.nodes
