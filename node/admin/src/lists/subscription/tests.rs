@@ -93,11 +93,19 @@ async fn with_another<T>(server: &mut Server, test: impl AsyncFnOnce(&Server) ->
     }
 }
 
+/// Waits until all nodes have reported. A client that comes earlier gets the part of a slow node in a later event.
+async fn collect(server: &Server, list: List) -> Arc<FleetList> {
+    let collected = server.state.fleet_lists.open(&server.state, ListKey::whole(list), None);
+    collected.rounds().wait_for(|rounds| *rounds > 0).await.unwrap();
+    collected
+}
+
 #[test]
 fn every_node_is_reported_and_then_changes() {
     run(async {
         let mut server = start();
         with_another(&mut server, async |server| {
+            let _list = collect(server, List::Status).await;
             let mut watcher = Watcher::start(server, "lists=status").await;
             let first = watcher.status().await;
             assert!(first.complete);
@@ -118,6 +126,7 @@ fn reconnected_client_gets_only_missed_changes() {
     run(async {
         let mut server = start();
         with_another(&mut server, async |server| {
+            let _lists = [collect(server, List::Nodes).await, collect(server, List::Reloads).await];
             let mut watcher = Watcher::start(server, "lists=nodes,reloads").await;
             let first = [watcher.next().await, watcher.next().await];
             assert!(first.iter().all(|(_, data)| data.starts_with(r#"{"complete":true"#)), "{first:?}");
