@@ -16,6 +16,7 @@ ROOM = 1 << 20
 BURST = 100
 IRISH_ONLY = {"allow": ["country:IE"]}
 PORTAL = 'match = [{ host = "{id}.api.test" }]\nresidency.allow = ["any"]\nportal.host = "{id}.portal.test"\n'
+REGION_BY_PATH = '[named_pools.{0}.{0}]\nbackends = ["127.0.0.1:3000"]\n[[content]]\npath_prefix = "/in/{0}"\npool = "{0}"\n'
 PLANS = {
     # Every edge may record, and all but one relay.
     "cached": PORTAL + 'pools.eu-west.backends = ["127.0.0.1:3000"]\ncache = { default_ttl = "1h" }\n',
@@ -33,8 +34,10 @@ class Calls(PortalCase):
 
     @classmethod
     def prepare(cls) -> None:
+        # Only the serving node records a call, and a busy node may prefer another region. These paths leave it no choice.
+        by_path = "".join(REGION_BY_PATH.format(node.region) for node in cls.fleet.nodes)
         for name, plan in PLANS.items():
-            write(cls.fleet.documents / f"plans/{name}.toml", plan)
+            write(cls.fleet.documents / f"plans/{name}.toml", plan + (by_path if name in ("split", "open") else ""))
 
     def key(self, tenant: str, consumer: str = "shop") -> str:
         self.change("PUT", f"{tenant}/consumers/{consumer}", {"scopes": ["orders", "invoices"], "keys": []})
@@ -44,6 +47,9 @@ class Calls(PortalCase):
         """Uses POST unless told otherwise, because a busy machine can make an edge repeat a GET."""
         more = {"method": "POST"} | more
         return self.request(tenant, path, node=node, headers={"x-request-id": request_id}, **more).status
+
+    def serve_at(self, node: Node, tenant: str, request_id: str) -> None:
+        self.assertEqual(self.send(tenant, request_id, f"/in/{node.region}", node), 200)
 
     def ask(self, path: str, node: Node | None = None, **query: object) -> Any:
         """Returns a response with the data of all running nodes."""
@@ -73,7 +79,7 @@ class Calls(PortalCase):
         marker = f"marker-{next(self.markers)}"
         witness = self.witness()
         for node in self.running_nodes():
-            self.send(witness, marker, node=node)
+            self.serve_at(node, witness, marker)
         self.logged(witness, len(self.running_nodes()), request_id=marker)
         return self.logged(tenant, count)
 
@@ -196,7 +202,7 @@ class Calls(PortalCase):
 
     def test_calls_of_a_stricter_route_reach_no_node_outside_its_rules(self) -> None:
         tenant = self.sign_up(plan="split")
-        self.send(tenant, "anywhere", "/", self.american)
+        self.serve_at(self.american, tenant, "anywhere")
         self.send(tenant, "european", "/eu/cards", self.american)
         self.assertCountEqual([call["request_id"] for call in self.settled(tenant, 2)], ["anywhere", "european"])
         for path in ("calls", "locations"):
@@ -209,16 +215,16 @@ class Calls(PortalCase):
 
     def test_calls_outlast_a_stop_and_a_crash_and_the_missing_node_is_named(self) -> None:
         tenant = self.sign_up(plan="open")
-        self.send(tenant, "irish", node=self.irish)
-        self.send(tenant, "before-stop", node=self.american)
+        self.serve_at(self.irish, tenant, "irish")
+        self.serve_at(self.american, tenant, "before-stop")
         with self.stopped(self.american):
             self.assertEqual([call["request_id"] for call in self.logged(tenant, 1)], ["irish"])
             self.assertFalse(self.ask(f"{tenant}/usage")["complete"])
-        self.send(tenant, "before-crash", node=self.american)
+        self.serve_at(self.american, tenant, "before-crash")
         eventually("the call is in a file", lambda: b"before-crash" in contents(self.american, tenant))
         with self.stopped(self.american, crash=True), files(self.american, tenant)[0].open("ab") as segment:
             segment.write(b"half of a frame")
-        self.send(tenant, "after-crash", node=self.american)
+        self.serve_at(self.american, tenant, "after-crash")
         calls = [call["request_id"] for call in self.logged(tenant, 4)]
         self.assertCountEqual(calls, ["irish", "before-stop", "before-crash", "after-crash"])
         self.assertEqual(self.total(tenant), 4)
@@ -226,8 +232,8 @@ class Calls(PortalCase):
     def test_region_that_loses_a_tenant_deletes_its_files_also_after_being_down(self) -> None:
         running, missed = self.sign_up(plan="open"), self.sign_up(plan="open")
         for tenant in (running, missed):
-            self.send(tenant, "american", node=self.american)
-            self.send(tenant, "irish", node=self.irish)
+            self.serve_at(self.american, tenant, "american")
+            self.serve_at(self.irish, tenant, "irish")
             eventually("the call is in a file", lambda tenant=tenant: files(self.american, tenant))
         self.change("PATCH", running, {"residency": EU_ONLY})
         self.until_deleted(self.american, running)
@@ -242,7 +248,7 @@ class Calls(PortalCase):
     def test_successor_inherits_nothing_and_erasure_deletes_all(self) -> None:
         tenant = self.sign_up(plan="open")
         for node in self.fleet.nodes:
-            self.send(tenant, "first", node=node)
+            self.serve_at(node, tenant, "first")
         self.logged(tenant, 3)
         self.change("DELETE", tenant)
         self.sign_up(tenant, plan="open")
@@ -256,7 +262,7 @@ class Calls(PortalCase):
 
     def test_flood_evicts_its_own_calls_and_keeps_its_totals(self) -> None:
         quiet, flooding = self.sign_up(plan="open"), self.sign_up()
-        self.send(quiet, "quiet", node=self.american)
+        self.serve_at(self.american, quiet, "quiet")
         self.send(flooding, "first", node=self.american)
         # Each call takes more than 160 bytes, most of them for its request id.
         count = ROOM // 160 // BURST * BURST
