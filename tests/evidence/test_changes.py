@@ -26,6 +26,8 @@ class Changes(Clocked):
         customer = Customer(tenant)
         customer.sign_up(self.american)
         self.german.until("it serves the customer", lambda: customer.visit(self.german) == 200)
+        # Nodes date rules once a second. If these were replaced sooner, the timeline would begin with the next.
+        self.auditor.checkpoint()
         return customer
 
     def leave_germany(self, customer: Customer, receive: str = "any") -> None:
@@ -83,7 +85,6 @@ class Changes(Clocked):
 
     def test_paused_machine_does_not_hide_late_requests_behind_its_clock(self) -> None:
         pause = timedelta(minutes=30)
-        self.auditor.checkpoint()
         with self.partition():
             self.leave_germany(self.shop)
             self.american.stop()
