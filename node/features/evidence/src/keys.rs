@@ -1,6 +1,7 @@
 //! Notices which hosts of tenants this node has TLS keys for.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use graticule_node_evidence_core::{
     Activity, Event, Interval, Key, KeyChange, Period, Revision, Rule, Rules, Stamp,
@@ -26,6 +27,8 @@ pub struct KeyNames {
 #[derive(Default)]
 pub(crate) struct KeyWatch {
     holders: BTreeMap<TenantLife, Holder>,
+    /// The policy of the last scan, under which a new key may have arrived.
+    policy: Option<Arc<Policy>>,
     /// The beginning of the month of the last scan.
     month_s: Option<u64>,
     /// Whether the last scan has left tenants to the next.
@@ -38,7 +41,7 @@ struct Holder {
     /// The rules that the keys are judged by, and the revision that has them.
     rules: Rules,
     revision: Revision,
-    /// When the tenant was first seen with other rules.
+    /// When the tenant was first seen with other rules that forbid its keys here.
     changed_s: Option<u64>,
     /// Whether its keys were listed by this process, in this month and under these rules.
     is_listed: bool,
@@ -69,7 +72,7 @@ impl KeyWatch {
     /// that this has concerned.
     pub(crate) fn scan(
         &mut self,
-        policy: &Policy,
+        policy: &Arc<Policy>,
         names: &KeyNames,
         texts: &mut RuleTexts,
         period: &mut OpenPeriod,
@@ -77,21 +80,33 @@ impl KeyWatch {
     ) -> usize {
         let month_s = Period::month_of(period.heading.start_s).from;
         let last_month_s = self.month_s.replace(month_s);
+        let last_policy = self.policy.replace(Arc::clone(policy));
         let mut before = std::mem::take(&mut self.holders);
         let mut found = Vec::new();
         for (tenant, keys) in names.by_tenant(policy) {
             let life = TenantLife::of(tenant);
-            let rules = texts.of(policy, tenant);
-            let mut holder = before.remove(&life).unwrap_or_else(|| Holder {
-                // What a process finds at first has not arrived now.
-                keys: if last_month_s.is_none() { keys.clone() } else { BTreeSet::new() },
-                rules: rules.clone(),
-                revision: Revision::of(policy, tenant),
-                changed_s: None,
-                is_listed: false,
+            let mut holder = before.remove(&life).unwrap_or_else(|| {
+                let earlier = last_policy.as_ref().and_then(|last| {
+                    Some((last, &**last.tenant(last.tenant_in_life(&life.id, &life.life)?)?))
+                });
+                let (policy, tenant) = earlier.unwrap_or((policy, tenant));
+                Holder {
+                    // What a process finds at first has not arrived now.
+                    keys: if last_policy.is_none() { keys.clone() } else { BTreeSet::new() },
+                    rules: texts.of(policy, tenant),
+                    revision: Revision::of(policy, tenant),
+                    changed_s: None,
+                    is_listed: false,
+                }
             });
             holder.is_listed &= last_month_s == Some(month_s);
-            holder.follow(rules, Revision::of(policy, tenant), now_ms / 1_000);
+            let rules = texts.of(policy, tenant);
+            let is_newly_forbidden = rules != holder.rules
+                && keys.iter().any(|key| !key.is_shared)
+                && !rules.permit_keys(&period.heading.region);
+            if !is_newly_forbidden || holder.is_removal_due(now_ms / 1_000) {
+                holder.adopt(rules, Revision::of(policy, tenant));
+            }
             found.push((life, holder, keys));
         }
         let gone = before.into_iter().map(|(life, holder)| (life, holder, BTreeSet::new()));
@@ -117,16 +132,16 @@ impl KeyWatch {
 }
 
 impl Holder {
-    /// Adopts other rules, after [`REMOVAL_S_MAX`] if it has a key that they could forbid.
-    fn follow(&mut self, rules: Rules, revision: Revision, now_s: u64) {
-        let is_changed = rules != self.rules;
-        let has_own = self.keys.iter().any(|key| !key.is_shared);
-        if !is_changed || !has_own || now_s >= *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX {
-            self.rules = rules;
-            self.revision = revision;
-            self.changed_s = None;
-            self.is_listed &= !is_changed;
-        }
+    /// Returns whether the time to delete forbidden keys is over. The first call starts it.
+    fn is_removal_due(&mut self, now_s: u64) -> bool {
+        now_s >= *self.changed_s.get_or_insert(now_s) + REMOVAL_S_MAX
+    }
+
+    fn adopt(&mut self, rules: Rules, revision: Revision) {
+        self.is_listed &= rules == self.rules;
+        self.rules = rules;
+        self.revision = revision;
+        self.changed_s = None;
     }
 
     /// Adopts the keys that the node has now, and returns what records lack about them.

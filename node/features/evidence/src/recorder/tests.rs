@@ -1,6 +1,6 @@
 //! Tests recorders with real files and a clock that the tests set, and verifies what they have signed.
 
-use graticule_node_evidence_core::{Audit, Event, FindingKind, KeyChange, Verdict};
+use graticule_node_evidence_core::{Audit, Event, FindingKind, Key, KeyChange, Verdict};
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_state::TallyBatch;
 
@@ -285,6 +285,51 @@ async fn key_that_new_rules_permit_may_arrive_at_once_beside_the_wildcard_of_the
     let audit = machine.audit(start_s(), process.sign().await);
     assert_eq!(audit.verdict, Verdict::Consistent, "{audit}");
     assert!(key_changes(&audit).contains(&KeyChange::Arrived), "{audit}");
+}
+
+#[tokio::test]
+async fn key_that_new_rules_permit_may_arrive_at_once_beside_one_that_was_forbidden() {
+    let mut machine = Machine::new("us");
+    lock(&machine.keys).push("acme.example");
+    let process = machine.start().await;
+    process.wait(1).await;
+    let widened_s = process.sign().await;
+    assert_eq!(machine.audit(start_s(), widened_s).verdict, Verdict::Violated);
+
+    let rules = "allow = [\"any\"]\nreceive = \"allowed\"\n[[match]]\nhost = \"acme.test\"";
+    let widened = Arc::new(loaded(&[tenant("acme", rules)]).policy);
+    process.recorder.shared.update(|snapshot| snapshot.policy = widened);
+    process.wait(1).await;
+    lock(&machine.keys).push("acme.test");
+    process.wait(10).await;
+    let audit = machine.audit(widened_s, process.sign().await);
+    assert_eq!(audit.verdict, Verdict::Consistent, "{audit}");
+    let arrival = Event::Key(Key { change: KeyChange::Arrived, host: "acme.test".to_owned(), shared: false });
+    assert!(audit.recipients.iter().any(|recipient| recipient.event == arrival), "{audit}");
+}
+
+#[tokio::test]
+async fn key_that_arrives_between_the_same_scans_as_its_ban_has_time_to_go() {
+    for (is_late, is_deleted, verdict) in [
+        (false, true, Verdict::Consistent),
+        (false, false, Verdict::Violated),
+        (true, true, Verdict::Violated),
+    ] {
+        let mut machine = Machine::new("us");
+        let restricted = Arc::new(machine.policy.clone());
+        machine.policy = loaded(&[tenant("acme", "allow = [\"any\"]")]).policy;
+        let process = machine.start().await;
+        process.wait(1).await;
+        process.recorder.shared.update(|snapshot| snapshot.policy = restricted);
+        if is_late {
+            process.wait(1).await;
+        }
+        lock(&machine.keys).push("acme.example");
+        process.wait(1).await;
+        lock(&machine.keys).retain(|_| !is_deleted);
+        process.wait(60).await;
+        assert_eq!(machine.audit(start_s(), process.sign().await).verdict, verdict, "{is_late} {is_deleted}");
+    }
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 //! This shares no code with the routing of nodes, so that a fault there cannot hide itself.
 
 use super::{ANY, Mode, Permission, Receive, Rules, RulesText, Table};
-use crate::event::{Clients, Destination, Event, Key, KeyChange, Provider, Rule};
+use crate::event::{Clients, Destination, Event, KeyChange, Provider, Rule};
 
 impl Rules {
     /// Returns whether a node of the region `here` may do this under a rule.
@@ -30,8 +30,18 @@ impl Rules {
             Event::Served | Event::CacheHit | Event::ConnectionServed => is_here_permitted,
             Event::Provider(provider) => is_here_permitted && scope.permits_provider(provider),
             Event::Logged(to) | Event::Traced(to) => is_here_permitted && scope.permits_destination(to),
-            Event::Key(key) => text.permits_key(key, here),
+            Event::Key(key) => key.change == KeyChange::Deleted || key.shared || self.permit_keys(here),
         }
+    }
+
+    /// Returns whether a node of the region `here` may have the TLS keys of the tenant.
+    pub fn permit_keys(&self, here: &str) -> bool {
+        let text = self.text();
+        let is_key_region = |region: &str| {
+            let mut restricting = text.tables.iter().filter(|table| table.receive == Receive::Allowed);
+            restricting.all(|table| Scope::whole(text, table).permits_region(region))
+        };
+        is_key_region(here) || !text.regions.keys().any(|region| is_key_region(region))
     }
 
     /// Returns whether a rule says where requests may be decrypted.
@@ -46,17 +56,6 @@ impl Rules {
 }
 
 impl RulesText {
-    fn permits_key(&self, key: &Key, here: &str) -> bool {
-        let is_key_region = |region: &str| {
-            let mut restricting = self.tables.iter().filter(|table| table.receive == Receive::Allowed);
-            restricting.all(|table| Scope::whole(self, table).permits_region(region))
-        };
-        key.change == KeyChange::Deleted
-            || key.shared
-            || is_key_region(here)
-            || !self.regions.keys().any(|region| is_key_region(region))
-    }
-
     /// Returns whether a country with these labels is in a place.
     fn is_in(&self, place: &str, country: &str, labels: &[String]) -> bool {
         match place.split_once(':') {
