@@ -58,6 +58,7 @@ pub struct RegionMetrics {
 ///   name.
 /// - After that, requests move to a region that has been 10 ms and 15 % cheaper for 3 s. They move without this delay
 ///   from a region at its hard load limit to one below its soft limit.
+/// - They return to the node's own region, however near the other is, when its load has been below 0.6 for 3 s.
 /// - They move by at most 10 percentage points per second in either direction, and stop when the reason ends.
 #[derive(Debug, Clone, Default)]
 pub struct PreferenceMachine {

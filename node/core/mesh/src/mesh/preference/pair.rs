@@ -5,7 +5,7 @@ use std::time::Duration;
 use graticule_node_shared::Moment;
 
 use super::RegionMetrics;
-use crate::mesh::{LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT};
+use crate::mesh::{Cost, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT};
 
 /// The state of one pair. Must be updated regularly, because it only tracks time while one region is
 /// clearly better.
@@ -92,13 +92,20 @@ fn pull(first: RegionMetrics, second: RegionMetrics) -> Option<Pull> {
         Some(Pull { to: Side::First, at_once: true })
     } else if relieves(second, first) {
         Some(Pull { to: Side::Second, at_once: true })
-    } else if first.cost.is_clearly_below(second.cost) {
+    } else if is_clearly_better(first, second) {
         Some(Pull { to: Side::First, at_once: false })
-    } else if second.cost.is_clearly_below(first.cost) {
+    } else if is_clearly_better(second, first) {
         Some(Pull { to: Side::Second, at_once: false })
     } else {
         None
     }
+}
+
+/// The node's own region costs nothing while it has room. That is no noisy measurement, so it needs no margin in cost,
+/// which it would never reach against a near region.
+fn is_clearly_better(one: RegionMetrics, other: RegionMetrics) -> bool {
+    let is_own_with_room = one.cost == Cost(0) && one.load < RETURN_LOAD_MAX;
+    one.cost.is_clearly_below(other.cost) || (is_own_with_room && one.cost < other.cost)
 }
 
 impl Distribution {
@@ -146,6 +153,8 @@ impl Default for Distribution {
 const SHARE_ALL: u32 = 1_000_000;
 /// Ten percentage points per second: one part of [`SHARE_ALL`] in ten microseconds.
 const MICROS_PER_PART: u128 = 10;
+/// Load lags behind the requests that return. Closer to [`LOAD_SOFT_LIMIT`], it would overshoot and drive them away again.
+const RETURN_LOAD_MAX: f32 = 0.6;
 const BETTER_FOR_MIN: Duration = Duration::from_secs(3);
 /// The first round trips are measured while nodes start and handshakes run, so the order that they give
 /// to two near regions must not be kept. After this time, the lowest round trip is the lowest of its

@@ -15,6 +15,10 @@ fn costs(millis: &[u32]) -> Vec<RegionMetrics> {
     millis.iter().map(|cost| RegionMetrics { cost: Cost(cost * 1_000), load: 0.0, measured: true }).collect()
 }
 
+fn own_region(load: f32) -> RegionMetrics {
+    RegionMetrics { cost: Cost::of(Duration::ZERO, load), load, measured: true }
+}
+
 /// A state machine with its simulated time.
 #[derive(Default)]
 struct Run {
@@ -164,8 +168,7 @@ fn region_sheds_requests_only_until_load_falls() {
         let offered = 1.2 * run.share(0, 1);
         load += (offered - load) * (1.0 - (-0.1f64).exp());
         let mut standings = costs(&[0, 40]);
-        standings[0] =
-            RegionMetrics { cost: Cost::of(Duration::ZERO, load as f32), load: load as f32, measured: true };
+        standings[0] = own_region(load as f32);
         run.for_ms(TICK_MS, &standings);
         if tick > 300 {
             lowest_late = lowest_late.min(load);
@@ -173,6 +176,41 @@ fn region_sheds_requests_only_until_load_falls() {
         }
     }
     assert!(highest_late < 1.05 && lowest_late > 0.7, "between {lowest_late} and {highest_late}");
+}
+
+#[test]
+fn requests_return_to_own_region_from_a_near_one_when_it_has_room() {
+    for (own, near) in [(0, 1), (1, 0)] {
+        let with_load = |load| {
+            let mut standings = costs(&[4, 4]);
+            standings[own] = own_region(load);
+            standings
+        };
+        let mut run = Run::settled(&with_load(0.2));
+        run.for_ms(10_000, &with_load(1.0));
+        run.for_ms(60_000, &with_load(0.74));
+        assert!(close(run.share(own, near), 0.0));
+        run.for_ms(13_100, &with_load(0.2));
+        assert!(close(run.share(own, near), 1.0), "{}", run.share(own, near));
+    }
+}
+
+#[test]
+fn steady_overload_does_not_swing_between_own_region_and_a_near_one() {
+    for offered in [0.9, 1.2, 1.5, 2.0, 3.0] {
+        let mut standings = costs(&[0, 2]);
+        let mut run = Run::settled(&standings);
+        let mut load = offered;
+        let mut shares = Vec::new();
+        for _ in 0..1_800 {
+            load += (offered * run.share(0, 1) - load) * (1.0 - (-0.1f64).exp());
+            standings[0] = own_region(load as f32);
+            run.for_ms(TICK_MS, &standings);
+            shares.push(run.share(0, 1));
+        }
+        assert!(shares[600..].iter().all(|share| close(*share, shares[600])), "{offered}");
+        assert!((0.6..0.8).contains(&load), "{offered}: {load}");
+    }
 }
 
 #[test]
