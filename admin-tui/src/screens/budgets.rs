@@ -45,7 +45,7 @@ fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
 
 fn row(budget: &Budget) -> Row {
     let is_broken = budget.warning().is_some();
-    let rate = |per_s| Cell::optional(has_rates(budget).then_some(per_s), rate);
+    let rate = |per_s| Cell::optional((!budget.is_quota()).then_some(per_s), rate);
     let cells = vec![
         Cell::text(budget.key()),
         rate(budget.demand_per_s)
@@ -61,7 +61,7 @@ fn row(budget: &Budget) -> Row {
 fn summary(state: &Budget) -> String {
     let Budget { enforcement, used_per_s, demand_per_s, .. } = state;
     let warning = state.warning().map(|warning| format!("; {warning}")).unwrap_or_default();
-    if !has_rates(state) {
+    if state.is_quota() {
         return format!("{enforcement}{warning}");
     }
     format!(
@@ -75,16 +75,11 @@ pub(super) fn limit_and_use(budget: &Budget) -> String {
     let Budget { used_per_s, demand_per_s, .. } = budget;
     let limit = budget.limit_shown();
     let unit = budget.unit.as_deref().unwrap_or("requests");
-    if has_rates(budget) {
-        format!("{limit}; {used_per_s:.1} of {demand_per_s:.1} {unit}/s pass")
-    } else {
+    if budget.is_quota() {
         limit
+    } else {
+        format!("{limit}; {used_per_s:.1} of {demand_per_s:.1} {unit}/s pass")
     }
-}
-
-/// Nodes measure no rates for a quota.
-fn has_rates(budget: &Budget) -> bool {
-    !budget.limit.starts_with("quota")
 }
 
 /// Demand and use are estimates, so small differences do not mean that requests are rejected.

@@ -132,6 +132,11 @@ pub struct QuotaCost {
 }
 
 impl Budget {
+    /// Returns whether this is a quota. Nodes measure no rates for those.
+    pub fn is_quota(&self) -> bool {
+        self.limit.starts_with("quota")
+    }
+
     /// Returns `TENANT/NAME`.
     pub fn key(&self) -> String {
         format!("{}/{}", self.tenant, self.name)

@@ -56,7 +56,7 @@ pub(super) fn run(
     if let Some(tenant) = query.tenant {
         states.sort_by(|one, other| one.item.name.cmp(&other.item.name));
         print(format_args!("\n{}", by_node(&states)));
-        if states.iter().any(|state| is_quota(&state.item)) {
+        if states.iter().any(|state| state.item.is_quota()) {
             let call = client::quotas(&QuotaQuery { tenant, consumer: None });
             print(format_args!("\n{}", quotas(&block_on(call_as(admin.at(), &call))??)));
         }
@@ -142,11 +142,7 @@ fn minute(time_s: Option<u64>) -> String {
 /// Returns the demand and the use. Nodes measure neither for a quota.
 fn rates(budget: &Budget) -> [String; 2] {
     [budget.demand_per_s, budget.used_per_s]
-        .map(|rate| or_dash((!is_quota(budget)).then(|| format!("{rate:.1}"))))
-}
-
-fn is_quota(budget: &Budget) -> bool {
-    budget.limit.starts_with("quota")
+        .map(|rate| or_dash((!budget.is_quota()).then(|| format!("{rate:.1}"))))
 }
 
 fn or_dash(value: Option<impl ToString>) -> String {
