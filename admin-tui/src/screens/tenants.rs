@@ -98,7 +98,7 @@ fn rules(description: Description, tenant: &Tenant) -> Description {
         .field("Hosts", joined(&tenant.claims))
         .optional("Plan", tenant.plan.as_ref())
         .field("Document", format!("version {}, {}", tenant.version, state(tenant)))
-        .field("Served in", tiers.join("; else "))
+        .field("Allowed in", tiers.join("; else "))
         .optional(
             "Primary",
             placement.map(|placement| format!("{}, epoch {}", place(placement), placement.epoch)),
