@@ -92,6 +92,8 @@ pub struct Screen {
     pub total: Option<fn(&Fleet) -> Option<Sample>>,
     /// Returns the title of its rows, which otherwise is their number.
     pub note: Option<fn(&Fleet) -> String>,
+    /// Returns the regions whose rows are missing.
+    pub unreported: for<'f> fn(&'f Fleet, &RequestFilter) -> Vec<&'f str>,
     pub rows: fn(&Fleet, &RequestFilter) -> Vec<Row>,
     /// Returns the details of the row with this key.
     pub detail: fn(&Fleet, &str) -> Option<Description>,
@@ -117,6 +119,7 @@ impl Screen {
         is_overview: false,
         total: None,
         note: None,
+        unreported: |_, _| Vec::new(),
         rows: |_, _| Vec::new(),
         detail: |_, _| None,
         target: None,

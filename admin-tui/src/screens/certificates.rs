@@ -117,13 +117,14 @@ fn by_certificate(fleet: &Fleet) -> BTreeMap<String, Vec<&Reported<NodeCertifica
     groups
 }
 
-/// Returns the live nodes whose certificates are unknown. Each has at least that of the mesh.
+/// Returns the nodes whose certificates are unknown, unless they have left. Each has at least that of the mesh.
 fn unreported(fleet: &Fleet) -> Vec<&str> {
     if !fleet.is_loaded(List::Certificates) {
         return Vec::new();
     }
     let reporters: BTreeSet<_> = fleet.certificates.items.values().map(|copy| &copy.reporter).collect();
-    let nodes = fleet.nodes.items.values().filter(|node| node.alive && !reporters.contains(&node.name));
+    let nodes =
+        fleet.nodes.items.values().filter(|node| node.state != "left" && !reporters.contains(&node.name));
     nodes.map(|node| node.name.as_str()).collect()
 }
 
@@ -168,12 +169,12 @@ mod tests {
     }
 
     #[test]
-    fn live_nodes_without_a_report_are_named() {
+    fn live_and_dead_nodes_without_a_report_are_named() {
         let fleet =
             testing::fleet_after([testing::list(List::Certificates, [copy("eu-central-1", "valid", 9)])]);
         assert_eq!(
             rows(&fleet, &RequestFilter::default())[1].cells[5].text,
-            "no report from eu-central-2, us-east-1"
+            "no report from ap-south-1, eu-central-2, us-east-1"
         );
     }
 }

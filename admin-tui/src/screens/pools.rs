@@ -6,7 +6,7 @@ use std::time::Duration;
 use graticule_node_api::{List, Pool, PoolBackend, PoolSource, Reported};
 
 use super::capacity::{self, CapacityColumn, PoolId};
-use super::{Cell, Row, Screen, is_within, titles};
+use super::{Cell, Row, Screen, is_within, region_state, titles};
 use crate::description::{Description, format_duration};
 use crate::fleet::Fleet;
 use crate::lookups::Lookup;
@@ -30,6 +30,7 @@ pub(super) const SCREEN: Screen = Screen {
     scope_keys: &["tenant", "region"],
     lists: &[List::Pools],
     lookups: &[Lookup::Capacity],
+    unreported,
     rows,
     detail,
     ..Screen::PLAIN
@@ -94,6 +95,16 @@ fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
         })
     });
     rows.collect()
+}
+
+/// Returns the regions that have no rows because none of their nodes responds.
+fn unreported<'f>(fleet: &'f Fleet, scope: &RequestFilter) -> Vec<&'f str> {
+    let lost = fleet.regions.items.values().filter(|region| {
+        is_within(scope.region.as_ref(), region.name.as_str())
+            && matches!(region_state(fleet, region).0, "down" | "silent" | "left")
+            && fleet.pools.items.values().all(|pool| pool.reporter_region != region.name)
+    });
+    lost.map(|region| region.name.as_str()).collect()
 }
 
 pub(super) fn serves(fleet: &Fleet, pool: &Pool, id: &str) -> bool {
@@ -199,6 +210,14 @@ fn row(pool: &Reported<Pool>, backend: &PoolBackend) -> Row {
 mod tests {
     use super::*;
     use crate::view::testing;
+
+    #[test]
+    fn lost_region_is_named_unless_another_is_selected() {
+        let fleet = testing::fleet();
+        assert_eq!(unreported(&fleet, &RequestFilter::default()), ["ap-south"]);
+        let scope = RequestFilter { region: Some("eu-central".to_owned()), ..RequestFilter::default() };
+        assert!(unreported(&fleet, &scope).is_empty());
+    }
 
     #[test]
     fn pool_without_backends_has_a_row_for_its_source() {

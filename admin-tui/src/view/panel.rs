@@ -54,8 +54,12 @@ impl<'s> Panel<'s> {
             0 => String::new(),
             marked => format!(", {marked} marked"),
         };
+        let unreported = match &(self.screen.unreported)(self.state.shown(), self.state.scope())[..] {
+            [] => String::new(),
+            regions => format!(", no report from {}", regions.join(", ")),
+        };
         let block = Block::bordered().title(format!(
-            " {}{} {note}{marked}{filter} ",
+            " {}{} {note}{marked}{filter}{unreported} ",
             self.screen.name,
             self.state.scope()
         ));
