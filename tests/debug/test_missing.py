@@ -3,7 +3,7 @@
 import json
 
 from case import Reporting, add_settings
-from harness import eventually, new_token
+from harness import REGIONS, BaseFleet, Node, eventually, new_token, region_line
 
 
 class Missing(Reporting):
@@ -37,6 +37,19 @@ class Missing(Reporting):
             node.start()
         self.fleet.until_ready()
         self.report(*self.fleet, missing={})
+
+    def test_nodes_of_two_meshes_are_not_mixed(self) -> None:
+        first, _, last = self.fleet
+        staging: BaseFleet[Node] = self.enterContext(BaseFleet(self.fleet.directory / "staging", "staging"))
+        staging.write("fleet.toml", 'version = 1\nmesh = "staging"\n' + region_line(first.region, *REGIONS[first.region][1:]))
+        namesake = Node(staging.mesh, first.region, last.address)
+        staging.add(namesake)
+        namesake.configure(staging, staging.create_root_key("root.key"))
+        add_settings(first, self.fleet.create_root_key("root.key"))
+        for node in first, namesake:
+            node.start()
+        eventually("both respond", lambda: first.get("/v1/health") and namesake.get("/v1/health"))
+        self.assert_fails("none.tar.gz", f"{first.admin_address},{namesake.admin_address}", "`edge` and `staging`")
 
     def assert_fails(self, file: str, address: str, words: str) -> None:
         done = self.debug(file, "--admin", address)

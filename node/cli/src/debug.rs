@@ -48,7 +48,9 @@ pub(super) fn run(DebugOptions { file, admin }: &DebugOptions) -> Result<(), Fai
     check_destination(&path).map_err(unwritable)?;
 
     let nodes = block_on(call_as(admin.at(), &client::nodes()))??;
-    let direct = block_on(callers_by_node(admin.access.at_each()?))?;
+    let callers = block_on(responding(admin.access.at_each()?))?;
+    block_on(check_one_mesh(&callers))??;
+    let direct: BTreeMap<_, _> = callers.into_iter().collect();
     let mut bundle = Bundle::new(now);
     block_on(Box::pin(add_fleet(&mut bundle, admin.at(), &nodes)))?.map_err(unwritable)?;
     block_on(Box::pin(add_nodes(&mut bundle, admin.at(), &nodes, &direct)))?.map_err(unwritable)?;
@@ -85,7 +87,7 @@ fn check_destination(path: &Path) -> io::Result<()> {
 }
 
 /// Finds out which node is at each address. One that does not respond there is asked through the mesh.
-async fn callers_by_node(callers: Vec<Caller<'_>>) -> BTreeMap<NodeName, Caller<'_>> {
+async fn responding(callers: Vec<Caller<'_>>) -> Vec<(NodeName, Caller<'_>)> {
     let call = client::health();
     let responses = join_all(callers.iter().map(|caller| call_as(*caller, &call))).await;
     responses
@@ -93,6 +95,21 @@ async fn callers_by_node(callers: Vec<Caller<'_>>) -> BTreeMap<NodeName, Caller<
         .zip(callers)
         .filter_map(|(health, caller)| Some((health.ok()?.node, caller)))
         .collect()
+}
+
+/// Nodes of two fleets often have the same names, so that one's report would pass for the other's.
+async fn check_one_mesh(callers: &[(NodeName, Caller<'_>)]) -> Result<(), Failure> {
+    let call = client::history();
+    let histories = join_all(callers.iter().map(|(_, caller)| call_as(*caller, &call))).await;
+    let mut meshes: BTreeSet<_> = histories.into_iter().flatten().map(|history| history.mesh).collect();
+    // A node that cannot keep a history does not name it.
+    meshes.remove("");
+    match &Vec::from_iter(meshes)[..] {
+        [first, second, ..] => Err(Failure::Failed(format!(
+            "the addresses belong to the meshes `{first}` and `{second}`; write one archive for each"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Adds what one node knows about all, including those that are down or run an earlier release.
