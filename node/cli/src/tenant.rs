@@ -24,7 +24,7 @@ mod placement;
 mod settings;
 mod top_up;
 
-use change::{ChangeOptions, all_pages, described_failure, find, get};
+use change::{ChangeOptions, EditOptions, all_pages, described_failure, find, get};
 use consumers::{ConsumerCommand, KeyCommand};
 use settings::Settings;
 
@@ -65,7 +65,7 @@ pub(super) enum TenantCommand {
         #[command(flatten)]
         settings: Settings,
         #[command(flatten)]
-        change: ChangeOptions,
+        edit: EditOptions,
     },
     /// Change some keys of a tenant, and follow the rollout
     Set {
@@ -80,7 +80,7 @@ pub(super) enum TenantCommand {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        change: ChangeOptions,
+        edit: EditOptions,
     },
     /// Refuse all requests of a tenant, and keep its document
     Suspend(TenantChange),
@@ -168,13 +168,13 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         }
         TenantCommand::Show { id, resolved: false, admin } => show(id, admin),
         TenantCommand::Show { id, resolved: true, admin } => show_resolved(id, admin),
-        TenantCommand::Add { id, file, settings, change } => {
+        TenantCommand::Add { id, file, settings, edit } => {
             let document = file.as_deref().map(read_document).transpose()?.unwrap_or_default();
-            add(id, &settings.added_to(document)?, change)
+            add(id, &settings.added_to(document)?, edit)
         }
-        TenantCommand::Set { id, settings, unset, force, change } => {
+        TenantCommand::Set { id, settings, unset, force, edit } => {
             let call = patch(id, &Value::Object(settings.patch(unset)?));
-            change.send(id, call.with_force(*force))
+            edit.send(id, call.with_force(*force))
         }
         TenantCommand::Suspend(TenantChange { id, change }) => {
             change.send(id, patch(id, &json!({ "suspended": true })))
@@ -250,9 +250,9 @@ fn show_resolved(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
 }
 
 /// Creates a tenant. One that exists is not replaced, but is no error if it has the same keys.
-fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), Failure> {
+fn add(id: &TenantId, document: &Object, edit: &EditOptions) -> Result<(), Failure> {
     let call = TenantCall::new(TenantRoute::GetTenant, &[id.as_str()]);
-    let existing: Option<TenantResource> = find(&change.admin, &call)?;
+    let existing: Option<TenantResource> = find(&edit.change.admin, &call)?;
     let differs = |mut known: Object| {
         known.retain(|key, _| {
             let is_kept = matches!(key.as_str(), "consumers" | "domains" | "proofs" | "suspended")
@@ -267,7 +267,7 @@ fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), F
         return Err(Failure::Failed(format!("the tenant `{id}` exists with other keys; {advice}")));
     }
     let call = TenantCall::<TenantResource>::new(TenantRoute::PutTenant, &[id.as_str()]);
-    change.send(id, call.with_body(&Value::Object(document.clone())).expecting(version))
+    edit.send(id, call.with_body(&Value::Object(document.clone())).expecting(version))
 }
 
 fn remove(id: &TenantId, erase: bool, report: Option<&Path>, change: &ChangeOptions) -> Result<(), Failure> {

@@ -137,6 +137,17 @@ fn lost_protection_is_a_warning_of_the_api_and_can_stop_commands() {
         saas.call("GET tenants/acme", NONE).await.has(404);
         fs::write(&file, format!("{text}lifts = ['limits']")).unwrap();
         saas.published.run(OTHER, &["plan", path, "--fail-on-warnings"]).await.succeeded();
+
+        let keys = "plan = 'loose'\nwithin_plan = true\n[[route]]\npath_prefix = '/a'\nrewrite = '/'\nnetworks.deny = ['192.0.2.1']";
+        fs::write(&file, keys).unwrap();
+        for line in [&format!("add acme --file {path}"), "set open metadata.team=a"] {
+            let failed = saas.command(&format!("tenant {line} --fail-on-warnings")).await.ended_with(1);
+            assert!(failed.stderr.contains("but without `networks`"), "{failed:?}");
+        }
+        saas.call("GET tenants/acme", NONE).await.has(404);
+        assert_eq!(saas.call("GET tenants/open", NONE).await.has(200)["version"], created["version"]);
+        saas.command("tenant set open --unset route --fail-on-warnings").await.succeeded();
+        assert_ne!(saas.call("GET tenants/open", NONE).await.has(200)["version"], created["version"]);
     });
 }
 

@@ -35,6 +35,31 @@ pub(crate) struct ChangeOptions {
     pub(super) admin: AdminOptions,
 }
 
+/// The options of commands that write a tenant's settings.
+#[derive(Debug, clap::Args)]
+pub(crate) struct EditOptions {
+    /// Exit with 1 and publish nothing if the change has a warning
+    #[arg(long)]
+    fail_on_warnings: bool,
+    #[command(flatten)]
+    pub(super) change: ChangeOptions,
+}
+
+impl EditOptions {
+    /// Like [`ChangeOptions::send`], after a dry run if warnings are to fail.
+    pub(super) fn send(&self, tenant: &TenantId, call: TenantCall<TenantResource>) -> Result<(), Failure> {
+        if self.fail_on_warnings {
+            let checked = self.change.check(call.clone())?;
+            if checked.rollout().is_some_and(|rollout| !rollout.warnings.is_empty()) {
+                self.change.report_step(tenant, &checked)?;
+                print_error("the change has warnings; correct them, or leave out --fail-on-warnings");
+                return Err(Failure::Found);
+            }
+        }
+        self.change.send(tenant, call)
+    }
+}
+
 /// The response to a change.
 pub(super) trait Changed: DeserializeOwned + Serialize {
     fn rollout(&self) -> Option<&Rollout>;
