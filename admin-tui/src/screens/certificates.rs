@@ -158,6 +158,7 @@ mod tests {
             copy("eu-central-1", "valid", 9),
             copy("eu-central-2", "valid", 9),
             copy("us-east-1", "expired", 1),
+            copy("ap-south-1", "expired", 1),
         ];
         let fleet = testing::fleet_after([testing::list(List::Certificates, copies)]);
         let keys: Vec<_> = rows(&fleet, &RequestFilter::default()).into_iter().map(|row| row.key).collect();
