@@ -257,16 +257,17 @@ class Chart(Guided):
 
     def test_http3_has_the_ports_of_https_in_one_service_or_its_own(self) -> None:
         def ports(values: dict[str, object], name: str) -> list[tuple[int, str, int | None]]:
-            service = {"httpsPort": 4443, "nodePorts": {"https": 30443}, "allocateLoadBalancerNodePorts": False}
+            # Kubernetes assigns ports above 30085 at random, also to the installed Service.
+            service = {"httpsPort": 4443, "nodePorts": {"https": 30043}, "allocateLoadBalancerNodePorts": False}
             created = self.accepted({"tlsSecrets": ["shop"], "service": service} | values)
             (container,) = created["StatefulSet", "other-eu-west"]["template"]["spec"]["containers"]
             targets = {(port["name"], port["protocol"]): port["containerPort"] for port in container["ports"]}
             secure = [port for port in created["Service", name]["ports"] if targets[port["targetPort"], port["protocol"]] == 8443]
             return [(port["port"], port["protocol"], port.get("nodePort")) for port in secure]
 
-        tcp = (4443, "TCP", 30443)
-        self.assertEqual(ports({"http3": {"enabled": True}}, "other-eu-west"), [tcp, (4443, "UDP", 30443)])
-        self.assertEqual(ports({"settings": {"ingress": {"http3": True}}}, "other-eu-west"), [tcp, (4443, "UDP", 30443)])
+        tcp = (4443, "TCP", 30043)
+        self.assertEqual(ports({"http3": {"enabled": True}}, "other-eu-west"), [tcp, (4443, "UDP", 30043)])
+        self.assertEqual(ports({"settings": {"ingress": {"http3": True}}}, "other-eu-west"), [tcp, (4443, "UDP", 30043)])
         separate: dict[str, object] = {"http3": {"enabled": True, "separateService": True}}
         self.assertEqual(ports(separate, "other-eu-west"), [tcp])
         self.assertEqual(ports(separate, "other-eu-west-http3"), [(4443, "UDP", None)])
