@@ -23,6 +23,7 @@ from processes import Processes
 PROXIES = ["nginx", "HAProxy", "Graticule"]
 # The node's memory grows in huge pages of 2 MiB, which only many small connections average out.
 NODE_CONNECTIONS, PEER_CONNECTIONS = 12_000, 4_000
+FILES_MIN = NODE_CONNECTIONS + 4_000
 # Connections with TLS are at least this many times as large, so fewer suffice.
 TLS_FACTOR = 8
 WARM_UP_CONNECTIONS = 50
@@ -76,12 +77,16 @@ KINDS = {
 class PatientFleet(Fleet):
     def settings(self, node: str) -> dict[str, object]:
         limits = {"connections_max": NODE_CONNECTIONS + 1_000, "sniff_timeout": "1h", "idle_timeout": "1h"}
-        return super().settings(node) | {"ingress.http2.ping_interval": "1h"} | {f"ingress.limits.{key}": value for key, value in limits.items()}
+        # The node reserves a file for each request that may be in flight, and would admit fewer connections for that.
+        others = {"ingress.http2.ping_interval": "1h", "limits.requests_in_flight_max": 100}
+        return super().settings(node) | others | {f"ingress.limits.{key}": value for key, value in limits.items()}
 
 
 def table(binary: Path, proxies: list[str]) -> str:
     """Returns a Markdown table. Each figure is from a new process, which has no freed memory to reuse."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if files_max < FILES_MIN:
+        raise machine.Unable(f"idle connections need {FILES_MIN} open files, but the hard limit is {files_max}; raise it with ulimit -n")
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     lines = [f"| KiB per idle connection | {' | '.join(KINDS)} |", "|---|" + "--:|" * len(KINDS)]
     for proxy in proxies:
