@@ -65,8 +65,6 @@ def serve(processes, name, core, servers, logs=False):
     home = processes.directory / name
     home.mkdir()
     user = "user root;" if os.geteuid() == 0 else ""
-    temporary = "\n".join(f"{kind}_temp_path {home}/{kind};"
-                          for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     (home / "nginx.conf").write_text(f"""
     {user}
     daemon off;
@@ -81,11 +79,16 @@ def serve(processes, name, core, servers, logs=False):
         tcp_nodelay on;
         keepalive_timeout 1h;
         keepalive_requests 1000000000;
-        {temporary}
+        {temporary_paths(home)}
         {servers}
     }}
     """)
     return processes.start(name, [find("nginx"), "-p", home, "-c", home / "nginx.conf", "-e", home / "error.log"], {core})
+
+
+def temporary_paths(home):
+    """Returns directives for nginx's `http` block. The default paths depend on the build, and need not exist."""
+    return "\n".join(f"{kind}_temp_path {home}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
 
 
 def haproxy(processes, core, backend_port, logs=False):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import certificates
 import machine
+import peers
 from harness import Mesh, node_command
 from machine import find
 from wan_network import BACKEND_PORT, EDGE, FRONT_PORT, ORIGIN
@@ -83,6 +84,7 @@ def nginx(setup):
         events {{ worker_connections 8192; }}
         http {{
             access_log off;
+            {peers.temporary_paths(home)}
             client_max_body_size 0;
             keepalive_requests 1000000;
             ssl_certificate {certificate};
