@@ -34,6 +34,13 @@ class Section:
     rows: list
 
 
+def remove_limits(sections):
+    """Leaves all rows without a verdict."""
+    for section in sections:
+        for row in section.rows:
+            row.limit = None
+
+
 def markdown(sections):
     """Returns the tables of a report."""
     lines = []
