@@ -46,8 +46,9 @@ def coverage(journal):
     goals["successor with a certificate"] = len(certified) - len({life.tenant for life in certified}), 1
     unproven = [one for one in journal.exchanges.values() if one.status == 404 and one.responded < one.life.unproven_until]
     goals["request for an unproven domain"] = len(unproven), EXCHANGES_MIN
-    misdirected = [one for one in journal.exchanges.values() if one.is_misdirected and one.status and one.sent < one.life.removed]
-    goals["request at the wrong listener"] = len(misdirected), EXCHANGES_MIN
+    misdirected = [one for one in journal.exchanges.values() if one.is_misdirected and one.sent < one.life.removed]
+    # Most tenants use TLS. The wrong listener has no certificate for them, so they get no status.
+    goals["request at the wrong listener"] = sum(bool(one.status) or one.is_handshake_refused for one in misdirected), EXCHANGES_MIN
     goals["uploaded key with limited regions on a disk"] = sum(one.life.is_confined for one in journal.upload_sightings), 1
     goals["successor that needs secrets"] = sum(map(meets_old_secrets, successors)), 1
     counted = {reading.life for reading in journal.quota_readings if reading.used}

@@ -93,6 +93,8 @@ class Exchange:
     # Whether the client has tried QUIC first, and whether that handshake has succeeded. If not, it has used TCP.
     tries_http3: bool = False
     is_http3: bool = False
+    # Whether the TLS handshake over TCP has ended with an alert, or with a certificate for other hosts.
+    is_handshake_refused: bool = False
 
     @property
     def is_served(self):

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import json
+import ssl
 import zlib
 from collections.abc import AsyncIterator
 
@@ -98,7 +99,11 @@ class Clients:
             options |= {"ssl": self.run.tls["h2" if exchange.request.is_http2 else "http/1.1"], "server_hostname": exchange.host}
         ports = OFFICE_PORTS if exchange.is_at_named_listener else PUBLIC_PORTS
         port = SERVICE_PORTS[tenant] if exchange.request.kind == "tcp" else ports["https" if exchange.is_encrypted else "http"]
-        reader, writer = await asyncio.open_connection(address, 443 if exchange.request.has_hello else port, **options)
+        try:
+            reader, writer = await asyncio.open_connection(address, 443 if exchange.request.has_hello else port, **options)
+        except ssl.SSLError:
+            exchange.is_handshake_refused = True
+            raise
         self.note_connected(exchange, (writer.get_extra_info("peercert") or {}).get("serialNumber"))
         return reader, writer
 
