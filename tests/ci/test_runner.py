@@ -38,7 +38,8 @@ set -euo pipefail
 . .ci/lib.sh
 cd "$STATE"
 await() { until [ -e "$1" ]; do [ "$SECONDS" -lt 100 ] || fail "no $1"; sleep 0.05; done; }
-hang() { exec 3>"$1.lock"; flock 3; trap "touch $1.cleaned" EXIT; touch "$1.hangs"; sleep 600; }
+# The process that sleeps creates the file. Bash would ignore a SIGINT that a separate `touch` outlives.
+hang() { exec 3>"$1.lock"; flock 3; trap "touch $1.cleaned" EXIT; sh -c ': >"$0"; exec sleep 600' "$1.hangs"; }
 echo "$1" >>started
 echo "output of $1"
 [ ! -e "$1.sh" ] || . "./$1.sh"
