@@ -13,7 +13,8 @@ PREVIOUS = "graticule-previous"
 VERSION = run(PREVIOUS, "--version").split()[1] if shutil.which(PREVIOUS) else None
 
 
-@unittest.skipUnless(VERSION == "0.3.0", ".ci/upgrade 0.3.0 builds that release and runs these tests")
+# The program of release 0.3.0 calls itself 0.2.0.
+@unittest.skipUnless(VERSION == "0.2.0", ".ci/upgrade 0.3.0 builds that release and runs these tests")
 class ServingNodeIsOld(TwoNodes):
     def test_it_is_a_gap(self) -> None:
         settings = self.german.home / "node.toml"
