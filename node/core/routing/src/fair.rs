@@ -9,6 +9,7 @@ mod baseline;
 mod flow;
 mod limit;
 mod measurement;
+mod resting_load;
 mod scheduler;
 
 pub use flow::HELD_BACK_MEMORY;

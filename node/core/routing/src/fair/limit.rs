@@ -6,6 +6,9 @@
 //! only if so follows the capacity. As in TCP Vegas, that is the concurrency divided by the inflation of response
 //! times.
 //!
+//! Chance decides how far each node raises its limit as a flood begins, and cuts in proportion would keep the
+//! differences. So during a trial and just after it, the limit moves towards what the [`RestingLoad`] needs.
+//!
 //! While requests are held back, the [`Baseline`] is renewed by probes: short rounds at half the limit. Probes begin
 //! at multiples of their period in wall-clock time, so that all nodes in front of a pool empty its queue together.
 
@@ -15,6 +18,7 @@ use graticule_node_shared::Moment;
 
 use super::baseline::{Baseline, Delay, Sample};
 use super::measurement::{DELAY_SECONDS_MIN, INFLATION_CLEAR, Measurement, ObservedCapacity};
+use super::resting_load::RestingLoad;
 
 /// The concurrency limit of one pool at one node. `K` identifies a tenant.
 #[derive(Debug)]
@@ -31,6 +35,9 @@ pub(super) struct AdaptiveLimit<K> {
     last: Option<Measurement<K>>,
     /// When the next probe begins. It is scheduled by a request that is held back.
     probe_at: Option<Moment>,
+    /// Whether a probe has begun since `last`. A probe replaces the round under way, and in a long queue no round
+    /// would end between two of them.
+    has_probed: bool,
     /// Since when requests are held back without any news from the backends.
     silent_since: Option<Moment>,
     /// Whether a tenant that is usually answered quickly has started a request since the last response.
@@ -39,6 +46,7 @@ pub(super) struct AdaptiveLimit<K> {
     prompt_share: f64,
     /// The concurrency of the last round without a queue.
     usual_concurrency: f64,
+    resting_load: RestingLoad,
     /// The requests in flight at the latest start.
     latest_concurrency: f64,
     /// Since when every round has held requests back although no queue is known.
@@ -65,6 +73,8 @@ struct Congestion {
     rounds: u32,
     /// The limit to return to when the queue is gone.
     open_limit: f64,
+    /// The limit to rise to, once, if the trial has cut more than necessary.
+    resting_limit: Option<f64>,
     /// Consecutive rounds that held requests back although the backends had no queue.
     rounds_without_queue: i32,
     /// Consecutive cuts that have not shortened the response times.
@@ -115,10 +125,12 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             round: Round::new(0, Moment::default()),
             last: None,
             probe_at: None,
+            has_probed: false,
             silent_since: None,
             is_response_due: false,
             prompt_share: 0.0,
             usual_concurrency: 0.0,
+            resting_load: RestingLoad::default(),
             latest_concurrency: 0.0,
             full_since: None,
             observed: None,
@@ -233,13 +245,14 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
         }
         if let Some(due) = self.probe_at.take_if(|due| *due <= now)
             && now.since(due) < self.probe_duration()
-            && !self.round.is_probe
+            && !self.has_probed
             && matches!(self.state, State::Congested(_))
             && self.last.as_ref().is_some_and(|last| last.concurrency < self.limit * 2.0 + 2.0)
         {
             // The queue takes about one response time to drain.
             self.begin_round(due + self.turnover() * 3 / 2);
             self.round.is_probe = true;
+            self.has_probed = true;
         }
         self.round.is_closed = self.round.is_closed || self.is_round_complete(now);
         if self.round.is_closed && self.round.unfinished == 0 {
@@ -255,7 +268,7 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
                 open_limit: self.limit.max(last.concurrency * 2.0),
                 rounds_left: TRIAL_ROUNDS_MAX - 1,
             };
-            self.limit = last.trial_limit();
+            self.limit = last.trial_limit().min(self.resting_load.limit().unwrap_or(LIMIT_MAX));
             self.silent_since = None;
             self.full_since = None;
             self.begin_round(now);
@@ -361,6 +374,7 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             State::Congested(congestion) => self.follow_capacity(&measured, congestion),
         }
         self.last = Some(measured);
+        self.has_probed = false;
     }
 
     /// Adjusts the limit of a pool without a known queue.
@@ -385,6 +399,9 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             let age = self.last.as_ref().map_or(0.0, |last| measured.at.since(last.at).as_secs_f64());
             let memory = (-age / OPEN_MEMORY_SECONDS).exp();
             self.usual_concurrency = measured.concurrency;
+            if !has_held_back {
+                self.resting_load.learn(measured.concurrency, age);
+            }
             self.limit = (self.limit * memory).max(measured.concurrency * OPEN_HEADROOM).max(OPEN_LIMIT_MIN);
         }
     }
@@ -398,11 +415,12 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
                 capacity: measured.capacity(),
                 rounds: 0,
                 open_limit,
+                resting_limit: self.resting_load.limit().map(|limit| limit.min(open_limit / 2.0)),
                 rounds_without_queue: 0,
                 cuts_in_vain: 0,
                 is_baseline_stable: false,
             });
-            self.limit = measured.target().min(self.limit * 1.2 + 1.0).max(1.0);
+            self.limit = measured.target().clamp(self.limit * FIRST_CUT, self.limit * 1.2 + 1.0).max(1.0);
         } else if has_held_back
             && rounds_left > 0
             && !self.last.as_ref().is_some_and(|last| measured.refutes(last))
@@ -424,7 +442,10 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
         congestion.is_baseline_stable = !was_too_slow && seconds.abs() < 2.0 * standard_error + 0.03 * usual;
         if seconds < 3.0 * standard_error + 0.03 * usual {
             self.baseline.learn(&measured.profile, true, measured.at);
-        } else if self.last.as_ref().is_some_and(|last| measured.resembles(last)) {
+        } else if let Some(last) = &self.last
+            && measured.concurrency < last.concurrency * PROBE_CONCURRENCY_SHARE_MAX
+            && measured.resembles(last)
+        {
             // A slow probe may have met a queue that other nodes keep. If so, it differs from the round before.
             self.accept_slower_responses(measured);
         }
@@ -483,6 +504,11 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             let step = measured.margin() * 2f64.powi(congestion.rounds_without_queue - 1);
             congestion.rounds_without_queue += 1;
             self.limit = (self.limit + step.min(self.limit)).min(LIMIT_MAX);
+            if let Some(resting_limit) = congestion.resting_limit.take()
+                && congestion.rounds < CONFIRMING_ROUNDS
+            {
+                self.limit = resting_limit.clamp(self.limit, self.limit * RISE_MAX);
+            }
         } else {
             self.limit = self.limit.max(measured.target());
         }
@@ -557,6 +583,8 @@ const TRIAL_ROUNDS_MAX: u32 = 3;
 const CONFIRMING_ROUNDS: u32 = 3;
 /// One delayed round may be chance, and leaves this share of the limit.
 const FIRST_CUT: f64 = 0.88;
+/// The largest factor by which the limit rises to the resting load's, which new long polls may have inflated.
+const RISE_MAX: f64 = 4.0;
 /// By how much the limit falls at least in a round whose delay doubles a neighbour's response time.
 const HARM_STEP: f64 = 0.5;
 const CUTS_IN_VAIN_MAX: u32 = 2;
@@ -592,3 +620,5 @@ const PROBE_RESPONSES: u32 = 4;
 const PROBE_MIN: Duration = Duration::from_millis(80);
 const PROBE_PERIOD_RESPONSES: u32 = 64;
 const PROBE_PERIOD_MIN: Duration = Duration::from_secs(2);
+/// A probe with a larger share of the concurrency before it has not outlasted this node's own queue.
+const PROBE_CONCURRENCY_SHARE_MAX: f64 = 2.0 / 3.0;

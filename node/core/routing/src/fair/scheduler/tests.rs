@@ -59,6 +59,19 @@ fn several_nodes_share_the_capacity() {
 }
 
 #[test]
+fn busy_neighbour_keeps_its_share_at_every_node_after_a_sudden_flood() {
+    let work = Work::Steady(0.2);
+    // The neighbour needs 40 of the 160 places.
+    let tenants = vec![load(Pace::PerSecond(200.0), work, 0.0), load(Pace::PerSecond(2_000.0), work, 10.0)];
+    let model = Model { tenants, servers: |_| 160, measured: 18.0..25.0, ..flood(4) };
+    for seed in 0..4 * SEEDS {
+        let neighbour = &model.run(seed).tenants[0];
+        assert!(neighbour.percentile(90) < 3.0 * 0.2, "seed {seed}: {} s", neighbour.percentile(90));
+        assert_eq!(neighbour.refused, 0, "seed {seed}");
+    }
+}
+
+#[test]
 fn nodes_whose_probes_do_not_meet_keep_a_longer_queue() {
     assert_protected(&Model { clock_skew: 0.77, ..flood(3) }, 3.5);
 }
@@ -107,6 +120,17 @@ fn limit_follows_backends_that_are_added_or_removed() {
         2.0,
     );
     assert_protected(&Model { servers: |time| if time < 11.0 { 32 } else { 8 }, ..model }, 2.0);
+}
+
+#[test]
+fn limit_follows_the_loss_of_nearly_all_backends() {
+    let tenants = vec![QUIET, Load { pace: Pace::Clients(500), ..FLOOD }];
+    let servers = |time| if time < 11.0 { 128 } else { 2 };
+    let model = Model { tenants, servers, measured: 30.0..40.0, ..flood(1) };
+    for seed in 0..SEEDS {
+        let p99 = model.run(seed).tenants[0].p99();
+        assert!(p99 < 10.0 * SERVICE, "seed {seed}: {p99} s");
+    }
 }
 
 #[test]
