@@ -10,6 +10,7 @@ mod flow;
 mod limit;
 mod measurement;
 mod resting_load;
+mod round;
 mod scheduler;
 
 pub use flow::HELD_BACK_MEMORY;

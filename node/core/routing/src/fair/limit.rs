@@ -1,10 +1,9 @@
 //! Finds how many requests a pool serves at once without queueing them, from its response times.
 //!
-//! Time is divided into rounds. A round takes the requests that start in it, and waits for all of them, so that slow
-//! ones are not missed. Slower responses alone do not prove a queue, so the limit goes through three [`State`]s: it
-//! stays ahead of the demand until rounds are delayed, then tries whether less concurrency shortens the delay, and
-//! only if so follows the capacity. As in TCP Vegas, that is the concurrency divided by the inflation of response
-//! times.
+//! Time is divided into [`Round`]s. Slower responses alone do not prove a queue, so the limit goes through three
+//! [`State`]s: it stays ahead of the demand until rounds are delayed, then tries whether less concurrency shortens
+//! the delay, and only if so follows the capacity. As in TCP Vegas, that is the concurrency divided by the inflation
+//! of response times.
 //!
 //! Chance decides how far each node raises its limit as a flood begins, and cuts in proportion would keep the
 //! differences. So during a trial and just after it, the limit moves towards what the [`RestingLoad`] needs.
@@ -16,9 +15,10 @@ use std::time::Duration;
 
 use graticule_node_shared::Moment;
 
-use super::baseline::{Baseline, Delay, Sample};
+use super::baseline::{Baseline, Delay};
 use super::measurement::{DELAY_SECONDS_MIN, INFLATION_CLEAR, Measurement, ObservedCapacity};
 use super::resting_load::RestingLoad;
+use super::round::{Round, Start};
 
 /// The concurrency limit of one pool at one node. `K` identifies a tenant.
 #[derive(Debug)]
@@ -83,37 +83,6 @@ struct Congestion {
     is_baseline_stable: bool,
 }
 
-/// What the limit needs to know about a request when it ends.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Start {
-    round: Option<u32>,
-    concurrency: u32,
-}
-
-#[derive(Debug)]
-struct Round<K> {
-    id: u32,
-    is_probe: bool,
-    /// When it begins to take requests.
-    opens_at: Moment,
-    /// It takes no requests while those that exceed the limit are still ending.
-    drain: Option<Drain>,
-    is_closed: bool,
-    members: u32,
-    unfinished: u32,
-    has_held_back: bool,
-    samples: Vec<Sample<K>>,
-}
-
-/// The fall of the concurrency after a cut. It may stop above the limit, because tenants keep their shares.
-#[derive(Debug)]
-struct Drain {
-    lowest: f64,
-    lowest_at: Moment,
-    /// How long it may take to fall further.
-    patience: Duration,
-}
-
 impl<K: Ord + Clone> AdaptiveLimit<K> {
     pub(super) fn new() -> Self {
         Self {
@@ -169,35 +138,18 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             let silence = SILENCE_MAX.as_secs_f64();
             self.is_response_due = self.baseline.usual(tenant).is_some_and(|usual| usual < silence / 2.0);
         }
-        let is_draining = self.latest_concurrency > self.limit * 1.1 + 2.0
-            && self.round.drain.as_mut().is_some_and(|drain| drain.goes_on(concurrency.into(), now));
-        let members_max = self.members_max();
-        let round = &mut self.round;
-        if round.is_closed || now < round.opens_at || is_draining || round.members >= members_max {
-            return Start { round: None, concurrency };
-        }
-        if round.members == 0 && !round.is_probe {
-            round.opens_at = now;
-            round.drain = None;
-        }
-        round.members += 1;
-        round.unfinished += 1;
-        Start { round: Some(round.id), concurrency }
+        let is_above_limit = self.latest_concurrency > self.limit * 1.1 + 2.0;
+        self.round.handle_start(concurrency, is_above_limit, self.members_max(), now)
     }
 
     /// Handles the end of a request. `latency` is `None` if it says nothing about the backends' queue.
     pub(super) fn handle_end(&mut self, tenant: &K, start: Start, latency: Option<Duration>) {
-        let Start { round, concurrency } = start;
-        let is_member = round == Some(self.round.id);
-        self.round.unfinished -= u32::from(is_member);
+        self.round.handle_end(tenant, start, latency);
         let Some(seconds) = latency.map(|latency| latency.as_secs_f64()) else { return };
         self.silent_since.take_if(|_| !self.baseline.is_empty());
         self.is_response_due = false;
-        if is_member {
-            self.round.samples.push(Sample { tenant: tenant.clone(), concurrency, seconds });
-        }
         // Prompt responses show that there was no queue at their concurrency, long before a round does.
-        let proven = f64::from(concurrency) * PROMPT_HEADROOM;
+        let proven = f64::from(start.concurrency) * PROMPT_HEADROOM;
         if proven > self.limit
             && matches!(self.state, State::Open { delayed_since: None })
             && let Some(usual) = self.baseline.usual(tenant)
@@ -255,7 +207,7 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             self.has_probed = true;
         }
         self.round.is_closed = self.round.is_closed || self.is_round_complete(now);
-        if self.round.is_closed && self.round.unfinished == 0 {
+        if self.round.has_ended() {
             self.evaluate(now);
             self.begin_round(now.max(self.round.opens_at + ROUND_MIN));
         }
@@ -276,11 +228,11 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
     }
 
     fn begin_round(&mut self, opens_at: Moment) {
-        self.round = Round::new(self.round.id.wrapping_add(1), opens_at);
+        self.round = self.round.next(opens_at);
         if let Some(last) = self.last.as_ref().filter(|_| !matches!(self.state, State::Open { .. })) {
             let growth = (self.latest_concurrency / last.concurrency.max(1.0)).max(1.0);
             let patience = Duration::from_secs_f64((last.mean * growth * 2.0).min(DRAIN_SECONDS_MAX));
-            self.round.drain = Some(Drain { lowest: self.latest_concurrency, lowest_at: opens_at, patience });
+            self.round.await_drain(self.latest_concurrency, patience);
         }
     }
 
@@ -525,32 +477,6 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
     fn accept_slower_responses(&mut self, measured: &Measurement<K>) {
         self.baseline.replace(&measured.profile, measured.at);
         self.response_time = measured.mean;
-    }
-}
-
-impl<K> Round<K> {
-    fn new(id: u32, opens_at: Moment) -> Self {
-        Self {
-            id,
-            is_probe: false,
-            opens_at,
-            drain: None,
-            is_closed: false,
-            members: 0,
-            unfinished: 0,
-            has_held_back: false,
-            samples: Vec::new(),
-        }
-    }
-}
-
-impl Drain {
-    fn goes_on(&mut self, concurrency: f64, now: Moment) -> bool {
-        if concurrency < self.lowest * 0.8 {
-            self.lowest = concurrency;
-            self.lowest_at = now;
-        }
-        now.since(self.lowest_at) < self.patience
     }
 }
 

@@ -13,8 +13,9 @@ use std::time::Duration;
 use graticule_node_shared::Moment;
 
 use super::flow::Flow;
-use super::limit::{AdaptiveLimit, Start};
+use super::limit::AdaptiveLimit;
 use super::measurement::ObservedCapacity;
+use super::round::Start;
 
 /// The queues of one shared pool at one node. `K` identifies a tenant, and `W` is what the caller keeps with a waiting
 /// request. Its size depends on the requests in flight, not on the number of tenants.
