@@ -62,6 +62,8 @@ class Forgeries(Case):
 
     def test_dropped_node_is_a_gap_even_without_checkpoints(self) -> None:
         self.report["parts"].remove(part_of(self.report, self.american))
+        # If the dropped node has started a second before the others, that second would be a further gap.
+        self.report["period"]["from"] = min(part["records"][0]["record"]["start"] for part in self.report["parts"])
         audit = self.auditor.verify(self.report)
         self.assertEqual((audit.verdict, audit.findings), ("incomplete", {("missing-node", self.american.name)}))
 
