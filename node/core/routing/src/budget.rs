@@ -1,32 +1,44 @@
-//! Enforces the budgets of tenants at one node, without locks and without contacting another node.
+//! Enforces the budgets of tenants at one node, without locks and without waiting for another node.
 //!
-//! The rate at which the buckets of fleet-wide budgets fill is set by the leases of `graticule-node-consensus`.
+//! Each node has a copy of every bucket, and [reports](Reporter) what it takes to the others. Only the buckets of strict
+//! budgets are divided among the nodes, by the leases of `graticule-node-consensus`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
-use graticule_node_shared::ClientBuckets;
 
 use crate::quota::Quotas;
 
 mod admission;
 mod census;
+mod clients;
+mod inbox;
 mod key;
+mod leased;
+mod levels;
 mod limiter;
 mod meter;
+mod report;
+mod reporter;
+mod request;
 mod reservation;
 mod saved;
-mod tag;
+mod spending;
 
-pub use admission::{BudgetRequest, Exceeded, Permits, Remaining};
+pub use admission::{Exceeded, Permits, Remaining};
 pub use census::Census;
+pub use inbox::Inbox;
 pub use key::BudgetKey;
-pub use limiter::{Limiter, SharedBudget};
+pub use leased::LeasedBucket;
+pub use limiter::{Limiter, Peers, SharedBudget};
+use limiter::{NodeWide, Origin};
 pub use meter::{Enforcement, Meter, Reading, TokenCounts};
+pub use report::{Report, ReportError};
+pub use reporter::{Batch, Reporter};
+pub use request::BudgetRequest;
 pub use reservation::Reservation;
 pub use saved::{SavedBuckets, SavedBucketsError};
-use tag::TagOwners;
 
 /// The limiters for all budgets of a policy.
 #[derive(Debug, Default)]
@@ -39,24 +51,23 @@ pub struct Budgets {
     tenants: Vec<Arc<Tenant>>,
     /// Ordered by key.
     all: Vec<Arc<Limiter>>,
-    /// `None` if no budget is per address or consumer.
-    clients: Option<Arc<ClientBuckets>>,
-    tag_owners: TagOwners,
+    /// Ordered by key.
+    strict: Vec<Arc<Limiter>>,
     limits_models: bool,
-    seed: u64,
+    /// A hash of the names of all regions. A set of regions has another meaning under another one.
+    regions_hash: u64,
+    node: Arc<NodeWide>,
 }
 
 impl Budgets {
-    /// The number of clients that a node remembers for all budgets per address or consumer together. They take 4 MiB.
-    pub const CLIENTS_MAX: usize = 1 << 18;
-
-    /// Creates the limiters for a node's first policy. Clients must not know `seed`, with which their
-    /// addresses are hashed.
+    /// Creates the limiters for a node's first policy. Clients must not know `seed`, which places their buckets in a
+    /// hash table, and other nodes must have another one.
     pub fn new(policy: &Policy, seed: u64) -> Self {
-        Self { seed, ..Self::default() }.follow(policy)
+        Self { node: Arc::new(NodeWide::new(seed)), ..Self::default() }.follow(policy)
     }
 
-    /// Returns the limiters for the next policy. Budgets with the same name, in the same life of their tenant, keep tokens and counters.
+    /// Returns the limiters for the next policy. Budgets with the same name, in the same life of their tenant, keep their
+    /// counters, and their buckets unless the limit has changed.
     pub fn follow(&self, policy: &Policy) -> Self {
         let positions = policy.positions_in(&self.tenants).zip(&policy.tenants);
         let unchanged: Vec<_> =
@@ -68,22 +79,20 @@ impl Budgets {
         let by_tenant: Vec<_> = unchanged.iter().zip(&policy.tenants).map(next).collect();
         let mut all: Vec<_> = by_tenant.iter().flat_map(|limiters| limiters.iter().cloned()).collect();
         all.sort_by(|one, other| one.key.cmp(&other.key));
-        let mut tags = all.iter().filter_map(|limiter| limiter.tag()).peekable();
-        let has_clients = tags.peek().is_some();
-        let tag_owners = self.tag_owners.with(tags);
+        let regions: Vec<_> = policy.fleet.regions.iter().map(|region| &region.name).collect();
         Self {
             quotas: self.quotas.follow(policy, &unchanged),
             by_tenant,
             tenants: policy.tenants.clone(),
+            strict: all.iter().filter(|limiter| limiter.leased().is_some()).cloned().collect(),
             all,
-            clients: has_clients.then(|| self.next_clients()),
-            tag_owners,
             limits_models: policy
                 .tenants
                 .iter()
                 .flat_map(|tenant| tenant.budgets.iter())
                 .any(Budget::is_for_models),
-            seed: self.seed,
+            regions_hash: self.node.hash(regions),
+            node: Arc::clone(&self.node),
         }
     }
 
@@ -97,6 +106,11 @@ impl Budgets {
         &self.all
     }
 
+    /// Returns the limiters of strict budgets, ordered by key.
+    pub fn strict(&self) -> &[Arc<Limiter>] {
+        &self.strict
+    }
+
     /// Returns the limiters of a tenant.
     #[inline]
     pub fn of(&self, tenant: TenantIndex) -> &[Arc<Limiter>] {
@@ -106,41 +120,37 @@ impl Budgets {
     /// Returns the limiters for the next document of a tenant, in the order in which requests pass them. New ones share
     /// equal policy headers through `headers`.
     fn next_limiters(&self, tenant: &Tenant, headers: &mut BTreeSet<Arc<str>>) -> Arc<[Arc<Limiter>]> {
-        let next = |budget: SharedBudget| self.next_limiter(tenant, budget, headers);
-        let mut limiters: Vec<_> =
-            SharedBudget::all(tenant).filter(|budget| !budget.is_quota()).map(next).collect();
-        // What a node's own limits reject is no demand for a share of the fleet's budget.
-        limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
-        if limiters.is_empty() { Arc::default() } else { limiters.into() }
-    }
-
-    fn next_limiter(
-        &self,
-        tenant: &Tenant,
-        budget: SharedBudget,
-        headers: &mut BTreeSet<Arc<str>>,
-    ) -> Arc<Limiter> {
-        let key = BudgetKey::new(&tenant.id, &tenant.life.qualify(&budget.name));
-        let regions = tenant.regions_charging(&budget).map(Box::new);
-        match self.get(&key) {
-            Some(previous) if *previous.budget == *budget && previous.regions == regions => {
-                Arc::clone(previous)
-            }
-            previous => {
-                let mut limiter = Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed);
-                limiter.regions = regions;
-                if let Some(equal) = headers.get(&limiter.policy_header) {
-                    limiter.policy_header = Arc::clone(equal);
-                } else {
-                    headers.insert(Arc::clone(&limiter.policy_header));
-                }
-                Arc::new(limiter)
-            }
+        let with_previous = |budget: SharedBudget| {
+            let key = BudgetKey::new(&tenant.id, &tenant.life.qualify(&budget.name));
+            (self.get(&key), key, budget)
+        };
+        let budgets: Vec<_> =
+            SharedBudget::all(tenant).filter(|budget| !budget.is_quota()).map(with_previous).collect();
+        if budgets.is_empty() {
+            return Arc::default();
         }
-    }
-
-    fn next_clients(&self) -> Arc<ClientBuckets> {
-        self.clients.as_ref().map_or_else(|| Arc::new(ClientBuckets::new(Self::CLIENTS_MAX)), Arc::clone)
+        let usage = budgets.iter().find_map(|(previous, ..)| Some(Arc::clone(&(*previous)?.usage)));
+        let usage = usage.unwrap_or_default();
+        let mut limiters = Vec::with_capacity(budgets.len());
+        for (previous, key, budget) in budgets {
+            let regions = tenant.regions_charging(&budget).map(Box::new);
+            if let Some(same) = previous.filter(|it| *it.budget == *budget && it.regions == regions) {
+                limiters.push(Arc::clone(same));
+                continue;
+            }
+            let origin = Origin { node: &self.node, usage: &usage, previous: previous.map(Arc::as_ref) };
+            let mut limiter = Limiter::new(key, budget, origin);
+            limiter.regions = regions;
+            if let Some(equal) = headers.get(&limiter.policy_header) {
+                limiter.policy_header = Arc::clone(equal);
+            } else {
+                headers.insert(Arc::clone(&limiter.policy_header));
+            }
+            limiters.push(Arc::new(limiter));
+        }
+        // What the limit of one client rejects is no demand for the tenant's limit.
+        limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
+        limiters.into()
     }
 
     fn get(&self, key: &BudgetKey) -> Option<&Arc<Limiter>> {
@@ -148,5 +158,9 @@ impl Budgets {
     }
 }
 
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;

@@ -26,7 +26,6 @@ pub mod peers;
 mod primary;
 mod rationale;
 mod request;
-mod residency;
 mod routing;
 mod snapshot;
 mod tenant;

@@ -4,7 +4,7 @@
 //! crate of its own, so that loom has little to compile.
 
 mod breaker;
-mod client_buckets;
+mod bucket;
 mod demand;
 mod drain;
 mod in_flight;
@@ -23,7 +23,7 @@ mod token_bucket;
 mod loom_tests;
 
 pub use breaker::{Breaker, BreakerGuard};
-pub use client_buckets::ClientBuckets;
+pub use bucket::{Bucket, Spending, Terms, Urgency};
 pub use demand::{Demand, WaitingGuard};
 pub use drain::Drain;
 pub use in_flight::{InFlight, InFlightGauges, InFlightGuard};

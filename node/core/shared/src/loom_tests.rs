@@ -264,13 +264,28 @@ fn worker_never_mixes_the_parameters_of_two_refills() {
 }
 
 #[test]
-fn last_token_of_a_client_is_taken_once() {
+fn last_token_of_a_shared_bucket_is_taken_once() {
     loom::model(|| {
         let quota = Quota { rate: "1/h".parse().unwrap(), burst: 2 };
-        let table = Arc::new(ClientBuckets::new(1));
-        let take = move || table.take(7, quota, Moment::default()).is_ok();
+        let terms = Terms { quota, delay: Duration::ZERO, now: Moment::default() };
+        let bucket = Arc::new(Bucket::default());
+        let take = move || bucket.take(terms, 1, || 0.0).is_ok();
         assert!(take());
         let other = thread::spawn(take.clone());
         assert_ne!(take(), other.join().unwrap());
+    });
+}
+
+#[test]
+fn spending_is_either_reported_or_asks_for_another_report() {
+    loom::model(|| {
+        let bucket = Arc::new(Bucket::default());
+        assert!(bucket.note(Spending::of(1)));
+        let worker = {
+            let bucket = Arc::clone(&bucket);
+            thread::spawn(move || bucket.note(Spending::of(1)))
+        };
+        let reported = bucket.take_unreported().tokens;
+        assert_eq!(reported, if worker.join().unwrap() { 1 } else { 2 });
     });
 }

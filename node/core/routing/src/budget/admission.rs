@@ -1,43 +1,22 @@
 //! Admits a request to all budgets that apply to it, or to none.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::Reason;
-use graticule_node_base::client_key::ClientKey;
-use graticule_node_policy::policy::{
-    Budget, BudgetLimit, BudgetUnit, ConsumerName, Content, Counted, TenantIndex,
-};
-use graticule_node_shared::{Breaker, BreakerGuard, BucketLevel, Moment};
+use graticule_node_base::{Reason, RegionSet};
+use graticule_node_policy::policy::{BudgetLimit, BudgetUnit, Counted, TenantIndex};
+use graticule_node_shared::BucketLevel;
 use smallvec::SmallVec;
 
 use super::Budgets;
-use super::limiter::Limiter;
+use super::limiter::{Audience, Counter, Limiter};
 use super::meter::Enforcement;
-
-/// The properties of a request that budgets depend on.
-#[derive(Debug, Clone, Copy)]
-pub struct BudgetRequest<'a> {
-    /// Method, path, query and headers.
-    pub content: Content<'a>,
-    /// Other paths that backends may interpret its path as.
-    pub alternatives: &'a [String],
-    /// The name of its content rule, if that has one.
-    pub rule: Option<&'a str>,
-    pub client: ClientKey,
-    /// The client's address, if it is known.
-    pub address: Option<IpAddr>,
-    /// The authenticated consumer, if there is one.
-    pub consumer: Option<&'a ConsumerName>,
-    /// The verified subject of its token or certificate, if there is one.
-    pub subject: Option<&'a str>,
-    /// The current time.
-    pub now: Moment,
-}
+use super::request::BudgetRequest;
+use super::spending::Permit;
+use crate::residency::recording_regions;
 
 /// Counts an admitted request as in flight until it is dropped. Empty unless concurrency is limited.
-pub type Permits = Vec<BreakerGuard<Arc<Breaker>>>;
+pub type Permits = Vec<Permit>;
 
 /// The rejection of a request.
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +30,7 @@ pub struct Exceeded<'b> {
 #[derive(Debug, Clone, Copy)]
 pub struct Remaining<'b> {
     pub limiter: &'b Limiter,
-    /// The number of further requests, or tokens, that this node would admit at once.
+    /// The number of further requests, or tokens, that would be admitted at once.
     pub requests: u32,
     /// After how many seconds there is room for one more; `None` if that does not depend on time.
     pub seconds: Option<u64>,
@@ -66,7 +45,7 @@ impl Budgets {
             .of(tenant)
             .iter()
             .filter(|limiter| limiter.budget.count != Counted::Refused && !limiter.budget.is_for_models());
-        self.admit_to(limiters.map(AsRef::as_ref), request)
+        self.admit_to(tenant, limiters, request)
     }
 
     /// Charges a request that is refused for its credentials to the budgets that count such requests.
@@ -76,7 +55,7 @@ impl Budgets {
         request: &BudgetRequest<'_>,
     ) -> Result<(), Exceeded<'_>> {
         let limiters = self.of(tenant).iter().filter(|limiter| limiter.budget.count != Counted::Authorized);
-        self.admit_to(limiters.map(AsRef::as_ref), request).map(drop)
+        self.admit_to(tenant, limiters, request).map(drop)
     }
 
     /// Returns what is left of the budgets with `unit` that have admitted a request and are exposed to clients.
@@ -90,45 +69,42 @@ impl Budgets {
             let budget = &limiter.budget;
             budget.expose && budget.unit == unit && !budget.shadow && budget.count != Counted::Refused
         });
-        exposed.filter(|limiter| request.is_counted_by(&limiter.budget)).filter_map(|limiter| {
-            let level = match limiter.budget.limit {
-                BudgetLimit::Fleet { .. } => limiter.meter.bucket.level(request.now),
-                BudgetLimit::PerAddress(quota)
-                | BudgetLimit::PerConsumer(quota)
-                | BudgetLimit::PerSubject(quota) => {
-                    self.clients.as_ref()?.level(request.bucket(limiter), quota, request.now)
-                }
-                BudgetLimit::Calendar { .. } => return None,
-                BudgetLimit::InFlight(max) => {
-                    let requests = max.saturating_sub(limiter.meter.in_flight());
-                    return Some(Remaining { limiter, requests, seconds: None });
+        exposed.filter(|limiter| request.is_counted_by(&limiter.budget)).map(|limiter| {
+            let BucketLevel { tokens, next_token } = match &limiter.counter {
+                Counter::Buckets(buckets) => request.account(limiter, buckets).level(),
+                Counter::Leased(leased) => leased.bucket.level(request.now),
+                Counter::InFlight(max) => {
+                    let requests = limiter.places(*max).saturating_sub(limiter.meter.in_flight());
+                    return Remaining { limiter, requests, seconds: None };
                 }
             };
-            let BucketLevel { tokens, next_token } = level;
-            // A debt has to be paid first.
-            let next_token = self
-                .check(limiter, request)
-                .err()
-                .filter(|_| limiter.budget.is_for_models())
-                .unwrap_or(next_token);
-            Some(Remaining { limiter, requests: tokens, seconds: Some(seconds_to_wait(limiter, next_token)) })
+            Remaining { limiter, requests: tokens, seconds: Some(seconds_to_wait(limiter, next_token)) }
         })
     }
 
     fn admit_to<'b>(
         &self,
-        limiters: impl Iterator<Item = &'b Limiter>,
+        tenant: TenantIndex,
+        limiters: impl Iterator<Item = &'b Arc<Limiter>>,
         request: &BudgetRequest<'_>,
     ) -> Result<Permits, Exceeded<'b>> {
-        let limiters: SmallVec<[&Limiter; 8]> =
+        let limiters: SmallVec<[&Arc<Limiter>; 8]> =
             limiters.filter(|limiter| request.is_counted_by(&limiter.budget)).collect();
         if limiters.len() > 1 {
-            self.check_all(&limiters, request, |limiter| limiter.meter.count(false))?;
+            self.check_all(tenant, &limiters, request, |limiter| limiter.count(false))?;
         }
         let mut permits = Permits::new();
         for limiter in limiters {
-            let taken = self.take(limiter, request, &mut permits);
-            limiter.meter.count(taken.is_ok());
+            let taken = match &limiter.counter {
+                Counter::Buckets(buckets) => {
+                    request.account(limiter, buckets).take(1, || self.audience(tenant, request))
+                }
+                Counter::Leased(leased) => leased.bucket.take(request.now),
+                Counter::InFlight(max) => {
+                    limiter.enter(*max).map(|permit| permits.push(permit)).ok_or(Duration::ZERO)
+                }
+            };
+            limiter.count(taken.is_ok());
             if !limiter.budget.shadow {
                 taken.map_err(|wait| Exceeded { limiter, wait })?;
             }
@@ -139,79 +115,48 @@ impl Budgets {
     /// Fails if a budget has no room. The first such budget is passed to `count_exceeded`.
     pub(super) fn check_all<'b>(
         &self,
-        limiters: &[&'b Limiter],
+        tenant: TenantIndex,
+        limiters: &[&'b Arc<Limiter>],
         request: &BudgetRequest<'_>,
-        count_exceeded: impl FnOnce(&Limiter),
+        count_exceeded: impl FnOnce(&Arc<Limiter>),
     ) -> Result<(), Exceeded<'b>> {
-        let enforced = limiters.iter().filter(|limiter| !limiter.budget.shadow);
-        let mut all = enforced
-            .filter_map(|limiter| Some(Exceeded { limiter, wait: self.check(limiter, request).err()? }));
-        let Some(first) = all.next() else { return Ok(()) };
-        count_exceeded(first.limiter);
+        let enforced = limiters.iter().copied().filter(|limiter| !limiter.budget.shadow);
+        let mut all = enforced.filter_map(|limiter| Some((limiter, check(limiter, request).err()?)));
+        let Some((first, wait)) = all.next() else { return Ok(()) };
+        if let Some(buckets) = first.buckets() {
+            request.account(first, buckets).refuse(|| self.audience(tenant, request));
+        }
+        count_exceeded(first);
         let longer = |one: Exceeded<'b>, other: Exceeded<'b>| {
             if other.retry_after_seconds() > one.retry_after_seconds() { other } else { one }
         };
-        Err(all.fold(first, longer))
+        let others = all.map(|(limiter, wait)| Exceeded { limiter, wait });
+        Err(others.fold(Exceeded { limiter: first, wait }, longer))
     }
 
-    fn check(&self, limiter: &Limiter, request: &BudgetRequest<'_>) -> Result<(), Duration> {
-        match limiter.budget.limit {
-            BudgetLimit::Fleet { .. } => limiter.meter.bucket.check(request.now),
-            BudgetLimit::PerAddress(quota)
-            | BudgetLimit::PerConsumer(quota)
-            | BudgetLimit::PerSubject(quota) => self
-                .clients
-                .iter()
-                .try_for_each(|table| table.check(request.bucket(limiter), quota, request.now)),
-            BudgetLimit::Calendar { .. } => Ok(()),
-            BudgetLimit::InFlight(max) => {
-                (limiter.meter.in_flight() < max).then_some(()).ok_or(Duration::ZERO)
-            }
-        }
-    }
-
-    fn take(
-        &self,
-        limiter: &Limiter,
-        request: &BudgetRequest<'_>,
-        permits: &mut Permits,
-    ) -> Result<(), Duration> {
-        match limiter.budget.limit {
-            BudgetLimit::Fleet { .. } => limiter.meter.bucket.take(request.now),
-            BudgetLimit::PerAddress(quota)
-            | BudgetLimit::PerConsumer(quota)
-            | BudgetLimit::PerSubject(quota) => self
-                .clients
-                .iter()
-                .try_for_each(|table| table.take(request.bucket(limiter), quota, request.now)),
-            BudgetLimit::Calendar { .. } => Ok(()),
-            BudgetLimit::InFlight(max) => {
-                let permit = limiter.meter.in_flight.clone().and_then(|breaker| Breaker::enter(breaker, max));
-                permits.push(permit.ok_or(Duration::ZERO)?);
-                Ok(())
-            }
-        }
+    /// Returns the regions that may hear of the client of a request.
+    pub(super) fn audience(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Audience {
+        let rules = self.tenants.get(tenant.0 as usize).map(|it| it.residency_for(request.content.path));
+        let regions = rules.map_or(RegionSet::EMPTY, |rules| recording_regions(rules, request.country));
+        Audience::Recording(regions, self.regions_hash)
     }
 }
 
-impl BudgetRequest<'_> {
-    #[inline]
-    pub fn is_counted_by(&self, budget: &Budget) -> bool {
-        budget.covers_client(self.consumer, self.address)
-            && budget.covers_rule(self.rule)
-            && budget.applies_to(&self.content, self.alternatives)
-    }
-
-    pub(super) fn bucket(&self, limiter: &Limiter) -> u64 {
-        limiter.bucket_of(self.client, self.consumer, self.subject)
+fn check(limiter: &Arc<Limiter>, request: &BudgetRequest<'_>) -> Result<(), Duration> {
+    match &limiter.counter {
+        Counter::Buckets(buckets) => request.account(limiter, buckets).check(),
+        Counter::Leased(leased) => leased.bucket.check(request.now),
+        Counter::InFlight(max) => {
+            (limiter.meter.in_flight() < limiter.places(*max)).then_some(()).ok_or(Duration::ZERO)
+        }
     }
 }
 
 impl Exceeded<'_> {
     /// Returns the reason for the refusal.
     pub fn reason(&self) -> Reason {
-        match self.limiter.meter.reading().enforcement {
-            Enforcement::NoLease => Reason::BudgetUnavailable,
+        match self.limiter.leased().map(|leased| leased.enforcement()) {
+            Some(Enforcement::NoLease) => Reason::BudgetUnavailable,
             _ => Reason::BudgetExceeded,
         }
     }
@@ -225,17 +170,10 @@ impl Exceeded<'_> {
 /// Returns the time until the next token as clients are told it: in whole seconds, and at least 1.
 fn seconds_to_wait(limiter: &Limiter, wait: Duration) -> u64 {
     let seconds = wait.as_secs().saturating_add((wait.subsec_nanos() > 0).into()).max(1);
-    let reading = limiter.meter.reading();
-    let is_fixed = reading.enforcement == Enforcement::Approximate;
+    let follows_demand = limiter.leased().is_some_and(|it| it.enforcement() != Enforcement::Approximate);
     match limiter.budget.limit {
-        // The share will grow, but even the whole rate may need several periods to pay a debt.
-        BudgetLimit::Fleet { quota, .. } if !is_fixed && limiter.budget.is_for_models() => {
-            let at_whole_rate =
-                Duration::try_from_secs_f64(wait.as_secs_f64() * f64::from(reading.share)).unwrap_or(wait);
-            seconds.min(at_whole_rate.as_secs().saturating_add(1).max(quota.rate.seconds().into()))
-        }
         // A tiny share would mean a very long time, but this request is demand, so a leased share will grow.
-        BudgetLimit::Fleet { quota, .. } if !is_fixed => seconds.min(quota.rate.seconds().into()),
+        BudgetLimit::Fleet { quota, .. } if follows_demand => seconds.min(quota.rate.seconds().into()),
         _ => seconds,
     }
 }

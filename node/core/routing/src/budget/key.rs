@@ -18,6 +18,10 @@ impl BudgetKey {
         Self(format!("{tenant}/{budget}").into())
     }
 
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Returns the id of the tenant.
     #[inline]
     pub fn tenant(&self) -> &str {

@@ -1,17 +1,24 @@
-//! One budget with its state at this node.
+//! One budget with its state at this node, and what all budgets of the node have in common.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use atomic_waker::AtomicWaker;
+use crossbeam_queue::SegQueue;
+use foldhash::quality::FixedState;
 use graticule_node_base::RegionSet;
-use graticule_node_base::client_key::ClientKey;
-use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Tenant};
+use graticule_node_policy::policy::{Budget, BudgetLimit, Tenant};
+use graticule_node_shared::{Bucket, Moment, Quota};
+use siphasher::sip::SipHasher13;
 
+use super::clients::{ClientId, ClientTable, TenantUsage};
 use super::key::BudgetKey;
+use super::leased::LeasedBucket;
 use super::meter::Meter;
-use super::tag::Tag;
 
 /// Enforces one version of a budget.
 #[derive(Debug)]
@@ -23,11 +30,88 @@ pub struct Limiter {
     pub regions: Option<Box<RegionSet>>,
     /// The value of the header `RateLimit-Policy`.
     pub policy_header: Arc<str>,
-    /// Tokens and counters, which outlast changes of the limit.
     pub meter: Arc<Meter>,
-    /// Has hashed everything about a client's bucket except the client; `None` if clients have no buckets.
-    hasher: Option<Box<DefaultHasher>>,
-    tag: Tag,
+    pub(super) counter: Counter,
+    pub(super) usage: Arc<TenantUsage>,
+    pub(super) node: Arc<NodeWide>,
+}
+
+/// What a limiter takes from.
+#[derive(Debug)]
+pub(super) enum Counter {
+    Buckets(Arc<Buckets>),
+    Leased(Arc<LeasedBucket>),
+    /// This many places, which the meter counts.
+    InFlight(u32),
+}
+
+/// The buckets of a rate that is not strict. A level has another meaning under another rate or burst, so a changed
+/// limit has new ones.
+#[derive(Debug)]
+pub(super) struct Buckets {
+    pub(super) quota: Quota,
+    /// A hash of the budget's key and limit, which is equal at all nodes.
+    pub(super) version: u64,
+    /// The number under which the node's table has the buckets of its clients.
+    pub(super) number: u64,
+    /// The bucket of [`ClientId::TENANT`].
+    pub(super) of_tenant: Bucket,
+    /// The client whose bucket is full last, and that time in microseconds.
+    pub(super) emptiest: [AtomicU64; 2],
+    /// Until when the budget counts as approximate, because a client had no room, in microseconds.
+    pub(super) crowded_until: AtomicU64,
+    /// Set if the node has restored clients from version 1 of the saved buckets. It has hashed all but the client.
+    pub(super) version_1: OnceLock<Box<DefaultHasher>>,
+}
+
+/// What all limiters of a node share, under all its policies.
+#[derive(Debug, Default)]
+pub(super) struct NodeWide {
+    pub(super) seed: u64,
+    pub(super) clients: OnceLock<ClientTable>,
+    /// What the reporter has to look at. Each limiter and each bucket is in it about once.
+    pub(super) changes: SegQueue<Change>,
+    pub(super) reporter: AtomicWaker,
+    delay_micros: AtomicU64,
+    others: AtomicU32,
+    misses_peers: AtomicBool,
+}
+
+/// What a request has changed.
+#[derive(Debug)]
+pub(super) enum Change {
+    /// The counters, or the number of requests in flight.
+    Meter(Arc<Limiter>),
+    Bucket { limiter: Arc<Limiter>, client: ClientId, audience: Audience, at: Moment },
+}
+
+/// The regions whose nodes may hear of a bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// It names no client, so every region may.
+    All,
+    /// The regions, and the hash of the list of names that gives the set its meaning.
+    Recording(RegionSet, u64),
+}
+
+/// The other nodes, as far as budgets depend on them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Peers {
+    /// The number of nodes with which this one exchanges reports.
+    pub count: u32,
+    /// The longest round trip to one of them.
+    pub round_trip: Duration,
+    /// Whether a member of the mesh is not among them, and may be admitting requests.
+    pub is_incomplete: bool,
+}
+
+/// What a new limiter is built on.
+#[derive(Clone, Copy)]
+pub(super) struct Origin<'a> {
+    pub(super) node: &'a Arc<NodeWide>,
+    pub(super) usage: &'a Arc<TenantUsage>,
+    /// The limiter with the same key under the last policy.
+    pub(super) previous: Option<&'a Limiter>,
 }
 
 /// A budget in the list that all tenants of a plan share.
@@ -53,50 +137,140 @@ impl Deref for SharedBudget {
 }
 
 impl Limiter {
-    pub(super) fn new(key: BudgetKey, budget: SharedBudget, previous: Option<&Self>, seed: u64) -> Self {
-        let previous = previous.filter(|previous| {
+    pub(super) fn new(key: BudgetKey, budget: SharedBudget, origin: Origin<'_>) -> Self {
+        let previous = origin.previous.filter(|previous| {
             discriminant(&previous.budget.limit) == discriminant(&budget.limit)
                 && previous.budget.unit == budget.unit
         });
         let meter =
             previous.map_or_else(|| Arc::new(Meter::new(&budget)), |previous| Arc::clone(&previous.meter));
-        let mut hasher = DefaultHasher::new();
-        // A client's bucket is stored as a time, which has another meaning under another quota.
-        if let Some(quota) = budget.limit.per_client() {
-            (seed, &key, quota).hash(&mut hasher);
-            if budget.is_for_models() {
-                budget.unit.hash(&mut hasher);
+        let counter = match budget.limit {
+            BudgetLimit::Fleet { strict: true, .. } => {
+                Counter::Leased(previous.and_then(Self::leased).cloned().unwrap_or_default())
             }
+            BudgetLimit::Fleet { quota, .. }
+            | BudgetLimit::PerAddress(quota)
+            | BudgetLimit::PerConsumer(quota)
+            | BudgetLimit::PerSubject(quota)
+            | BudgetLimit::PerValue(quota) => {
+                let version = version(&key, &budget, quota);
+                let same = previous.and_then(Self::buckets).filter(|buckets| buckets.version == version);
+                let new = || Arc::new(Buckets::new(quota, version, origin.node.hash((&key, version))));
+                Counter::Buckets(same.map_or_else(new, Arc::clone))
+            }
+            BudgetLimit::InFlight(max) => Counter::InFlight(max),
+            // Quotas have no limiter.
+            BudgetLimit::Calendar { .. } => Counter::InFlight(u32::MAX),
+        };
+        Self {
+            key,
+            policy_header: policy_header(&budget).into(),
+            budget,
+            regions: None,
+            meter,
+            counter,
+            usage: Arc::clone(origin.usage),
+            node: Arc::clone(origin.node),
         }
-        let tag = Tag::new(hasher.finish());
-        let hasher = budget.limit.per_client().is_some().then(|| Box::new(hasher));
-        Self { key, policy_header: policy_header(&budget).into(), budget, regions: None, meter, hasher, tag }
     }
 
-    pub(super) fn bucket_of(
-        &self,
-        client: ClientKey,
-        consumer: Option<&ConsumerName>,
-        subject: Option<&str>,
-    ) -> u64 {
-        let mut hasher = self.hasher.as_deref().cloned().unwrap_or_default();
-        match (self.budget.limit, consumer) {
-            (BudgetLimit::PerConsumer(_), Some(consumer)) => consumer.lineage().hash(&mut hasher),
-            // Subjects are unique only at their issuer.
-            (BudgetLimit::PerSubject(_), Some(consumer)) => (consumer.lineage(), subject).hash(&mut hasher),
-            _ => client.hash(&mut hasher),
-        }
-        if consumer.is_none() || matches!(self.budget.limit, BudgetLimit::PerAddress(_)) {
-            self.tag.key_of_address(hasher.finish())
-        } else {
-            self.tag.key_of_name(hasher.finish())
-        }
+    /// Returns the bucket of a strict budget, which outlasts changes of its rate and burst.
+    pub fn leased(&self) -> Option<&Arc<LeasedBucket>> {
+        if let Counter::Leased(leased) = &self.counter { Some(leased) } else { None }
     }
 
-    /// Returns the tag of its buckets, if each client has its own.
-    pub(super) fn tag(&self) -> Option<Tag> {
-        self.budget.limit.per_client().map(|_| self.tag)
+    pub(super) fn buckets(&self) -> Option<&Arc<Buckets>> {
+        if let Counter::Buckets(buckets) = &self.counter { Some(buckets) } else { None }
     }
+}
+
+impl Buckets {
+    fn new(quota: Quota, version: u64, number: u64) -> Self {
+        Self {
+            quota,
+            version,
+            number,
+            of_tenant: Bucket::default(),
+            emptiest: Default::default(),
+            crowded_until: AtomicU64::default(),
+            version_1: OnceLock::new(),
+        }
+    }
+}
+
+impl NodeWide {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { seed, ..Self::default() }
+    }
+
+    /// Returns a hash that clients cannot predict, and that differs between nodes.
+    pub(super) fn hash(&self, value: impl Hash) -> u64 {
+        FixedState::with_seed(self.seed).hash_one(value)
+    }
+
+    #[inline]
+    pub(super) fn table(&self) -> &ClientTable {
+        self.clients.get_or_init(|| ClientTable::new(ClientTable::BUCKETS_MAX, self.seed))
+    }
+
+    pub(super) fn enqueue(&self, change: Change) {
+        self.changes.push(change);
+        self.reporter.wake();
+    }
+
+    pub(super) fn set_peers(&self, peers: Peers) {
+        self.delay_micros.store(peers.delay().as_micros() as u64, Relaxed);
+        self.others.store(peers.count, Relaxed);
+        self.misses_peers.store(peers.is_incomplete, Relaxed);
+    }
+
+    #[inline]
+    pub(super) fn delay(&self) -> Duration {
+        Duration::from_micros(self.delay_micros.load(Relaxed))
+    }
+
+    /// Returns the number of nodes that exchange reports, with this one.
+    pub(super) fn nodes(&self) -> u32 {
+        self.others.load(Relaxed).saturating_add(1)
+    }
+
+    pub(super) fn misses_peers(&self) -> bool {
+        self.misses_peers.load(Relaxed)
+    }
+}
+
+impl Peers {
+    /// Returns the least time between two reports. It grows with the fleet, so that a node sends at most 500 a second.
+    pub fn interval(self) -> Duration {
+        (INTERVAL_PER_PEER * self.count).clamp(INTERVAL_MIN, INTERVAL_MAX)
+    }
+
+    /// Returns the longest time from a request at a peer until this node has its report, even if that is lost once.
+    fn delay(self) -> Duration {
+        if self.count == 0 {
+            return Duration::ZERO;
+        }
+        (self.interval() + self.round_trip * 3 / 2 + SCHEDULING_TIME).min(DELAY_MAX)
+    }
+}
+
+/// Nodes compare the result, so it must not change between releases.
+fn version(key: &BudgetKey, budget: &Budget, Quota { rate, burst }: Quota) -> u64 {
+    let per = match budget.limit {
+        BudgetLimit::PerAddress(_) => "address".to_owned(),
+        BudgetLimit::PerConsumer(_) => "consumer".to_owned(),
+        BudgetLimit::PerSubject(_) => "subject".to_owned(),
+        _ => budget.value.as_ref().map(ToString::to_string).unwrap_or_default(),
+    };
+    let mut hasher = SipHasher13::new();
+    for text in [key.as_str(), budget.unit.label(), &per] {
+        hasher.write(text.as_bytes());
+        hasher.write(&[0]);
+    }
+    for number in [rate.requests(), rate.seconds(), burst, budget.local.into()] {
+        hasher.write(&number.to_be_bytes());
+    }
+    hasher.finish()
 }
 
 /// Describes a budget as in draft-ietf-httpapi-ratelimit-headers.
@@ -106,7 +280,8 @@ fn policy_header(budget: &Budget) -> String {
         BudgetLimit::Fleet { quota, .. }
         | BudgetLimit::PerAddress(quota)
         | BudgetLimit::PerConsumer(quota)
-        | BudgetLimit::PerSubject(quota) => {
+        | BudgetLimit::PerSubject(quota)
+        | BudgetLimit::PerValue(quota) => {
             let unit = if budget.is_for_models() { ";qu=\"tokens\"" } else { "" };
             format!("\"{name}\";q={};w={}{unit}", quota.rate.requests(), quota.rate.seconds())
         }
@@ -114,6 +289,13 @@ fn policy_header(budget: &Budget) -> String {
         BudgetLimit::InFlight(requests) => format!("\"{name}\";q={requests};qu=\"concurrent-requests\""),
     }
 }
+
+const INTERVAL_MIN: Duration = Duration::from_millis(25);
+const INTERVAL_PER_PEER: Duration = Duration::from_millis(2);
+const INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// How long a report may wait for a thread at both ends.
+const SCHEDULING_TIME: Duration = Duration::from_millis(25);
+const DELAY_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -125,17 +307,9 @@ mod tests {
 
     fn limiter(keys: &str, previous: Option<&Limiter>) -> Limiter {
         let policy = policy_with_budgets(&format!("logins = {{ {keys} }}"));
-        Limiter::new(
-            "a/logins".parse().unwrap(),
-            SharedBudget::all(&policy.tenants[0]).next().unwrap(),
-            previous,
-            1,
-        )
-    }
-
-    fn bucket(limiter: &Limiter, client: u8, consumer: Option<&str>) -> u64 {
-        let consumer = consumer.map(|name| name.parse().unwrap());
-        limiter.bucket_of(ClientKey::of([192, 0, 2, client].into()), consumer.as_ref(), None)
+        let budget = SharedBudget::all(&policy.tenants[0]).next().unwrap();
+        let origin = Origin { node: &Arc::default(), usage: &Arc::default(), previous };
+        Limiter::new("a/logins".parse().unwrap(), budget, origin)
     }
 
     #[test]
@@ -158,57 +332,13 @@ mod tests {
     }
 
     #[test]
-    fn only_another_rate_or_burst_starts_clients_afresh() {
-        let keeps_bucket =
-            |keys: &str| bucket(&limiter(keys, None), 1, None) == bucket(&limiter(EACH, None), 1, None);
-        assert!(keeps_bucket(&format!("{EACH}, shadow = true, path_prefix = '/login'")));
-        assert!(!keeps_bucket(&format!("{EACH}, burst = 6")));
-        assert!(!keeps_bucket("rate = '6/s', burst = 5, per = 'address'"));
-    }
-
-    #[test]
-    fn buckets_of_one_client_differ_between_budgets_and_between_seeds() {
-        let base = limiter(EACH, None);
-        for (key, seed) in [("a/other", 1), ("b/logins", 1), ("a/logins", 2)] {
-            let other = Limiter::new(key.parse().unwrap(), base.budget.clone(), None, seed);
-            assert_ne!(bucket(&other, 1, None), bucket(&base, 1, None), "{key} with {seed}");
-        }
-    }
-
-    #[test]
-    fn consumer_has_one_bucket_and_anonymous_requests_one_per_address() {
-        let Limiter { key, mut budget, .. } = limiter(EACH, None);
-        Arc::make_mut(&mut budget.all)[0].limit =
-            BudgetLimit::PerConsumer(budget.limit.per_client().unwrap());
-        let limiter = Limiter::new(key, budget.clone(), None, 1);
-        let partner = bucket(&limiter, 1, Some("partner"));
-        assert_eq!(partner, bucket(&limiter, 2, Some("partner")));
-        assert_ne!(partner, bucket(&limiter, 1, Some("other")));
-        assert_ne!(partner, bucket(&limiter, 1, None));
-        assert_ne!(bucket(&limiter, 1, None), bucket(&limiter, 2, None));
-    }
-
-    #[test]
-    fn subject_has_one_bucket_at_all_addresses_and_another_with_each_consumer() {
-        let Limiter { key, mut budget, .. } = limiter(EACH, None);
-        Arc::make_mut(&mut budget.all)[0].limit = BudgetLimit::PerSubject(budget.limit.per_client().unwrap());
-        let limiter = Limiter::new(key, budget.clone(), None, 1);
-        let bucket = |client: u8, consumer: &str, subject| {
-            limiter.bucket_of(
-                ClientKey::of([192, 0, 2, client].into()),
-                Some(&consumer.parse().unwrap()),
-                subject,
-            )
+    fn only_another_limit_starts_with_new_buckets() {
+        let before = limiter(EACH, None);
+        let keeps_buckets = |keys: &str| {
+            Arc::ptr_eq(limiter(keys, Some(&before)).buckets().unwrap(), before.buckets().unwrap())
         };
-        assert_eq!(bucket(1, "app", Some("ada")), bucket(2, "app", Some("ada")));
-        assert_ne!(bucket(1, "app", Some("ada")), bucket(1, "app", Some("bob")));
-        assert_ne!(bucket(1, "app", Some("ada")), bucket(1, "other", Some("ada")));
-        assert_eq!(bucket(1, "app", None), bucket(2, "app", None));
-    }
-
-    #[test]
-    fn credentials_do_not_change_the_bucket_of_a_limit_per_address() {
-        let limiter = limiter(EACH, None);
-        assert_eq!(bucket(&limiter, 1, Some("partner")), bucket(&limiter, 1, None));
+        assert!(keeps_buckets(&format!("{EACH}, shadow = true, path_prefix = '/login'")));
+        assert!(!keeps_buckets(&format!("{EACH}, burst = 6")));
+        assert!(!keeps_buckets("rate = '6/s', burst = 5, per = 'address'"));
     }
 }

@@ -1,23 +1,28 @@
-//! The tokens, counters and gauges of one budget, which the threads of a node share.
+//! The counters and gauges of one budget, which the threads of a node share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use graticule_node_policy::policy::{Budget, BudgetLimit};
-use graticule_node_shared::{Breaker, TokenBucket};
+use graticule_node_shared::{Breaker, Moment};
 
-/// The state of one budget at one node.
-#[derive(Debug)]
+/// The counters of one budget at one node. They outlast changes of its limit.
+#[derive(Debug, Default)]
 pub struct Meter {
-    pub bucket: TokenBucket,
-    /// Only for a limit of the requests in flight.
+    /// Only for a limit of the requests in flight: those at this node.
     pub(super) in_flight: Option<Arc<Breaker>>,
+    /// The requests in flight that other nodes have reported.
+    pub(super) in_flight_elsewhere: AtomicU32,
     /// Only for a budget of tokens.
     pub tokens: Option<Box<TokenCounts>>,
+    /// Whether the reporter is going to look at it.
+    pub(super) is_queued: AtomicBool,
     admitted: AtomicU64,
     exceeded: AtomicU64,
-    /// The last [`Reading`].
-    gauges: [AtomicU32; 4],
+    /// The time of the last sample, in microseconds.
+    sampled: AtomicU64,
+    /// Of all that is counted, and of what is within the budget.
+    averages: [Average; 2],
 }
 
 /// The tokens of the requests that a [`Meter`] has counted.
@@ -25,7 +30,15 @@ pub struct Meter {
 pub struct TokenCounts {
     pub(super) used: AtomicU64,
     pub(super) exceeded: AtomicU64,
-    pub(super) reserved: AtomicU64,
+}
+
+/// The rate of a counter at the last sample, as an exponentially weighted average.
+#[derive(Debug, Default)]
+struct Average {
+    /// The lower half of the counter.
+    counter: AtomicU32,
+    /// The bits of an `f32`.
+    per_second: AtomicU32,
 }
 
 /// The gauges of a budget at one node.
@@ -33,7 +46,7 @@ pub struct TokenCounts {
 pub struct Reading {
     /// How the budget is enforced.
     pub enforcement: Enforcement,
-    /// The node's part of the rate of a fleet-wide budget, from 0 to 1.
+    /// The part of a tenant's rate that the node may spend, from 0 to 1.
     pub share: f32,
     /// Requests or tokens per second that the budget counts.
     pub demand: f32,
@@ -47,11 +60,13 @@ pub enum Enforcement {
     /// The budget applies to each node separately.
     #[default]
     Local,
-    /// The node has no requests, and therefore needs no lease.
+    /// The node has no requests.
     Idle,
+    /// The node counts together with all other nodes.
+    Shared,
     /// The node spends only what the steward has leased to it.
     Exact,
-    /// The node spends an equal share or its last one, so the fleet may exceed the budget.
+    /// The node misses a part of what the others spend, so the fleet may exceed the budget.
     Approximate,
     /// The node rejects all requests, because the budget is strict and it has no lease.
     NoLease,
@@ -59,17 +74,10 @@ pub enum Enforcement {
 
 impl Meter {
     pub(super) fn new(budget: &Budget) -> Self {
-        let limit = budget.limit;
-        // Rule 11: the bucket of a strict budget is empty after a start.
-        let tokens = if let BudgetLimit::Fleet { quota, strict: false } = limit { quota.burst } else { 0 };
-        let (admitted, exceeded, gauges) = Default::default();
         Self {
-            bucket: TokenBucket::with_tokens(tokens),
-            in_flight: matches!(limit, BudgetLimit::InFlight(_)).then(Arc::default),
+            in_flight: matches!(budget.limit, BudgetLimit::InFlight(_)).then(Arc::default),
             tokens: budget.is_for_models().then(Box::default),
-            admitted,
-            exceeded,
-            gauges,
+            ..Self::default()
         }
     }
 
@@ -84,28 +92,39 @@ impl Meter {
         self.exceeded.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of requests in flight, if the budget limits it; otherwise 0.
+    /// Returns the number of requests in flight at this node, if the budget limits it; otherwise 0.
     #[inline]
     pub fn in_flight(&self) -> u32 {
         self.in_flight.as_ref().map_or(0, |breaker| breaker.in_flight())
     }
 
-    /// Returns the gauges, which may belong to two successive samples.
-    pub fn reading(&self) -> Reading {
-        let [enforcement, rates @ ..] = self.gauges.each_ref().map(|gauge| gauge.load(Ordering::Relaxed));
-        let [share, demand, usage] = rates.map(f32::from_bits);
-        let enforcement = Enforcement::ALL.get(enforcement as usize).copied().unwrap_or_default();
-        Reading { enforcement, share, demand, usage }
-    }
-
-    pub fn publish(&self, Reading { enforcement, share, demand, usage }: Reading) {
-        let values = [enforcement as u32, share.to_bits(), demand.to_bits(), usage.to_bits()];
-        self.gauges.iter().zip(values).for_each(|(gauge, value)| gauge.store(value, Ordering::Relaxed));
-    }
-
     #[inline]
     pub fn count(&self, is_admitted: bool) {
         (if is_admitted { &self.admitted } else { &self.exceeded }).fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Adds what has been counted since the last call to the averages. Only one thread may call this.
+    pub(super) fn sample(&self, now: Moment) {
+        let (within, beyond) = match &self.tokens {
+            Some(tokens) => (tokens.used(), tokens.exceeded()),
+            None => (self.admitted(), self.exceeded()),
+        };
+        let counters = [within.wrapping_add(beyond) as u32, within as u32];
+        for ((average, faded), counter) in self.averages.iter().zip(self.rates(now)).zip(counters) {
+            let events = counter.wrapping_sub(average.counter.swap(counter, Ordering::Relaxed));
+            average.per_second.store((faded + events as f32 / MEMORY_SECONDS).to_bits(), Ordering::Relaxed);
+        }
+        self.sampled.store(now.as_micros(), Ordering::Relaxed);
+    }
+
+    /// Returns how many requests or tokens the budget counts in a second, and how many of them are within it.
+    pub(super) fn rates(&self, now: Moment) -> [f32; 2] {
+        let elapsed = now.since(Moment::from_micros(self.sampled.load(Ordering::Relaxed)));
+        let weight = (-elapsed.as_secs_f32() / MEMORY_SECONDS).exp();
+        self.averages.each_ref().map(|average| {
+            let per_second = f32::from_bits(average.per_second.load(Ordering::Relaxed)) * weight;
+            if per_second < PER_SECOND_MIN { 0.0 } else { per_second }
+        })
     }
 }
 
@@ -119,22 +138,19 @@ impl TokenCounts {
     pub fn exceeded(&self) -> u64 {
         self.exceeded.load(Ordering::Relaxed)
     }
-
-    /// Returns the estimates of the requests in flight.
-    pub fn reserved(&self) -> u64 {
-        self.reserved.load(Ordering::Relaxed)
-    }
 }
 
 impl Enforcement {
     /// All values, in order.
-    pub const ALL: [Self; 5] = [Self::Local, Self::Idle, Self::Exact, Self::Approximate, Self::NoLease];
+    pub const ALL: [Self; 6] =
+        [Self::Local, Self::Idle, Self::Shared, Self::Exact, Self::Approximate, Self::NoLease];
 
     /// Returns the label for the admin API and metrics.
     pub fn label(self) -> &'static str {
         match self {
             Self::Local => "local",
             Self::Idle => "idle",
+            Self::Shared => "shared",
             Self::Exact => "exact",
             Self::Approximate => "approximate",
             Self::NoLease => "no-lease",
@@ -142,38 +158,24 @@ impl Enforcement {
     }
 }
 
+/// The time in which the weight of a request in the averages falls to 1/e.
+const MEMORY_SECONDS: f32 = 2.0;
+/// One request has faded to this rate after 12 s.
+const PER_SECOND_MIN: f32 = 0.001;
+
 #[cfg(test)]
 mod tests {
-    use graticule_node_policy::document::testing::policy_with_budgets;
-    use graticule_node_shared::Moment;
-
     use super::*;
 
-    fn meter(keys: &str) -> Meter {
-        Meter::new(&policy_with_budgets(&format!("a = {{ {keys} }}")).tenants[0].budgets[0])
-    }
-
     #[test]
-    fn bucket_begins_with_its_burst_unless_the_budget_is_strict() {
-        let tokens = |keys| {
-            let meter = meter(keys);
-            std::iter::from_fn(|| meter.bucket.take(Moment::default()).ok()).count()
-        };
-        assert_eq!(tokens("rate = '7/s'"), 7, "the default burst is the requests of one second");
-        assert_eq!(tokens("rate = '10/m'"), 1);
-        assert_eq!(tokens("rate = '10/m', burst = 5"), 5);
-        assert_eq!(tokens("rate = '10/m', burst = 5, strict = true"), 0);
-    }
-
-    #[test]
-    fn published_reading_is_read_back_with_every_enforcement() {
-        let meter = meter("rate = '7/s'");
-        assert_eq!(meter.reading(), Reading::default());
-        for enforcement in Enforcement::ALL {
-            let reading = Reading { enforcement, share: 0.25, demand: 1e8, usage: 0.001 };
-            meter.publish(reading);
-            assert_eq!(meter.reading(), reading);
+    fn rates_follow_the_counters_and_fade_without_samples() {
+        let meter = Meter::default();
+        for tick in 0..800 {
+            [true, true, false].map(|is_admitted| meter.count(is_admitted));
+            meter.sample(Moment::from_millis(tick * 25));
         }
+        assert_eq!(meter.rates(Moment::from_millis(19_987)).map(f32::round), [120.0, 80.0]);
+        assert!(meter.rates(Moment::from_millis(50_000)).iter().all(|rate| *rate <= 0.0));
     }
 
     #[test]

@@ -2,61 +2,53 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use graticule_node_policy::policy::TenantIndex;
-use graticule_node_shared::{ClientBuckets, Moment, Quota};
+use graticule_node_shared::Moment;
 use smallvec::SmallVec;
 
 use super::Budgets;
-use super::admission::{BudgetRequest, Exceeded};
-use super::limiter::Limiter;
+use super::admission::Exceeded;
+use super::clients::ClientId;
+use super::limiter::{Audience, Limiter};
+use super::request::BudgetRequest;
+use super::spending::Account;
 
-/// The estimate that one request has taken. Dropping it puts back what was not settled.
+/// The estimate that one request has taken. Dropping it puts that back, unless it was settled.
 #[derive(Debug)]
 pub struct Reservation {
-    buckets: Vec<Bucket>,
-    tokens: u32,
-    /// The part of `tokens` that the request has used.
-    settled: u32,
-}
-
-/// The bucket of one budget for one request. It outlasts changes of the documents.
-#[derive(Debug)]
-struct Bucket {
-    limiter: Arc<Limiter>,
-    /// The table and the key in it, if each client has its own.
-    client: Option<(Arc<ClientBuckets>, u64, Quota)>,
+    /// They outlast changes of the documents.
+    buckets: Vec<(Arc<Limiter>, ClientId)>,
+    audience: Audience,
+    estimate: u32,
+    reserved_at: Moment,
 }
 
 impl Budgets {
     /// Takes an estimate from all budgets of tokens that apply, or from none if one of them is empty. They may go
-    /// into debt, because one prompt can exceed a node's share of the burst.
+    /// into debt, because one prompt can exceed the burst.
     pub fn reserve(
         &self,
         tenant: TenantIndex,
         request: &BudgetRequest<'_>,
         tokens: u64,
     ) -> Result<Reservation, Exceeded<'_>> {
-        let tokens = saturated(tokens);
-        let counting = self
+        let estimate = saturated(tokens);
+        let limiters: SmallVec<[&Arc<Limiter>; 8]> = self
             .of(tenant)
             .iter()
-            .filter(|limiter| limiter.budget.is_for_models() && request.is_counted_by(&limiter.budget));
-        let limiters: SmallVec<[&Limiter; 8]> = counting.clone().map(AsRef::as_ref).collect();
-        self.check_all(&limiters, request, |limiter| count(limiter, false, tokens))?;
-        let mut reservation = Reservation { buckets: Vec::new(), tokens, settled: 0 };
-        for limiter in counting {
-            let client = limiter
-                .budget
-                .limit
-                .per_client()
-                .and_then(|quota| Some((self.clients.clone()?, request.bucket(limiter), quota)));
-            let bucket = Bucket { limiter: Arc::clone(limiter), client };
-            let taken = bucket.take_on_credit(tokens, request.now);
-            count(limiter, taken.is_ok(), tokens);
+            .filter(|limiter| limiter.budget.is_for_models() && request.is_counted_by(&limiter.budget))
+            .collect();
+        self.check_all(tenant, &limiters, request, |limiter| count(limiter, false, estimate))?;
+        let audience = self.audience(tenant, request);
+        let mut reservation = Reservation { buckets: Vec::new(), audience, estimate, reserved_at: request.now };
+        for limiter in limiters {
+            let Some(buckets) = limiter.buckets() else { continue };
+            let account = request.account(limiter, buckets);
+            let taken = account.take(estimate, || audience);
+            count(limiter, taken.is_ok(), estimate);
             match taken {
-                Ok(()) => reservation.buckets.push(bucket),
+                Ok(()) => reservation.buckets.push((Arc::clone(limiter), account.client)),
                 Err(_) if limiter.budget.shadow => {}
                 Err(wait) => return Err(Exceeded { limiter, wait }),
             }
@@ -68,61 +60,42 @@ impl Budgets {
 impl Reservation {
     /// Charges `tokens` in addition to the estimate.
     pub fn charge(&self, tokens: u64, now: Moment) {
-        for bucket in &self.buckets {
-            bucket.charge(saturated(tokens), 0, now);
-        }
+        self.replace(0, saturated(tokens), now);
     }
 
     /// Charges `tokens` in place of the estimate.
     pub fn settle(mut self, tokens: u64, now: Moment) {
-        let tokens = saturated(tokens);
-        self.settled = tokens.min(self.tokens);
-        for bucket in &self.buckets {
-            bucket.charge(tokens, self.settled, now);
+        self.replace(self.estimate, saturated(tokens), now);
+        self.buckets.clear();
+    }
+
+    /// Counts tokens as `used`, and takes those that are not `paid` yet, or puts back what was paid beyond them.
+    fn replace(&self, paid: u32, used: u32, now: Moment) {
+        for (limiter, client) in &self.buckets {
+            if let Some(buckets) = limiter.buckets() {
+                let account = Account { limiter, buckets, client: *client, now };
+                account.charge(i64::from(used) - i64::from(paid), self.audience);
+            }
+            if let Some(counts) = &limiter.meter.tokens {
+                counts.used.fetch_add(used.into(), Relaxed);
+                limiter.note_meter();
+            }
         }
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let unused = self.tokens - self.settled;
-        for Bucket { limiter, client } in &self.buckets {
-            match client {
-                Some((table, key, quota)) => table.refund(*key, *quota, unused),
-                None => limiter.meter.bucket.refund(unused),
-            }
-            if let Some(counts) = &limiter.meter.tokens {
-                counts.reserved.fetch_sub(self.tokens.into(), Relaxed);
-            }
-        }
+        // The effect of a refund does not depend on the time.
+        self.replace(self.estimate, 0, self.reserved_at);
     }
 }
 
-impl Bucket {
-    fn take_on_credit(&self, tokens: u32, now: Moment) -> Result<(), Duration> {
-        match &self.client {
-            Some((table, key, quota)) => table.take_on_credit(*key, *quota, tokens, now),
-            None => self.limiter.meter.bucket.take_on_credit(tokens, now),
-        }
+fn count(limiter: &Arc<Limiter>, is_admitted: bool, estimate: u32) {
+    if !is_admitted && let Some(counts) = &limiter.meter.tokens {
+        counts.exceeded.fetch_add(estimate.into(), Relaxed);
     }
-
-    /// Counts `tokens` as used, and takes those that are not `paid` yet.
-    fn charge(&self, tokens: u32, paid: u32, now: Moment) {
-        match &self.client {
-            Some((table, key, quota)) => table.charge(*key, *quota, tokens - paid, now),
-            None => self.limiter.meter.bucket.charge(tokens - paid, now),
-        }
-        if let Some(counts) = &self.limiter.meter.tokens {
-            counts.used.fetch_add(tokens.into(), Relaxed);
-        }
-    }
-}
-
-fn count(limiter: &Limiter, is_admitted: bool, estimate: u32) {
-    if let Some(counts) = &limiter.meter.tokens {
-        (if is_admitted { &counts.reserved } else { &counts.exceeded }).fetch_add(estimate.into(), Relaxed);
-    }
-    limiter.meter.count(is_admitted);
+    limiter.count(is_admitted);
 }
 
 fn saturated(tokens: u64) -> u32 {

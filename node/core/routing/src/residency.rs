@@ -8,7 +8,7 @@ use graticule_node_policy::policy::{ClientCountry, Permission, Receive, Residenc
 
 /// Returns the regions that `rules` permit for `client`: those of the first rule for its country,
 /// otherwise the general ones. If the country is unknown, the tenant's setting for this case applies.
-pub(super) fn permission(rules: &Residency, client: ClientCountry) -> Result<Cow<'_, Permission>, Reason> {
+pub(crate) fn permission(rules: &Residency, client: ClientCountry) -> Result<Cow<'_, Permission>, Reason> {
     let permission = match client {
         ClientCountry::NotAsked => Cow::Borrowed(&rules.permission),
         ClientCountry::Known(country) => {
@@ -24,7 +24,7 @@ pub(super) fn permission(rules: &Residency, client: ClientCountry) -> Result<Cow
 }
 
 /// Returns an error if a node of region `here` may not receive a request with this permission.
-pub(super) fn may_receive(
+pub(crate) fn may_receive(
     rules: &Residency,
     permission: &Permission,
     here: RegionIndex,
@@ -41,13 +41,23 @@ pub(super) fn may_receive(
 /// An edge whose rules do not depend on the country does not send it. If the rules here do, the request
 /// is refused: outdated data may restrict what is permitted, but never extend it. A country that is not
 /// needed is ignored.
-pub(super) fn permits_relayed(rules: &Residency, carried: ClientCountry, here: RegionIndex) -> bool {
+pub(crate) fn permits_relayed(rules: &Residency, carried: ClientCountry, here: RegionIndex) -> bool {
+    carried_permission(rules, carried).is_some_and(|permission| permission.all.contains(here))
+}
+
+/// Returns the regions that may record a request wherever it is served. A fallback region is not among them.
+pub(crate) fn recording_regions(rules: &Residency, client: ClientCountry) -> RegionSet {
+    let preferred = |permission: Cow<'_, Permission>| permission.tiers.iter().copied().find(|tier| !tier.is_empty());
+    carried_permission(rules, client).and_then(preferred).unwrap_or(RegionSet::EMPTY)
+}
+
+fn carried_permission(rules: &Residency, carried: ClientCountry) -> Option<Cow<'_, Permission>> {
     let client = match (rules.by_client.is_empty(), carried) {
         (true, _) => ClientCountry::NotAsked,
-        (false, ClientCountry::NotAsked) => return false,
+        (false, ClientCountry::NotAsked) => return None,
         (false, client_country) => client_country,
     };
-    permission(rules, client).is_ok_and(|permission| permission.all.contains(here))
+    permission(rules, client).ok()
 }
 
 fn only(region: RegionIndex) -> Permission {

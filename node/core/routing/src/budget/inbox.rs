@@ -1,0 +1,93 @@
+//! Applies the reports of one other node to this node's buckets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use graticule_node_shared::{Moment, Spending, Urgency};
+
+use super::Budgets;
+use super::clients::ClientId;
+use super::key::BudgetKey;
+use super::limiter::Limiter;
+use super::meter::Meter;
+use super::report::{BudgetReport, Report, Spent};
+use super::spending::Account;
+
+/// The receiving end of one stream of reports. The sender's requests in flight count until it is dropped.
+#[derive(Debug, Default)]
+pub struct Inbox {
+    /// The least difference between the two clocks that a report has shown, in microseconds, and when that was.
+    offset: Option<(i128, Moment)>,
+    in_flight: BTreeMap<BudgetKey, InFlightElsewhere>,
+}
+
+/// Requests at another node, which a meter counts until this is dropped.
+#[derive(Debug)]
+struct InFlightElsewhere {
+    meter: Arc<Meter>,
+    requests: u32,
+}
+
+impl Inbox {
+    /// Budgets that this node does not have, or has with another limit, are left out.
+    pub fn handle(&mut self, report: &Report, budgets: &Budgets, now: Moment) {
+        let lateness = self.lateness(report.since, now);
+        for budget in &report.budgets {
+            let Ok(key) = budget.key.parse() else { continue };
+            if budget.in_flight.is_some() {
+                self.in_flight.remove(&key);
+            }
+            let Some(limiter) = budgets.get(&key) else { continue };
+            subtract(limiter, budget, lateness, now);
+            if let Some(requests) = budget.in_flight.filter(|requests| *requests > 0) {
+                self.in_flight.insert(key, InFlightElsewhere::new(&limiter.meter, requests));
+            }
+        }
+    }
+
+    /// Returns by how much a report has taken longer than the quickest one.
+    fn lateness(&mut self, sent: u64, now: Moment) -> Duration {
+        let difference = i128::from(now.as_micros()) - i128::from(sent);
+        // The clocks may drift apart by 0.2 %.
+        let drifted = |(offset, at): (i128, Moment)| offset + (now.since(at).as_micros() / 500).cast_signed();
+        let offset = self.offset.map_or(difference, drifted).min(difference);
+        self.offset = Some((offset, now));
+        Duration::from_micros(u64::try_from(difference - offset).unwrap_or(u64::MAX))
+    }
+}
+
+fn subtract(limiter: &Arc<Limiter>, report: &BudgetReport, lateness: Duration, now: Moment) {
+    let Some(buckets) = limiter.buckets().filter(|buckets| buckets.version == report.version) else { return };
+    for &Spent { client, tokens, refused, is_contended } in &report.spent {
+        let account = Account { limiter, buckets, client: ClientId(client), now };
+        let terms = account.terms();
+        // After a stall, the tokens that have been refilled meanwhile would be taken a second time, and all at once.
+        if lateness > terms.delay && tokens >= 0 && terms.refill_time(tokens.unsigned_abs()) < lateness {
+            continue;
+        }
+        account.with(|bucket| {
+            let urgency = if is_contended { Urgency::Contended } else { Urgency::Due };
+            bucket.hear(terms, Spending { tokens, refused }, urgency);
+            account.compare_with_emptiest(bucket);
+        });
+    }
+}
+
+impl InFlightElsewhere {
+    fn new(meter: &Arc<Meter>, requests: u32) -> Self {
+        let requests = requests.min(IN_FLIGHT_MAX);
+        meter.in_flight_elsewhere.fetch_add(requests, Relaxed);
+        Self { meter: Arc::clone(meter), requests }
+    }
+}
+
+impl Drop for InFlightElsewhere {
+    fn drop(&mut self) {
+        self.meter.in_flight_elsewhere.fetch_sub(self.requests, Relaxed);
+    }
+}
+
+/// No limit is higher, and the sum over all nodes cannot overflow.
+const IN_FLIGHT_MAX: u32 = 1_000_000;
