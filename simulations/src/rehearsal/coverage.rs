@@ -178,8 +178,8 @@ impl Coverage<'_> {
 
     fn budget(&mut self, budget: &Budget) {
         keys! { Budget = budget;
-            simulated: rule, consumer, except, count, unit;
-            irrelevant: name, expose, terms;
+            simulated: rule, consumer, except, count, unit, value, local;
+            irrelevant: name, expose, terms, former_burst;
             examined: condition, limit, shadow;
         }
         let (key, assumption) = match limit {
@@ -188,7 +188,8 @@ impl Coverage<'_> {
             BudgetLimit::Fleet { .. }
             | BudgetLimit::PerAddress(_)
             | BudgetLimit::PerConsumer(_)
-            | BudgetLimit::PerSubject(_) => ("budgets.rate", "the remaining edges stay below their shares"),
+            | BudgetLimit::PerSubject(_)
+            | BudgetLimit::PerValue(_) => ("budgets.rate", "the remaining edges stay below it"),
         };
         self.name(!shadow, key, assumption);
         self.name(!shadow && !has_example(condition), "budgets", UNMET_CONDITIONS);

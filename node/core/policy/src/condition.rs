@@ -1,6 +1,6 @@
 //! The conditions by which content rules and budgets match the method, path, query and headers of a request.
 
-use graticule_node_http::headers::{Headers, forwarded_proto_is_tls};
+use graticule_node_http::headers::{Headers, dashed, forwarded_proto_is_tls};
 use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
 use http::{HeaderName, HeaderValue, Method};
@@ -191,9 +191,7 @@ impl CookieMatch {
 
 impl QueryMatch {
     fn matches(&self, query: &str) -> bool {
-        let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        let mut values =
-            pairs.filter(|(name, _)| decoded(name).eq(decoded(&self.name))).map(|(_, value)| value);
+        let mut values = query_values(query, &self.name);
         match &self.value {
             ValueMatch::Exact(expected) => values.any(|value| decoded(value).eq(decoded(expected))),
             ValueMatch::Regex(regex) => {
@@ -210,6 +208,32 @@ impl QueryMatch {
             ValueMatch::Regex(regex) => regex.example("", b"-._~/:@,"),
         }
     }
+}
+
+/// Returns the values of a header, also of lines with other punctuation, which CGI backends cannot tell apart.
+pub(crate) fn header_values<'h>(headers: &'h Headers, name: &str) -> impl Iterator<Item = &'h [u8]> {
+    let is_named = move |other: &[u8]| {
+        other.len() == name.len() && other.iter().copied().map(dashed).eq(name.bytes().map(dashed))
+    };
+    headers.iter().filter(move |(other, _)| is_named(other)).map(|(_, value)| value.trim_ascii())
+}
+
+/// Returns the values of a cookie that are not empty, without quotes.
+pub(crate) fn cookie_values<'h>(headers: &'h Headers, name: &str) -> impl Iterator<Item = &'h [u8]> {
+    let cookies = headers.get_all("cookie").flat_map(|line| line.split(|byte| *byte == b';'));
+    let values = cookies.filter_map(move |cookie| {
+        let rest = cookie.trim_ascii().strip_prefix(name.as_bytes())?;
+        match rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii_start() {
+            [b'"', value @ .., b'"'] | value => Some(value),
+        }
+    });
+    values.filter(|value| !value.is_empty())
+}
+
+/// Returns the values of a query parameter as they are sent. Its name matches in any percent-encoding.
+pub(crate) fn query_values<'q>(query: &'q str, name: &str) -> impl Iterator<Item = &'q str> {
+    let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.filter(move |(other, _)| decoded(other).eq(decoded(name))).map(|(_, value)| value)
 }
 
 /// Decodes the percent-escapes of a part of a query, and `+` as a space. A `%` that does not begin an

@@ -38,6 +38,7 @@ pub use basic::PasswordCheck;
 pub use challenge::challenge;
 pub use credential_cache::CredentialCache;
 pub use fingerprint::Fingerprint;
+pub(crate) use forwarding::may_remove_credential;
 pub use forwarding::{
     CONSUMER, SUBJECT, add_identity, prepare_for_backend, prepare_with_rule, remove_api_keys,
     remove_reserved_headers,

@@ -28,6 +28,7 @@ mod primary;
 mod proof;
 mod provider;
 mod receiving;
+mod request_value;
 mod residency;
 mod sign_in;
 mod signer;
@@ -67,6 +68,7 @@ pub use proof::{HostProof, ProofDemand, ProofState};
 pub(crate) use provider::FurtherPlace;
 pub use provider::{Accepts, ListedModel, ModelAlias, ModelTarget, Models, Provider, ProviderName, Venue};
 pub use receiving::Receiving;
+pub use request_value::RequestValue;
 pub use residency::{Permission, PermittedCountries, Receive, Residency, Route, UnknownLocation};
 pub(crate) use sign_in::ClientSecret;
 pub use sign_in::SignIn;
@@ -150,8 +152,8 @@ impl Policy {
     }
 
     /// Returns whether both policies are the same. The digest alone covers neither signers nor lives, and is
-    /// the same for the default `response_timeout` and for 30 s, for the default `redirect_http` and for `false`, and
-    /// for the default `receive` and for `"any"`.
+    /// the same for the default `response_timeout` and for 30 s, for the default `redirect_http` and for `false`, for
+    /// the default `receive` and for `"any"`, and for the default `burst` and for the [former one](Budget::former_burst).
     pub fn is_same_as(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|policy| {
             policy.tenants.iter().map(|tenant| {
@@ -161,7 +163,13 @@ impl Policy {
         });
         let [own_timeouts, other_timeouts] =
             [self, other].map(|policy| policy.all_pools().map(|(_, pool)| pool.response_timeout));
-        self.digest == other.digest && own.eq(others) && own_timeouts.eq(other_timeouts)
+        let [own_limits, other_limits] = [self, other].map(|policy| {
+            policy.tenants.iter().flat_map(|tenant| tenant.budgets.iter()).map(|budget| budget.limit)
+        });
+        self.digest == other.digest
+            && own.eq(others)
+            && own_timeouts.eq(other_timeouts)
+            && own_limits.eq(other_limits)
     }
 
     /// Returns the tenant at `index`; `None` if the index belongs to another policy.

@@ -7,7 +7,7 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 
 use super::Documents;
 use super::tenant::{Rules, TenantDocument};
-use crate::policy::{Gate, GateRoute, Mode, NetworkList, ProofDemand, Receive};
+use crate::policy::{Budget, BudgetLimit, Gate, GateRoute, Mode, NetworkList, ProofDemand, Receive};
 
 /// What changes, and what to do about it.
 type Change = (&'static str, &'static str);
@@ -67,7 +67,18 @@ fn changes(tenant: &TenantDocument) -> Vec<Change> {
         (tenant.all_rules().any(|rules| rules.without_inherited_denials().is_some()), DENY),
         (tenant.all_rules().any(inherits_receive_allowed), RECEIVE_ALLOWED),
         (tenant.routes.iter().any(|route| route.path_prefix.value.as_path() != "/"), SPELLINGS),
+        (tenant.budgets.iter().any(has_other_burst), BURST),
+        (tenant.budgets.iter().any(was_local), WORLDWIDE),
     ])
+}
+
+fn has_other_burst(budget: &Budget) -> bool {
+    budget.former_burst.zip(budget.limit.bucket()).is_some_and(|(former, quota)| former != quota.burst)
+}
+
+fn was_local(budget: &Budget) -> bool {
+    use BudgetLimit::{InFlight, PerAddress, PerConsumer, PerSubject};
+    !budget.local && matches!(budget.limit, PerAddress(_) | PerConsumer(_) | PerSubject(_) | InFlight(_))
 }
 
 fn has_default_receive(rules: &Rules) -> bool {
@@ -109,6 +120,10 @@ fn warnings(file: &str, changes: impl IntoIterator<Item = Change>) -> Vec<Diagno
 const BINDING: Change = (
     "this plan's tenants can now only narrow its residency",
     "to let them choose other places, write `binding = false` in the plan's `residency`",
+);
+const BURST: Change = (
+    "a rate without `burst` now admits the amount of its period at once, up to 1,000",
+    "to keep the earlier burst, write `burst = N`, where N is the requests of one second, or the tokens of one minute",
 );
 const CACHE: Change = (
     "the cache now shares a response with a request that has a cookie or a credential only on `public` or `s-maxage`",
@@ -187,6 +202,10 @@ const SHARED_HOSTS: Change = (
     "nodes of 0.5.0 accept no forwarded connection to a host that tenants share, or for a match without a host",
     "upgrade the permitted regions first, or write `receive = \"any\"` until all nodes are upgraded",
 );
+const WORLDWIDE: Change = (
+    "`in_flight_max`, and rates of requests or tokens for each client, now count at all nodes together",
+    "raise the number if clients use several nodes, or write `local = true` in the budget after the upgrade",
+);
 
 #[cfg(test)]
 mod tests {
@@ -220,6 +239,12 @@ mod tests {
         for (keys, expected) in [
             (String::new(), None),
             ("cache = true".to_owned(), Some(CACHE)),
+            ("budgets.a.rate = '100/m'".to_owned(), Some(BURST)),
+            ("budgets.a.rate = '100/s'".to_owned(), None),
+            ("budgets.a = { rate = '100/m', burst = 2 }".to_owned(), None),
+            ("budgets.a = { rate = '100/s', per = 'address' }".to_owned(), Some(WORLDWIDE)),
+            ("budgets.a.in_flight_max = 2".to_owned(), Some(WORLDWIDE)),
+            ("budgets.a = { in_flight_max = 2, local = true }".to_owned(), None),
             ("networks.allow = ['10.1.0.0/16']".to_owned(), Some(PROXIES)),
             ("networks.allow = ['192.0.2.0/24']".to_owned(), None),
             (format!("{masks}\n{}", route(other)), Some(FIELDS)),

@@ -49,6 +49,9 @@ impl DocumentFormat {
                     {
                         Some(entry.key.clone())
                     }
+                    Some(_) if self.0 < 8 && table == "budget" && counts_by_value(entry) => {
+                        Some(entry.key.clone())
+                    }
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
                     None => Some(entry.key.clone()),
                 })
@@ -91,6 +94,11 @@ fn names_region(places: &Node) -> bool {
 fn has_id_in_subjects(entry: &Entry) -> bool {
     let has_id = |subject: &Node| subject.as_text().is_some_and(|text| text.contains(ID_PLACEHOLDER));
     entry.key == "subjects" && entry.node.as_list().is_some_and(|subjects| subjects.iter().any(has_id))
+}
+
+/// Before format 8, `per` names no header, cookie or query parameter.
+fn counts_by_value(entry: &Entry) -> bool {
+    entry.key == "per" && entry.node.as_text().is_some_and(|text| text.contains(':'))
 }
 
 /// Returns the kind of table that a whole document is.
@@ -150,6 +158,7 @@ const KEYS: &[FormatRow] = &[
     (7, "budget", "rate burst per strict shadow in_flight_max consumer path_prefix methods"),
     (7, "budget", "header:pair query:pair cookie:pair except:budget_except count expose quota"),
     (7, "budget", "first_day unit rule"),
+    (8, "budget", "local"),
     (7, "consumers", "*:consumer"),
     (7, "consumer", "issuer audience keys:api_key scopes claims:free jwks scopes_claim issuer_ca ca"),
     (7, "consumer", "subjects header cookie allow_kinds pending users realm models team requested"),
@@ -217,6 +226,8 @@ mod tests {
             ("residency = { allow = ['any'], deny = ['us-east'] }", "residency.deny"),
             ("residency.client = [{ fallback = [['region:us-east']] }]", "residency.client.fallback"),
             ("consumers.a.subjects = ['{id}.example']", "consumers.a.subjects"),
+            ("budgets.a.local = true", "budgets.a.local"),
+            ("budgets = { a.per = 'address', b.per = 'query:key' }", "budgets.b.per"),
             ("route = [{ path_prefix = '/a' }, { networks.later = [] }]", "route.networks.later"),
             ("named_pools.a.eu.tls.later = 'a'", "named_pools.a.eu.tls.later"),
             ("mesh = 'atlas'\nsigners.a.later = []", "signers.a.later"),

@@ -295,15 +295,13 @@ impl TenantDocument {
         self.all_pools().filter_map(file).collect()
     }
 
-    /// Returns the warning for a fleet without a history, if the tenant has a fleet-wide budget.
+    /// Returns the warning for a fleet without a history, if the tenant has a quota.
     pub fn approximate_budget_warning(&self) -> Option<Diagnostic> {
-        let at = self.budgets.iter().position(|budget| {
-            matches!(budget.limit, BudgetLimit::Fleet { .. } | BudgetLimit::Calendar { .. })
-        })?;
+        let at = self.budgets.iter().position(Budget::is_quota)?;
         let diagnostics = self.diagnostics();
         diagnostics.warn(
             *self.budget_locations.get(at)?,
-            "without a history, budgets are approximate: each live node enforces an equal share",
+            "without a history, quotas are approximate: each live node enforces an equal share",
             "in a fleet of several nodes, configure `[history]` and run `graticule history init`, so that shares follow demand",
         );
         diagnostics.into_diagnostics().pop()
@@ -365,13 +363,14 @@ impl TenantDocument {
         exclusive_hosts(&self.mode, Some(&self.residency), &self.routes)
     }
 
-    /// Returns whether both documents mean the same. The default `response_timeout` has the digest of 30 s, and the
-    /// default `redirect_http` that of `false`.
+    /// Returns whether both documents mean the same. The default `response_timeout` has the digest of 30 s, the default
+    /// `redirect_http` that of `false`, and the default `burst` that of the former one.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         self.digest == other.digest
             && self.redirect_http == other.redirect_http
             && self.has_residency_of(other)
             && self.response_timeouts().eq(other.response_timeouts())
+            && self.budgets.iter().zip(other.budgets.iter()).all(|(own, other)| own.limit == other.limit)
     }
 
     fn with_digest(self) -> Self {

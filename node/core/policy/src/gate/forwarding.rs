@@ -7,6 +7,7 @@ use super::authorization::Caller;
 use super::presented::API_KEY;
 use crate::policy::{Gate, GateRoute, GateRule};
 use crate::rules::rewrite;
+use crate::rules::shared::has_name;
 
 /// The header with the name of the authenticated consumer.
 pub const CONSUMER: KnownName = KnownName::new("x-graticule-consumer: ");
@@ -43,6 +44,13 @@ pub fn remove_api_keys(gate: &Gate, caller: Option<&Caller>, headers: &mut Heade
     let is_in_authorization = has_key_in_authorization(gate, caller, headers);
     remove_keys(headers, is_in_authorization);
     gate.consumers.key_headers().for_each(|place| headers.remove_in_any_spelling(&place.name));
+}
+
+/// Returns whether [`remove_api_keys`] removes the header `name` from some requests.
+pub(crate) fn may_remove_credential(gate: &Gate, name: &str) -> bool {
+    let named = gate.consumers.key_headers().map(|place| &*place.name);
+    gate.consumers.has_key_consumers() && has_name(named.chain([API_KEY, "authorization"]), name)
+        || gate.consumers.passwords().is_some() && name == "authorization"
 }
 
 /// Returns whether a password has identified the caller.

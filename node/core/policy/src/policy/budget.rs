@@ -8,10 +8,10 @@ use std::sync::Arc;
 use graticule_node_base::calendar::{ChangedWindow, Period, Schedule};
 use graticule_node_base::cost::Cost;
 use graticule_node_base::network_set::NetworkSet;
-use graticule_node_shared::Quota;
+use graticule_node_shared::{Quota, Rate};
 use http::Method;
 
-use super::ConsumerName;
+use super::{ConsumerName, RequestValue};
 use crate::condition::{Content, ContentCondition};
 use crate::prefix_match::PrefixMatch;
 
@@ -32,6 +32,13 @@ pub struct Budget {
     /// What the numbers of `limit` count.
     pub unit: BudgetUnit,
     pub limit: BudgetLimit,
+    /// What names a client; `Some` exactly for [`BudgetLimit::PerValue`].
+    pub value: Option<RequestValue>,
+    /// Whether each node counts for itself. Strict limits and quotas never do.
+    pub local: bool,
+    /// For a rate without `burst`, the burst that release 0.5.0 gives it. Digests have this number, so that both releases
+    /// compute the same.
+    pub former_burst: Option<u32>,
     /// Whether requests beyond the limit are only counted, and not rejected.
     pub shadow: bool,
     /// Whether the responses to admitted requests say how many remain.
@@ -83,25 +90,27 @@ pub struct BudgetExceptions {
     pub networks: NetworkSet,
 }
 
-/// What a budget limits.
+/// What a budget limits, at all nodes together unless it is [local](Budget::local).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BudgetLimit {
-    /// The rate at all nodes together.
+    /// The rate of the whole tenant.
     Fleet {
         /// Rate and burst.
         quota: Quota,
         /// Whether a node without a lease rejects all requests.
         strict: bool,
     },
-    /// The rate of each client at each edge.
+    /// The rate of each client address.
     PerAddress(Quota),
-    /// The rate of each consumer at each edge. Anonymous clients are counted by address.
+    /// The rate of each consumer. Anonymous clients are counted by address.
     PerConsumer(Quota),
-    /// The rate of each subject of a token or certificate at each edge. Others are counted as by `PerConsumer`.
+    /// The rate of each subject of a token or certificate. Others are counted as by `PerConsumer`.
     PerSubject(Quota),
-    /// The number of requests in flight at each edge.
+    /// The rate of each [value](Budget::value). Requests without one are counted by address.
+    PerValue(Quota),
+    /// The number of requests in flight.
     InFlight(u32),
-    /// A quota: the number of requests at all nodes together in each window of a period.
+    /// A quota: the number of requests in each window of a period.
     Calendar {
         limit: u64,
         period: Period,
@@ -134,12 +143,15 @@ impl Budget {
             let rate = if self.is_for_models() { rate.replace('/', " tokens/") } else { rate };
             format!("{rate}{per}, burst {burst}")
         };
-        match self.limit {
+        let limit = match self.limit {
             BudgetLimit::Fleet { quota, strict } => rate(quota, "") + if strict { ", strict" } else { "" },
             BudgetLimit::PerAddress(quota) => rate(quota, " per address"),
             BudgetLimit::PerConsumer(quota) => rate(quota, " per consumer"),
             BudgetLimit::PerSubject(quota) => rate(quota, " per subject"),
-            BudgetLimit::InFlight(requests) => format!("{requests} in flight per node"),
+            BudgetLimit::PerValue(quota) => {
+                rate(quota, &self.value.as_ref().map_or_else(String::new, |value| format!(" per {value}")))
+            }
+            BudgetLimit::InFlight(requests) => format!("{requests} in flight"),
             BudgetLimit::Calendar { limit, period, is_per_consumer } => {
                 let amount = match self.unit {
                     BudgetUnit::Requests => limit.to_string(),
@@ -149,7 +161,8 @@ impl Budget {
                 let per = if is_per_consumer { " per consumer" } else { "" };
                 format!("quota {amount}/{period}{per}")
             }
-        }
+        };
+        if self.local { limit + ", at each node" } else { limit }
     }
 
     /// Returns the windows of a quota.
@@ -233,7 +246,7 @@ impl Budget {
 
     /// Returns whether it rejects at least the requests that `other` rejects.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
-        use BudgetLimit::{Calendar, Fleet, InFlight, PerAddress, PerConsumer, PerSubject};
+        use BudgetLimit::{Calendar, Fleet, InFlight, PerAddress, PerConsumer, PerSubject, PerValue};
         let is_lower = match (self.limit, other.limit) {
             (Fleet { quota, strict }, Fleet { quota: other, strict: other_strict }) => {
                 quota.is_within(other) && (strict || !other_strict)
@@ -241,6 +254,9 @@ impl Budget {
             (PerAddress(quota), PerAddress(other))
             | (PerConsumer(quota), PerConsumer(other))
             | (PerSubject(quota), PerSubject(other)) => quota.is_within(other),
+            (PerValue(quota), PerValue(other_quota)) => {
+                quota.is_within(other_quota) && self.value == other.value
+            }
             (InFlight(requests), InFlight(other)) => requests <= other,
             (Calendar { limit, period, is_per_consumer }, Calendar { limit: other_limit, .. }) => {
                 limit <= other_limit
@@ -250,7 +266,8 @@ impl Budget {
             }
             _ => false,
         };
-        other.shadow || !self.shadow && self.unit == other.unit && is_lower && self.counts_requests_of(other)
+        let is_as_strict = !self.shadow && (!self.local || other.local);
+        other.shadow || is_as_strict && self.unit == other.unit && is_lower && self.counts_requests_of(other)
     }
 }
 
@@ -262,6 +279,23 @@ impl BudgetUnit {
             Self::Tokens => "tokens",
             Self::Cost => "cost",
         }
+    }
+
+    /// Returns the largest amount of a rate, and of a burst.
+    pub(crate) fn rate_max(self) -> u32 {
+        if self == Self::Requests { Rate::REQUESTS_MAX } else { Rate::TOKENS_MAX }
+    }
+
+    /// Returns the burst of a rate without `burst`: the amount of its period, up to a bound or the former default.
+    pub(crate) fn default_burst(self, rate: Rate) -> u32 {
+        rate.requests().min(DEFAULT_BURST_MAX).max(self.former_burst(rate))
+    }
+
+    /// Returns the default burst of release 0.5.0: the requests of one second, or the tokens of one minute.
+    pub(crate) fn former_burst(self, rate: Rate) -> u32 {
+        let seconds: u64 = if self == Self::Requests { 1 } else { 60 };
+        let amount = (u64::from(rate.requests()) * seconds).div_ceil(rate.seconds().into());
+        amount.min(self.rate_max().into()) as u32
     }
 }
 
@@ -293,8 +327,19 @@ impl BudgetLimit {
     /// Returns the quota, if each client has its own.
     pub fn per_client(self) -> Option<Quota> {
         match self {
-            Self::PerAddress(quota) | Self::PerConsumer(quota) | Self::PerSubject(quota) => Some(quota),
+            Self::PerAddress(quota)
+            | Self::PerConsumer(quota)
+            | Self::PerSubject(quota)
+            | Self::PerValue(quota) => Some(quota),
             Self::Fleet { .. } | Self::InFlight(_) | Self::Calendar { .. } => None,
         }
     }
+
+    /// Returns the rate and the burst, of the tenant or of each client.
+    pub fn bucket(self) -> Option<Quota> {
+        if let Self::Fleet { quota, .. } = self { Some(quota) } else { self.per_client() }
+    }
 }
+
+/// The default burst is larger only for a rate that has more in one second, or more tokens in one minute.
+const DEFAULT_BURST_MAX: u32 = 1_000;

@@ -51,7 +51,9 @@ fn change(old: &Budget, new: &Budget) -> String {
     let gained = top_ups("gets", new.top_ups_beyond(old), new.unit);
     let lost = top_ups("loses", old.top_ups_beyond(new), old.unit);
     let all = [requests, except, count, limits, period, gained, lost, expose];
-    all.into_iter().flatten().collect::<Vec<_>>().join(" and ")
+    let text = all.into_iter().flatten().collect::<Vec<_>>().join(" and ");
+    // For example, it now states the burst that it had by default.
+    if text.is_empty() { "changed without any effect".to_owned() } else { text }
 }
 
 fn top_ups<'t>(verb: &str, top_ups: impl Iterator<Item = &'t TopUp>, unit: BudgetUnit) -> Option<String> {
@@ -76,14 +78,17 @@ mod tests {
 
     #[test]
     fn budget_that_may_admit_more_widens() {
-        let base = "a = { rate = '60/m' }";
+        let base = "a = { rate = '60/m', burst = 1 }";
         for (stricter, wider) in [
             (base, ""),
             (base, "a = { rate = '2/s', burst = 1 }"),
-            (base, "a = { rate = '60/m', burst = 2 }"),
+            (base, "a = { rate = '60/m' }"),
+            (base, "a = { rate = '1/s', local = true }"),
+            ("a = { in_flight_max = 1 }", "a = { in_flight_max = 1, local = true }"),
+            ("a = { rate = '1/s', per = 'query:a' }", "a = { rate = '2/s', per = 'query:a' }"),
             (base, "a = { rate = '1/h', shadow = true }"),
             ("a = { rate = '1/s', strict = true }", base),
-            (base, "a = { rate = '60/m', except.networks = ['10.0.0.0/8'] }"),
+            (base, "a = { rate = '1/s', except.networks = ['10.0.0.0/8'] }"),
             ("a = { rate = '1/s', per = 'address', count = 'all' }", "a = { rate = '1/s', per = 'address' }"),
             ("a = { quota = '5/day' }", "a = { quota = '6/day' }"),
             ("a = { in_flight_max = 1 }", "a = { in_flight_max = 2 }"),
@@ -93,6 +98,20 @@ mod tests {
         }
         assert_eq!(compared(base, "a = { rate = '1/s' }")[0].effect, Effect::Neutral);
         assert_eq!(compared(base, base), []);
+    }
+
+    #[test]
+    fn other_value_widens_even_with_a_lower_rate() {
+        let found =
+            compared("a = { rate = '9/s', per = 'cookie:a' }", "a = { rate = '1/s', per = 'cookie:b' }");
+        let text = "budget a allows 1/s per cookie:b, burst 1 instead of 9/s per cookie:a, burst 9";
+        assert_eq!(found, [Difference::new(Effect::Widens, text)]);
+    }
+
+    #[test]
+    fn stating_the_default_burst_has_no_effect() {
+        let found = compared("a = { rate = '60/m' }", "a = { rate = '60/m', burst = 60 }");
+        assert_eq!(found, [Difference::new(Effect::Neutral, "budget a changed without any effect")]);
     }
 
     #[test]

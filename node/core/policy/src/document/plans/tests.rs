@@ -110,7 +110,7 @@ fn keys_are_replaced_named_tables_and_routes_merged_and_matches_added() {
 #[test]
 fn budget_that_replaces_one_of_the_plan_keeps_only_its_unit() {
     let text = format!("{PRO}budgets.ai = {{ unit = 'tokens', rate = '60/m', burst = 5 }}");
-    for (keys, expected) in [("", "600 tokens/m, burst 600"), (", unit = 'requests'", "600/m, burst 10")] {
+    for (keys, expected) in [("", "600 tokens/m, burst 600"), (", unit = 'requests'", "600/m, burst 600")] {
         let own = format!("budgets.ai = {{ rate = '600/m'{keys} }}");
         assert_eq!(
             loaded(&[plan(&text), tenant("a", &own)]).policy.tenants[0].budgets[0].limit_shown(),

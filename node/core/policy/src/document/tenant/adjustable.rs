@@ -57,7 +57,7 @@ impl Adjustable {
                 diagnostics.unknown(*location, "budget", name, budgets.iter().map(|budget| &*budget.name));
                 continue;
             };
-            if let Some(size) = size.iter().flatten().find(|size| size.as_limit_of(budget).is_none()) {
+            if let Some(size) = size.iter().flatten().find(|size| size.as_size_of(budget).is_none()) {
                 let help = "write the number that would stand before the `/` of its rate or quota";
                 diagnostics.error_with(
                     *location,

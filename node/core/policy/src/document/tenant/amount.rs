@@ -42,28 +42,34 @@ impl Amount {
         (self.0.is_multiple_of(step) && number <= max).then_some(number)
     }
 
-    /// Returns the limit of `budget` with this size; `None` if it cannot have that. A rate keeps its period, and its
-    /// burst grows with it.
-    pub(super) fn as_limit_of(self, budget: &Budget) -> Option<BudgetLimit> {
+    /// Returns `budget` with this size; `None` if it cannot have that. A rate keeps its period. A written burst grows with
+    /// it, and a default burst is that of the new rate.
+    pub(super) fn as_size_of(self, budget: &Budget) -> Option<Budget> {
         let size = self.in_unit(budget.unit)?;
-        let resized = |Quota { rate: old, burst }| {
-            let max = if budget.is_for_models() { Rate::TOKENS_MAX } else { Rate::REQUESTS_MAX };
+        let max = budget.unit.rate_max();
+        let mut former_burst = budget.former_burst;
+        let mut resized = |Quota { rate: old, burst }| {
             let rate = Rate::parse(&format!("{size}/{}s", old.seconds()), max).ok()?;
-            let burst = (u64::from(burst) * u64::from(rate.requests())).div_ceil(old.requests().into());
-            Some(Quota { rate, burst: burst.min(max.into()) as u32 })
+            let scaled =
+                |burst: u32| (u64::from(burst) * size).div_ceil(old.requests().into()).min(max.into()) as u32;
+            former_burst = former_burst.map(scaled);
+            let burst = if former_burst.is_some() { budget.unit.default_burst(rate) } else { scaled(burst) };
+            Some(Quota { rate, burst })
         };
-        Some(match budget.limit {
+        let limit = match budget.limit {
             BudgetLimit::Fleet { quota, strict } => BudgetLimit::Fleet { quota: resized(quota)?, strict },
             BudgetLimit::PerAddress(quota) => BudgetLimit::PerAddress(resized(quota)?),
             BudgetLimit::PerConsumer(quota) => BudgetLimit::PerConsumer(resized(quota)?),
             BudgetLimit::PerSubject(quota) => BudgetLimit::PerSubject(resized(quota)?),
+            BudgetLimit::PerValue(quota) => BudgetLimit::PerValue(resized(quota)?),
             BudgetLimit::InFlight(_) => {
                 (1..=IN_FLIGHT_MAX.into()).contains(&size).then_some(BudgetLimit::InFlight(size as u32))?
             }
             BudgetLimit::Calendar { period, is_per_consumer, .. } => {
                 BudgetLimit::Calendar { limit: size, period, is_per_consumer }
             }
-        })
+        };
+        Some(Budget { limit, former_burst, ..budget.clone() })
     }
 }
 

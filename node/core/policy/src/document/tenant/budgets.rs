@@ -4,6 +4,7 @@ use graticule_node_base::calendar::Period;
 use graticule_node_base::cost::Cost;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::network_readers::network_set;
+use graticule_node_reader::suggestions::nearest;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{
@@ -14,9 +15,13 @@ use graticule_node_shared::{Quota, Rate};
 use super::amount::IN_FLIGHT_MAX;
 use super::{RawContentRule, TenantDocument, content, values};
 use crate::digest::Canonical;
-use crate::policy::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate};
+use crate::gate::may_remove_credential;
+use crate::policy::{
+    Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate, RequestValue,
+};
 use crate::regex::RegexReader;
 use crate::rules::access::report_unknown_consumer;
+use crate::rules::shared::{has_name, is_interpreted_header};
 
 /// Reads all budgets of a tenant, ordered by name.
 pub(super) fn read(
@@ -59,6 +64,26 @@ pub(super) fn check_consumers(diagnostics: &Diagnostics, budgets: &[Located<Budg
     }
 }
 
+/// Reports budgets that count by a header which, because of the tenant's other keys, is not what it seems there.
+pub(super) fn check_headers(diagnostics: &Diagnostics, budgets: &[Located<Budget>], gate: &Gate) {
+    for Located { value: budget, location } in budgets {
+        let Some(RequestValue::Header(name)) = &budget.value else { continue };
+        if budget.is_for_models() && may_remove_credential(gate, name.as_str()) {
+            let message = format!("nodes remove keys and passwords from `{name}` before they count tokens");
+            diagnostics.hazard(*location, message, "write `per = \"consumer\"` or `per = \"subject\"`");
+        }
+        if !budget.is_for_models() && has_name(gate.reserved_headers.iter().map(AsRef::as_ref), name.as_str())
+        {
+            let message = format!("requests are counted by the client's own `{name}`, which no backend gets");
+            diagnostics.hazard(
+                *location,
+                message,
+                "count by the header or cookie with the client's credential",
+            );
+        }
+    }
+}
+
 /// Reports budgets for content rules that the tenant does not have.
 pub(super) fn check_rules(diagnostics: &Diagnostics, budgets: &[Located<Budget>], rules: &[RawContentRule]) {
     let known = rules.iter().filter_map(|rule| rule.name.as_deref());
@@ -72,6 +97,19 @@ pub(super) fn check_rules(diagnostics: &Diagnostics, budgets: &[Located<Budget>]
     }
 }
 
+/// The fields of a budget that depend on the kind of its limit.
+struct WrittenLimit {
+    limit: BudgetLimit,
+    value: Option<RequestValue>,
+    former_burst: Option<u32>,
+}
+
+impl From<BudgetLimit> for WrittenLimit {
+    fn from(limit: BudgetLimit) -> Self {
+        Self { limit, value: None, former_burst: None }
+    }
+}
+
 fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -> Option<Budget> {
     if entry.node.as_table().is_none() {
         let message = format!("expected a table for each budget, found {}", entry.node.kind());
@@ -82,20 +120,20 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -
     let name = name(diagnostics, entry);
     let condition = content::condition(&table, regexes);
     let unit = unit(&table)?;
-    let limit = if table.entry("quota").is_some() {
-        calendar_limit(&table, unit)
+    let written = if table.entry("quota").is_some() {
+        calendar_limit(&table, unit).map(WrittenLimit::from)
     } else {
         if let Some(entry) = table.entry("first_day") {
             diagnostics.error_with(entry.location, "`first_day` applies only to a `quota`", "remove it");
         }
         if table.entry("in_flight_max").is_some() {
-            concurrency_limit(&table)
-        } else if unit == BudgetUnit::Tokens {
-            token_rate_limit(&table)
+            concurrency_limit(&table).map(WrittenLimit::from)
         } else {
-            rate_limit(&table)
+            rate_limit(&table, unit)
         }
     };
+    let limit = written.as_ref().map(|written| written.limit);
+    let local = is_local(&table, limit);
     let shadow = table.or("shadow", false, boolean);
     let consumer = table.optional("consumer", parsed).map(|consumer| consumer.value);
     let except = table.or("except", BudgetExceptions::default(), exceptions);
@@ -110,15 +148,20 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -
     }
     let count = counted(&table, limit);
     let expose = table.or("expose", false, boolean);
+    let rule = table.optional("rule", content::rule_name).map(|rule| rule.value);
+    let WrittenLimit { limit, value, former_burst } = written?;
     Some(Budget {
         name: name?,
         condition: condition?,
-        rule: table.optional("rule", content::rule_name).map(|rule| rule.value),
+        rule,
         consumer,
         except,
         count,
         unit,
-        limit: limit?,
+        limit,
+        value,
+        local,
+        former_burst,
         shadow,
         expose,
         terms: None,
@@ -144,6 +187,18 @@ fn unit(table: &Table<'_>) -> Option<BudgetUnit> {
         }
     }
     Some(unit)
+}
+
+fn is_local(table: &Table<'_>, limit: Option<BudgetLimit>) -> bool {
+    let Some(Located { value: true, location }) = table.optional("local", boolean) else { return false };
+    let key = match limit {
+        Some(BudgetLimit::Fleet { strict: true, .. }) => "strict",
+        Some(BudgetLimit::Calendar { .. }) => "quota",
+        _ => return true,
+    };
+    let message = format!("a budget with `{key}` cannot be local, because it holds for all nodes together");
+    table.diagnostics().error_with(location, message, "remove `local`, or write a `rate` without `strict`");
+    false
 }
 
 fn counted(table: &Table<'_>, limit: Option<BudgetLimit>) -> Counted {
@@ -262,58 +317,68 @@ fn concurrency_limit(table: &Table<'_>) -> Option<BudgetLimit> {
     Some(BudgetLimit::InFlight(table.optional("in_flight_max", count(1..=IN_FLIGHT_MAX))?.value))
 }
 
-fn rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
-    let burst = table.optional("burst", count(1..=Rate::REQUESTS_MAX));
-    let strict = table.optional("strict", boolean).filter(|strict| strict.value);
-    let per_client = table.or("per", None, one_of(PER));
-    let Located { value: rate, location } = table.required("rate", rate)?;
-    let quota =
-        Quota { rate, burst: burst.map_or(rate.requests().div_ceil(rate.seconds()), |burst| burst.value) };
-    let burst = quota.burst;
-    let requests = rate.requests();
-    if (burst == 1 || rate.seconds() >= LONG_PERIOD_SECONDS) && requests > 1 && table.entry("burst").is_none()
+fn rate_limit(table: &Table<'_>, unit: BudgetUnit) -> Option<WrittenLimit> {
+    let diagnostics = table.diagnostics();
+    let burst = table.optional("burst", count(1..=unit.rate_max())).map(|burst| burst.value);
+    let (per_client, value) = table.or("per", (None, None), per);
+    let strict =
+        table.optional("strict", boolean).filter(|strict| strict.value).map(|strict| strict.location);
+    if let Some(location) = strict {
+        if unit == BudgetUnit::Tokens {
+            let message =
+                "a budget of tokens cannot be strict, because a request's tokens are known only at its end";
+            diagnostics.error_with(location, message, "remove `strict`");
+        } else if per_client.is_some() {
+            let message = "a budget for each client cannot be strict, because only the limit of a whole tenant is leased to nodes";
+            diagnostics.error_with(location, message, "remove `strict` or `per`");
+        }
+    }
+    let read_rate = if unit == BudgetUnit::Tokens { token_rate } else { request_rate };
+    let Located { value: rate, location } = table.required("rate", read_rate)?;
+    let quota = Quota { rate, burst: burst.unwrap_or_else(|| unit.default_burst(rate)) };
+    if table.entry("burst").is_none()
+        && quota.burst < rate.requests()
+        && rate.seconds() >= LONG_PERIOD_SECONDS
     {
-        let message = format!(
-            "without `burst`, `{rate}` admits one request every {}, and only {burst} at once",
-            interval(rate)
-        );
-        let help = format!(
-            "add `burst = {requests}` to admit all at once, or `burst = {burst}` if this is intended"
-        );
-        table.diagnostics().warn(location, message, help);
-    }
-    let Some(limit) = per_client else {
-        return Some(BudgetLimit::Fleet { quota, strict: strict.is_some() });
-    };
-    if let Some(strict) = strict {
-        let message = "a budget per address, consumer or subject cannot be strict, because each node counts its own clients";
-        table.diagnostics().error_with(strict.location, message, "remove `strict` or `per`");
-    }
-    Some(limit(quota))
-}
-
-fn token_rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
-    if let Some(strict) = table.optional("strict", boolean).filter(|strict| strict.value) {
         let message =
-            "a budget of tokens cannot be strict, because a request's tokens are known only at its end";
-        table.diagnostics().error_with(strict.location, message, "remove `strict`");
-    }
-    let per_client = table.or("per", None, one_of(PER));
-    let Located { value: rate, location } = table.required("rate", token_rate)?;
-    let per_minute = (u64::from(rate.requests()) * 60).div_ceil(rate.seconds().into());
-    let burst =
-        table.or("burst", per_minute.min(Rate::TOKENS_MAX.into()) as u32, count(1..=Rate::TOKENS_MAX));
-    if rate.seconds() >= LONG_PERIOD_SECONDS && table.entry("burst").is_none() {
-        let message =
-            format!("without `burst`, `{rate}` admits only the {burst} tokens of one minute at once");
+            format!("without `burst`, `{rate}` admits only {} {} at once", quota.burst, unit.label());
         let help = format!(
             "add `burst = {}` to admit all at once, or use `quota` instead of `rate`",
             rate.requests()
         );
-        table.diagnostics().warn(location, message, help);
+        diagnostics.warn(location, message, help);
     }
-    let quota = Quota { rate, burst };
-    Some(per_client.map_or(BudgetLimit::Fleet { quota, strict: false }, |limit| limit(quota)))
+    let limit =
+        per_client.map_or(BudgetLimit::Fleet { quota, strict: strict.is_some() }, |limit| limit(quota));
+    Some(WrittenLimit { limit, value, former_burst: burst.is_none().then(|| unit.former_burst(rate)) })
+}
+
+/// Reads who has a bucket of a rate: a keyword, or a part of the request.
+fn per(diagnostics: &Diagnostics, node: &Node) -> Option<(Option<PerClient>, Option<RequestValue>)> {
+    let written = node.as_text().unwrap_or_default();
+    if let Some((_, per_client)) = PER.iter().find(|(keyword, _)| *keyword == written) {
+        return Some((*per_client, None));
+    }
+    let Some(value) = RequestValue::parse(written) else {
+        let keywords = PER.iter().map(|(keyword, _)| *keyword);
+        let help = nearest(written, keywords).map(|near| format!("did you mean `{near}`?"));
+        let expected =
+            "`tenant`, `address`, `consumer`, `subject`, `header:NAME`, `cookie:NAME` or `query:NAME`";
+        mismatch_with(diagnostics, node, expected, help);
+        return None;
+    };
+    if let RequestValue::Header(name) = &value
+        && is_interpreted_header(&name.as_str().replace('_', "-"))
+    {
+        let message =
+            format!("`{name}` cannot tell clients apart, because nodes interpret, change or remove it");
+        let help =
+            "count by `address`, `consumer`, `subject` or `cookie:NAME`, or by a header such as `x-api-key`";
+        diagnostics.error_with(node.location, message, help);
+        return None;
+    }
+    let per_value: PerClient = BudgetLimit::PerValue;
+    Some((Some(per_value), Some(value)))
 }
 
 fn token_rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
@@ -329,15 +394,7 @@ fn token_rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
     rate
 }
 
-/// Returns the time between two requests at a rate, rounded to a tenth of its unit.
-fn interval(rate: Rate) -> String {
-    let seconds = rate.per_second().recip();
-    let units = [(86_400.0, "d"), (3_600.0, "h"), (60.0, "min"), (1.0, "s")];
-    let (length, unit) = units.into_iter().find(|(length, _)| seconds >= *length).unwrap_or((0.001, "ms"));
-    format!("{} {unit}", (seconds / length * 10.0).round() / 10.0)
-}
-
-fn rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
+fn request_rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
     let rate = node.as_text().and_then(|text| text.parse().ok());
     if rate.is_none() {
         let expected = format!(
@@ -351,6 +408,7 @@ fn rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
 
 pub(super) fn canonical(budget: &Budget) -> Canonical {
     let quota = |kind, Quota { rate, burst }| {
+        let burst = budget.former_burst.unwrap_or(burst);
         Canonical::of(kind).number(rate.requests().into()).number(rate.seconds().into()).number(burst.into())
     };
     let limit = match budget.limit {
@@ -358,11 +416,14 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
         BudgetLimit::PerAddress(each) => quota("address", each),
         BudgetLimit::PerConsumer(each) => quota("consumer", each),
         BudgetLimit::PerSubject(each) => quota("subject", each),
+        BudgetLimit::PerValue(each) => quota("value", each),
         BudgetLimit::InFlight(requests) => Canonical::of("in-flight").number(requests.into()),
         BudgetLimit::Calendar { limit, period, is_per_consumer } => {
             Canonical::of("quota").number(limit).text(&period.to_string()).number(is_per_consumer.into())
         }
     };
+    let limit = budget.value.iter().fold(limit, |all, value| all.text(&value.to_string()));
+    let limit = if budget.local { Canonical::of("local").list([limit]) } else { limit };
     let limit = if budget.is_for_models() { Canonical::of(budget.unit.label()).list([limit]) } else { limit };
     let limit = match &budget.terms {
         Some(terms) => Canonical::of("terms").list([limit, values::canonical(terms)]),
@@ -388,7 +449,7 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
 
 const KEYS: &[Key] = &[
     key("rate", "\"1000/s\""),
-    keys("burst per strict shadow in_flight_max path_prefix methods header query cookie consumer"),
+    keys("burst per strict local shadow in_flight_max path_prefix methods header query cookie consumer"),
     keys("except count expose quota first_day unit rule"),
 ];
 const EXCEPT_KEYS: &[Key] = &[keys("consumers networks")];
@@ -416,8 +477,9 @@ mod tests {
 
     use graticule_node_reader::diagnostics::Diagnostic;
 
+    use crate::document::changes::changes;
     use crate::document::check_tenant;
-    use crate::document::testing::{shown, tenant_with_budgets};
+    use crate::document::testing::{AUTHORIZER, CONSUMERS, Example, loaded, shown, tenant_with_budgets};
 
     fn read(budgets: &str) -> Result<String, String> {
         let (document, found) = check_tenant(&tenant_with_budgets("a", budgets), None);
@@ -426,10 +488,59 @@ mod tests {
     }
 
     #[test]
-    fn burst_is_the_rate_of_one_second_by_default() {
-        assert_eq!(read("a = { rate = '1000/s', strict = true }").unwrap(), "1000/s, burst 1000, strict");
-        assert_eq!(read("a = { rate = '90/m', per = 'address' }").unwrap(), "90/m per address, burst 2");
-        assert_eq!(read("a = { rate = '1/h', burst = 5 }").unwrap(), "1/h, burst 5");
+    fn burst_is_the_amount_of_the_period_by_default() {
+        for (keys, expected) in [
+            ("rate = '5000/s', strict = true", "5000/s, burst 5000, strict"),
+            ("rate = '90/m', per = 'address'", "90/m per address, burst 90"),
+            ("rate = '5000/m'", "5000/m, burst 1000"),
+            ("rate = '120001/m'", "120001/m, burst 2001"),
+            ("rate = '1/h', burst = 5", "1/h, burst 5"),
+        ] {
+            assert_eq!(read(&format!("a = {{ {keys} }}")).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn stating_the_former_burst_is_a_change_although_the_digest_stays() {
+        for (keys, former) in [("rate = '90/m'", 2), ("rate = '600/h', unit = 'tokens'", 10)] {
+            let [default, stated] = [String::new(), format!(", burst = {former}")]
+                .map(|burst| loaded(&[tenant_with_budgets("a", &format!("a = {{ {keys}{burst} }}"))]));
+            assert_eq!(default.policy.digest, stated.policy.digest, "{keys}");
+            assert!(!default.policy.is_same_as(&stated.policy), "{keys}");
+            let found = changes(&default, &stated);
+            assert!(found[0].text.contains(&format!("burst {former} instead of")), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn limit_can_count_by_a_part_of_the_request_or_at_each_node() {
+        for (keys, expected) in [
+            ("rate = '10/s', per = 'header:X-Api-Key'", "10/s per header:x-api-key, burst 10"),
+            ("rate = '10/s', per = 'cookie:ID', local = true", "10/s per cookie:ID, burst 10, at each node"),
+            ("rate = '10/m', per = 'query:key', unit = 'tokens'", "10 tokens/m per query:key, burst 10"),
+            ("in_flight_max = 4", "4 in flight"),
+            ("in_flight_max = 4, local = true", "4 in flight, at each node"),
+        ] {
+            assert_eq!(read(&format!("a = {{ {keys} }}")).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn header_that_the_gate_removes_or_replaces_is_reported() {
+        let ask = format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/', headers = ['x-user'] }}\n");
+        let consumers = format!("{CONSUMERS}access = 'consumers'\n");
+        for (gate, keys, is_reported) in [
+            (&ask, "per = 'header:x-user'", true),
+            (&ask, "per = 'header:authorization'", false),
+            (&consumers, "per = 'header:x-api-key', unit = 'tokens'", true),
+            (&consumers, "per = 'header:x-team', unit = 'tokens'", false),
+            (&consumers, "per = 'header:x-api-key'", false),
+        ] {
+            let messages = Example::new(&format!("{gate}budgets.a = {{ rate = '5/s', {keys} }}")).messages();
+            let is_found =
+                messages.contains("no backend gets") || messages.contains("before they count tokens");
+            assert_eq!(is_found, is_reported, "{keys}: {messages}");
+        }
     }
 
     #[test]
@@ -465,14 +576,17 @@ mod tests {
     }
 
     #[test]
-    fn slow_rate_without_a_burst_is_a_warning() {
+    fn large_amount_in_a_long_period_without_a_burst_is_a_warning() {
         let warnings = |keys: &str| {
             shown(&check_tenant(&tenant_with_budgets("a", &format!("a = {{ {keys} }}")), None).1)
         };
-        let warning = warnings("rate = '5/h', per = 'address'");
-        assert!(warning.contains("one request every 12 min") && warning.contains("`burst = 5`"), "{warning}");
-        assert!(warnings("rate = '100000/d'").contains("only 2 at once"));
-        for intended in ["rate = '5000/m'", "rate = '5/h', burst = 1", "rate = '1/h'", "rate = '5/s'"] {
+        let warning = warnings("rate = '5000/h', per = 'address'");
+        assert!(
+            warning.contains("only 1000 requests at once") && warning.contains("`burst = 5000`"),
+            "{warning}"
+        );
+        assert!(warnings("rate = '600000/h', unit = 'tokens'").contains("only 10000 tokens at once"));
+        for intended in ["rate = '5000/m'", "rate = '5000/h', burst = 1", "rate = '1000/h'", "rate = '5/s'"] {
             assert_eq!(warnings(intended), "", "{intended}");
         }
     }
@@ -486,6 +600,18 @@ mod tests {
             ("a = { rate = '5/s', burst = 0 }", "from 1 to"),
             ("a = { rate = '5/s', per = 'adress' }", "did you mean `address`"),
             ("a = { rate = '5/s', per = 'address', strict = true }", "cannot be strict"),
+            ("a = { rate = '5/s', per = 'query:key', strict = true }", "cannot be strict"),
+            ("a = { rate = '5/s', per = 'x-api-key' }", "`header:NAME`"),
+            ("a = { rate = '5/s', per = 'header:' }", "`header:NAME`"),
+            ("a = { rate = '5/s', per = 'cookie:a b' }", "`cookie:NAME`"),
+            ("a = { rate = '5/s', per = 'query:a=b' }", "`query:NAME`"),
+            ("a = { rate = '5/s', per = 'header:X_Real_IP' }", "cannot tell clients apart"),
+            ("a = { rate = '5/s', per = 'header:proxy-authorization' }", "cannot tell clients apart"),
+            ("a = { rate = '5/s', per = 'header:x-graticule-consumer' }", "cannot tell clients apart"),
+            ("a = { rate = '5/s', per = 'header:cookie' }", "`cookie:NAME`"),
+            ("a = { rate = '5/s', per = 'query:key', count = 'all' }", "only a budget per address"),
+            ("a = { rate = '5/s', strict = true, local = true }", "`strict` cannot be local"),
+            ("a = { quota = '5/day', local = true }", "`quota` cannot be local"),
             ("a = { rate = '5/s', in_flight_max = 2 }", "a budget of its own"),
             ("a = { rate = '5/s', methods = ['get'] }", "in capitals"),
             ("a = { rate = '5/2y' }", "1 s to 366 days"),
@@ -522,6 +648,10 @@ mod tests {
             "strict = true",
             "shadow = true",
             "per = 'address'",
+            "per = 'header:a'",
+            "per = 'header:b'",
+            "per = 'cookie:a'",
+            "local = true",
             "path_prefix = '/a'",
             "expose = true",
             "except.networks = ['10.0.0.0/8']",
@@ -535,12 +665,12 @@ mod tests {
     }
 
     #[test]
-    fn burst_of_tokens_is_the_rate_of_one_minute_by_default() {
+    fn burst_of_tokens_is_at_least_the_rate_of_one_minute_by_default() {
         for (keys, expected) in [
             ("rate = '180_000_000/m'", "180000000 tokens/m, burst 180000000"),
             ("rate = '100/s', per = 'address'", "100 tokens/s per address, burst 6000"),
             ("rate = '100000000/s'", "100000000 tokens/s, burst 4000000000"),
-            ("rate = '6000/h'", "6000 tokens/h, burst 100"),
+            ("rate = '6000/h'", "6000 tokens/h, burst 1000"),
             ("quota = '5_000/month'", "quota 5000 tokens/month"),
         ] {
             assert_eq!(read(&format!("a = {{ unit = 'tokens', {keys} }}")).unwrap(), expected);

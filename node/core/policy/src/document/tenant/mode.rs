@@ -158,7 +158,7 @@ const TENANT_KEYS: &str = "version id mode listener plan suspended unconfirmed_m
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
 const CUSTOMER_KEYS: &str = "owner metadata within_plan values top_ups billing_change portal_epoch";
-const BUDGET_KEYS: &str = "rate burst per strict shadow in_flight_max except quota first_day";
+const BUDGET_KEYS: &str = "rate burst per strict local shadow in_flight_max except quota first_day";
 
 #[cfg(test)]
 mod tests;

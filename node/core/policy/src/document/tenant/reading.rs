@@ -394,6 +394,9 @@ impl Settings {
         // A plan may refer to consumers that a tenant does not have yet.
         let own: Vec<_> = budgets.iter().filter(|budget| !budget.location.is_inherited()).cloned().collect();
         budgets::check_consumers(table.diagnostics(), &own, gate);
+        if let Some(gate) = gate {
+            budgets::check_headers(table.diagnostics(), &own, gate);
+        }
         let address = default(AddressMask::default(), one_of(ADDRESSES));
         let addresses = within("address", address)(table, "record").unwrap_or_default();
         let acme = table.or("acme", true, boolean);

@@ -121,9 +121,9 @@ impl Reader<'_> {
                 )),
                 Some(([min, max], Located { value: budget, .. })) => {
                     let nearest = size.clamp(min, max);
-                    match nearest.as_limit_of(budget) {
-                        Some(limit) => {
-                            budget.limit = limit;
+                    match nearest.as_size_of(budget) {
+                        Some(resized) => {
+                            *budget = resized;
                             let permitted = format!("permits {min} to {max} for budget `{name}`, not {size}");
                             (nearest != size).then(|| (permitted, format!("{nearest} applies")))
                         }

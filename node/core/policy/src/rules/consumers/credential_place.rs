@@ -1,14 +1,15 @@
 //! The headers and cookies that consumers name for their credentials, in addition to the standard headers.
 
-use graticule_node_http::headers::dashed;
-use graticule_node_http::headers::{Headers, Kind};
+use graticule_node_http::headers::Headers;
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::text;
 use http::HeaderName;
 
+use crate::condition::{cookie_values, header_values};
 use crate::digest::Digest;
+use crate::rules::shared::is_interpreted_header;
 
 /// A header or cookie with credentials.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +51,7 @@ impl CredentialPlace {
     pub(crate) fn find<'h>(&self, headers: &'h Headers) -> Result<Option<&'h [u8]>, Repeated> {
         if self.kind == PlaceKind::TokenCookie {
             // Browsers repeat a cookie that is set for several paths or domains.
-            let mut values = self.cookie_values(headers);
+            let mut values = cookie_values(headers, &self.name);
             let first = values.next();
             return if values.all(|other| Some(other) == first) { Ok(first) } else { Err(Repeated) };
         }
@@ -62,28 +63,13 @@ impl CredentialPlace {
     /// Returns everything that a request has in this place.
     pub fn values<'h>(&self, headers: &'h Headers) -> impl Iterator<Item = &'h [u8]> {
         let is_cookie = self.kind == PlaceKind::TokenCookie;
-        let cookies = is_cookie.then(|| self.cookie_values(headers)).into_iter().flatten();
+        let cookies = is_cookie.then(|| cookie_values(headers, &self.name)).into_iter().flatten();
         cookies.chain((!is_cookie).then(|| self.header_values(headers)).into_iter().flatten())
     }
 
     /// Returns the values of the header, also of lines with other punctuation, which CGI backends cannot tell apart.
     pub(crate) fn header_values<'h>(&self, headers: &'h Headers) -> impl Iterator<Item = &'h [u8]> {
-        let is_named = |name: &[u8]| {
-            name.len() == self.name.len()
-                && name.iter().copied().map(dashed).eq(self.name.bytes().map(dashed))
-        };
-        headers.iter().filter(move |(name, _)| is_named(name)).map(|(_, value)| value.trim_ascii())
-    }
-
-    fn cookie_values<'h>(&self, headers: &'h Headers) -> impl Iterator<Item = &'h [u8]> {
-        let cookies = headers.get_all("cookie").flat_map(|line| line.split(|byte| *byte == b';'));
-        let values = cookies.filter_map(|cookie| {
-            let rest = cookie.trim_ascii().strip_prefix(self.name.as_bytes())?;
-            match rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii_start() {
-                [b'"', value @ .., b'"'] | value => Some(value),
-            }
-        });
-        values.filter(|value| !value.is_empty())
+        header_values(headers, &self.name)
     }
 }
 
@@ -119,10 +105,7 @@ fn header(diagnostics: &Diagnostics, node: &Node, kind: PlaceKind) -> Option<Cre
         diagnostics.error_with(node.location, format!("`{name}` is a standard header for credentials"), help);
         return None;
     }
-    if Kind::of(name.as_bytes()) != Kind::Other
-        || RESERVED.contains(&name)
-        || name.starts_with("x-graticule-")
-    {
+    if is_interpreted_header(name) || name == "origin" {
         let help = "name a header that has no other meaning, such as `apikey`";
         diagnostics.error_with(node.location, format!("`{name}` cannot carry credentials"), help);
         return None;
@@ -142,19 +125,6 @@ fn place(diagnostics: &Diagnostics, node: &Node, kind: PlaceKind) -> Option<Cred
     Some(CredentialPlace::new(kind, &name))
 }
 
-/// Headers that nodes interpret, change or log, apart from those that have a [`Kind`].
-const RESERVED: [&str; 10] = [
-    "content-encoding",
-    "content-type",
-    "cookie",
-    "expect",
-    "origin",
-    "trailer",
-    "traceparent",
-    "tracestate",
-    "via",
-    "x-request-id",
-];
 const PLACES_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 128;
 

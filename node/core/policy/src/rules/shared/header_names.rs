@@ -38,6 +38,14 @@ pub fn is_managed_header(dashed: &str) -> bool {
         || dashed.starts_with("x-graticule-")
 }
 
+/// Returns whether nodes interpret, change or remove a header, so that it cannot name a client. Its name is in lower
+/// case, with `-` in place of `_`.
+pub(crate) fn is_interpreted_header(dashed: &str) -> bool {
+    Kind::of(dashed.as_bytes()) != Kind::Other
+        || INTERPRETED.contains(&dashed)
+        || dashed.starts_with("x-graticule-")
+}
+
 /// Returns what to write in place of a rule for a header that nodes manage.
 fn managed_help(name: &str) -> &'static str {
     match name {
@@ -56,4 +64,16 @@ fn managed_help(name: &str) -> &'static str {
 
 const MANAGED: [&str; 7] =
     ["content-length", "content-encoding", "content-range", "expect", "host", "trailer", "via"];
+/// Those that have no [`Kind`].
+const INTERPRETED: [&str; 9] = [
+    "content-encoding",
+    "content-type",
+    "cookie",
+    "expect",
+    "trailer",
+    "traceparent",
+    "tracestate",
+    "via",
+    "x-request-id",
+];
 const NAME_BYTES_MAX: usize = 128;

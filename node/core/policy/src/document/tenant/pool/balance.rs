@@ -4,9 +4,8 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{one_of, text};
-use http::HeaderName;
 
-use crate::policy::{Backend, Balance, HashKey};
+use crate::policy::{Backend, Balance, HashKey, RequestValue};
 
 /// Reads both settings.
 pub(super) fn read(table: &Table<'_>, backends: &[Located<Backend>]) -> Balance {
@@ -51,11 +50,10 @@ fn check_unweighted(diagnostics: &Diagnostics, backends: &[Located<Backend>]) {
 
 fn hash(diagnostics: &Diagnostics, node: &Node) -> Option<HashKey> {
     let written = text(diagnostics, node)?;
-    let key = match written.split_once(':') {
-        None if written == "address" => Some(HashKey::Address),
-        Some(("header", name)) => HeaderName::from_bytes(name.as_bytes()).ok().map(HashKey::Header),
-        Some(("cookie", name)) if is_cookie_name(name) => Some(HashKey::Cookie(name.into())),
-        _ => None,
+    let key = match RequestValue::parse(&written) {
+        Some(RequestValue::Header(name)) => Some(HashKey::Header(name)),
+        Some(RequestValue::Cookie(name)) => Some(HashKey::Cookie(name)),
+        Some(RequestValue::Query(_)) | None => (written == "address").then_some(HashKey::Address),
     };
     if key.is_none() {
         let expected = "`address`, `header:NAME` or `cookie:NAME`";
@@ -63,10 +61,3 @@ fn hash(diagnostics: &Diagnostics, node: &Node) -> Option<HashKey> {
     }
     key
 }
-
-fn is_cookie_name(name: &str) -> bool {
-    let token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    (1..=COOKIE_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(token)
-}
-
-const COOKIE_NAME_BYTES_MAX: usize = 128;

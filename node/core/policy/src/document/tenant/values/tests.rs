@@ -50,6 +50,17 @@ fn sizes_and_the_billing_day_change_the_budgets_of_the_plan() {
 }
 
 #[test]
+fn default_burst_is_that_of_the_new_size_and_keeps_the_digest() {
+    let plan = "budgets.r.rate = '90/m'\nadjustable.budgets.r.max = 9000";
+    for (size, expected, former) in [(45, "45/m, burst 45", 1), (9000, "9000/m, burst 1000", 200)] {
+        let document = read(plan, &format!("values.budgets.r = {size}")).unwrap();
+        assert_eq!(document.budgets[0].limit_shown(), expected);
+        let stated = read(plan, &format!("budgets.r = {{ rate = '{size}/m', burst = {former} }}")).unwrap();
+        assert_eq!(document.digest(), stated.digest(), "0.5.0 scales the plan's default burst of 2");
+    }
+}
+
+#[test]
 fn value_beyond_its_bounds_is_refused_when_new_and_limited_when_held() {
     for (keys, expected) in [
         ("values.budgets.m = 501", "permits 50 to 500"),
