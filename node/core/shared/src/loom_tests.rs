@@ -247,6 +247,20 @@ fn last_token_is_taken_once_while_the_refill_changes() {
 }
 
 #[test]
+fn token_is_either_taken_or_removed_while_the_capacity_shrinks() {
+    loom::model(|| {
+        let bucket = Arc::new(TokenBucket::with_tokens(1));
+        let now = Moment::from_millis(1);
+        let worker = {
+            let bucket = Arc::clone(&bucket);
+            thread::spawn(move || bucket.take(now).is_ok())
+        };
+        let removed = bucket.resize(Refill::default(), 0, now);
+        assert_eq!(removed + u32::from(worker.join().unwrap()), 1);
+    });
+}
+
+#[test]
 fn worker_never_mixes_the_parameters_of_two_refills() {
     loom::model(|| {
         // The new rate with the old starting time would give a thousand tokens.

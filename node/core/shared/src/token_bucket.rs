@@ -4,7 +4,6 @@
 //! been *spent* or has overflowed. There are two slots for the parameters of the supply. The lowest bit of
 //! the spent counter selects one, so one compare-and-swap either takes a token under known parameters or
 //! replaces them. The counter only rises, so a stalled thread never mistakes a later state for its own.
-//! The exception is a refund, which is of whole tokens and so cannot undo the step of a replacement.
 
 use std::time::Duration;
 
@@ -50,25 +49,6 @@ impl TokenBucket {
         Self { spent: AtomicU64::new(0), slots: [supply; 2].map(|supply| supply.words().map(AtomicU64::new)) }
     }
 
-    /// Returns the tokens in the bucket, including a part of the next one, and how it fills. A debt is negative.
-    pub fn state(&self, now: Moment) -> (f64, Refill) {
-        let (spent, supply) = self.load();
-        let content = supply.content(spent, now).min(supply.capacity_at(now));
-        (content as f64 / TOKEN as f64, supply.refill)
-    }
-
-    /// Removes what the bucket contains beyond `tokens`. This never adds tokens.
-    pub fn lower_to(&self, tokens: f64, now: Moment) {
-        let kept = ((tokens * TOKEN as f64) as i64).max(-DEBT_MAX) & !1;
-        loop {
-            let (spent, supply) = self.load();
-            let excess = supply.content(spent, now).saturating_sub(kept);
-            if excess <= 0 || self.advance(spent, spent.wrapping_add_signed(excess)) {
-                return;
-            }
-        }
-    }
-
     /// Checks that there is a token, without taking it. The error is the time until the next one, or zero if
     /// that is unknown.
     pub fn check(&self, now: Moment) -> Result<(), Duration> {
@@ -86,33 +66,6 @@ impl TokenBucket {
         }
     }
 
-    /// Takes `tokens` if there is at least one. What is missing becomes a debt. The error is that of
-    /// [`check`](Self::check).
-    pub fn take_on_credit(&self, tokens: u32, now: Moment) -> Result<(), Duration> {
-        loop {
-            let (spent, supply) = self.load();
-            supply.take(spent, now)?;
-            if self.advance(spent, supply.charge(spent, tokens, now)) {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Takes `tokens` even from an empty bucket.
-    pub fn charge(&self, tokens: u32, now: Moment) {
-        loop {
-            let (spent, supply) = self.load();
-            if self.advance(spent, supply.charge(spent, tokens, now)) {
-                return;
-            }
-        }
-    }
-
-    /// Puts back tokens that were taken. Those beyond the capacity overflow.
-    pub fn refund(&self, tokens: u32) {
-        self.spent.fetch_sub((i64::from(tokens) * TOKEN).cast_unsigned(), Ordering::AcqRel);
-    }
-
     /// Returns what the bucket contains.
     pub fn level(&self, now: Moment) -> BucketLevel {
         let (spent, supply) = self.load();
@@ -127,21 +80,29 @@ impl TokenBucket {
     ///
     /// Only one thread may call this.
     pub fn set(&self, refill: Refill, now: Moment) {
+        self.resize(refill, 0, now);
+    }
+
+    /// Like [`set`](Self::set), for tokens that move between buckets together with their capacity. Adds the `offered`
+    /// tokens as far as the capacity grows, and returns the number of whole tokens that were removed because it shrinks.
+    pub fn resize(&self, refill: Refill, offered: u32, now: Moment) -> u32 {
+        let offered = if now < refill.until { i64::from(offered) * TOKEN } else { 0 };
         loop {
             let (spent, supply) = self.load();
-            let carried_over =
-                supply.content(spent, now).min(supply.capacity_at(now)).min(refill.capacity_units());
+            let content = supply.content(spent, now).min(supply.capacity_at(now));
+            let kept = content.min(refill.capacity_units());
+            let added = (refill.capacity_units() - supply.capacity_at(now)).clamp(0, offered);
             let next = spent.wrapping_add(1);
             // A slow rate adds less than one unit between two calls, so that fraction is carried over as time.
             let head_start = supply.fraction(now) / refill.units_per_micro();
             let head_start = if head_start.is_finite() { (head_start as i64).unsigned_abs() } else { 0 };
             let since = Moment::from_micros(now.as_micros().saturating_sub(head_start));
-            let supply = Supply { refill, since, initial: next.wrapping_add_signed(carried_over) };
+            let supply = Supply { refill, since, initial: next.wrapping_add_signed(kept + added) };
             for (word, value) in self.slot(next).iter().zip(supply.words()) {
                 word.store(value, Ordering::Release);
             }
             if self.advance(spent, next) {
-                return;
+                return u32::try_from((content - kept) / TOKEN).unwrap_or(0);
             }
         }
     }
@@ -195,13 +156,6 @@ impl Supply {
         Ok(spent.wrapping_add_signed((content - capacity).max(0) + TOKEN))
     }
 
-    /// Returns the counter after `tokens` were taken, whether or not they are there.
-    fn charge(&self, spent: u64, tokens: u32, now: Moment) -> u64 {
-        let content = self.content(spent, now);
-        let rest = content.min(self.capacity_at(now)).saturating_sub(i64::from(tokens) * TOKEN);
-        spent.wrapping_add_signed(content.saturating_sub(rest.max(-DEBT_MAX)))
-    }
-
     /// Returns the content including what has overflowed. It is even, so that taking preserves the slot, and
     /// can be negative if another thread has taken a token with a later reading of the clock.
     fn content(&self, spent: u64, now: Moment) -> i64 {
@@ -239,8 +193,6 @@ impl Supply {
 
 /// One token in the unit of the counters.
 const TOKEN: i64 = 1 << 24;
-/// A debt does not grow beyond this, so that it never wraps into a credit.
-const DEBT_MAX: i64 = TOKEN << 32;
 
 #[cfg(all(test, not(loom)))]
 mod tests {
@@ -265,6 +217,27 @@ mod tests {
         set(&bucket, 100, 4, 0);
         set(&bucket, 100, 50, 1_000);
         assert_eq!([1_000, 1_100, 4_000].map(|now_ms| drain(&bucket, now_ms)), [4, 10, 50]);
+    }
+
+    #[test]
+    fn resizing_returns_the_removed_tokens_and_adds_offered_ones_up_to_the_growth() {
+        let resized = |capacity, offered| {
+            let bucket = TokenBucket::with_tokens(10);
+            let now = Moment::default();
+            (0..3).for_each(|_| bucket.take(now).unwrap());
+            let removed =
+                bucket.resize(Refill { per_second: 0.0, capacity, until: Moment::MAX }, offered, now);
+            (removed, drain(&bucket, 0))
+        };
+        assert_eq!([resized(4, 99), resized(8, 99)], [(3, 4), (0, 7)]);
+        assert_eq!([resized(15, 2), resized(15, 99)], [(0, 9), (0, 12)]);
+    }
+
+    #[test]
+    fn expired_tokens_are_not_returned() {
+        let bucket = TokenBucket::with_tokens(10);
+        set(&bucket, 4, 10, 0);
+        assert_eq!(bucket.resize(Refill::default(), 0, Moment::from_millis(5_000)), 0);
     }
 
     #[test]
