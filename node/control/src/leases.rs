@@ -1,4 +1,4 @@
-//! Drives this node's holder of leases: samples its budgets, and exchanges messages with the steward.
+//! Drives this node's holder of leases: samples its strict budgets, and exchanges messages with the steward.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -26,7 +26,7 @@ struct Driver {
     next_sample: Instant,
 }
 
-/// Maintains the buckets of all budgets until the future is dropped.
+/// Maintains the buckets of all strict budgets until the future is dropped.
 pub async fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, generation: Generation) {
     let control = &mesh.shared().leases;
     let mut driver = Driver {
@@ -36,11 +36,6 @@ pub async fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, generation: Generation) 
         exchange: Box::pin(pending()),
         next_sample: Instant::now(),
     };
-    let first = Arc::clone(&mesh.shared().snapshot().budgets);
-    while !driver.holder.prepare(&first, clock.now()) {
-        tokio::task::yield_now().await;
-    }
-    drop(first);
     loop {
         driver.step(clock.now());
         tokio::select! {
@@ -48,7 +43,7 @@ pub async fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, generation: Generation) 
             answer = &mut driver.exchange => driver.end_exchange(answer, clock.now()),
             () = control.leaving.notified() => driver.holder.leave(clock.now()),
             () = control.budgets_replaced.notified() => driver.next_sample = Instant::now(),
-            () = sleep_until(driver.next_sample), if !driver.budgets.all().is_empty() => {}
+            () = sleep_until(driver.next_sample), if !driver.holder.is_idle() => {}
         }
     }
 }
@@ -82,9 +77,6 @@ impl Driver {
         if !Arc::ptr_eq(budgets, &self.budgets) {
             self.holder.follow(budgets, now);
             self.budgets = Arc::clone(budgets);
-        }
-        if budgets.limits_models() {
-            self.holder.set_census(self.mesh.rate_census());
         }
         self.holder.sample(self.mesh.rate_shares(), now);
         self.next_sample = Instant::now() + Holder::SAMPLE_INTERVAL;

@@ -24,7 +24,7 @@ pub struct LeaseControl {
 /// The state of a node's contact with the steward.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeaseStatus {
-    /// Whether the node asks for leases.
+    /// Whether the node has strict budgets for which it asks for leases.
     pub needs_steward: bool,
     /// The node that has granted leases lately.
     pub steward: Option<NodeName>,
@@ -46,7 +46,7 @@ impl LeaseControl {
     pub fn publish(&self, status: LeaseStatus) {
         let before = self.status();
         if let Some(violation) = status.violation.filter(|_| status.violation != before.violation) {
-            tracing::error!(%violation, "budgets may be exceeded");
+            tracing::error!(%violation, "strict budgets may be exceeded");
         }
         match &status.steward {
             same if *same == before.steward || !status.needs_steward => {}

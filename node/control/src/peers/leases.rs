@@ -13,29 +13,19 @@ use super::Mesh;
 use super::streams::{exchange, read_all};
 
 impl Mesh {
-    /// Returns into how many equal shares a budget is divided: one for each live node that is not draining, or
+    /// Returns into how many equal shares a quota is divided: one for each live node that is not draining, or
     /// for each holder in the log. A node that is cut off sees fewer live nodes, but no change of the log.
     pub(crate) fn equal_shares(&self) -> u32 {
         let holders = self.history.as_ref().map_or(0, |history| history.state().catalogue.holders().len());
         self.view.borrow().live().filter(|node| !node.draining).count().max(holders) as u32
     }
 
-    /// Like [`equal_shares`](Self::equal_shares), for rate limits. Without a history, there are no leases that follow
-    /// the clients of a cordoned node, so the other nodes get its share.
+    /// Returns into how many equal shares a strict budget is divided without a history. No leases follow the clients
+    /// of a cordoned node then, so the other nodes get its share.
     pub(crate) fn rate_shares(&self) -> u32 {
         let cordons = self.cordons.current();
-        if self.history.is_some() || cordons.cordoned_count() == 0 {
-            return self.equal_shares();
-        }
         let view = self.view.borrow();
-        view.live().filter(|node| !node.draining && !cordons.covers(&node.node, &node.region)).count().max(1)
-            as u32
-    }
-
-    /// Returns the regions of the nodes that [`rate_shares`](Self::rate_shares) counts.
-    pub(crate) fn rate_census(&self) -> Census {
-        let cordons = self.cordons.current();
-        self.census(|node| self.history.is_some() || !cordons.covers(&node.node, &node.region))
+        view.live().filter(|node| !node.draining && !cordons.covers(&node.node, &node.region)).count() as u32
     }
 
     /// Returns the regions of the `selected` live nodes that are not draining.

@@ -14,7 +14,7 @@ use graticule_node_base::client_key::ClientKey;
 use graticule_node_consensus::lease::Holder;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::load;
-use graticule_node_policy::policy::{Content, TenantIndex};
+use graticule_node_policy::policy::{ClientCountry, Content, TenantIndex};
 use graticule_node_reader::source::Source;
 use graticule_node_routing::budget::{BudgetRequest, Budgets};
 use graticule_node_shared::Moment;
@@ -23,9 +23,13 @@ use http::Method;
 fn main() {
     let threads = thread::available_parallelism().unwrap().get();
     println!("| budget, {threads} threads | p50 | p99 |\n|---|--:|--:|");
-    for keys in
-        ["rate = '100000000/s'", "rate = '1/s'", "rate = '10/s', per = 'address'", "in_flight_max = 100"]
-    {
+    for keys in [
+        "rate = '100000000/s'",
+        "rate = '100000000/s', strict = true",
+        "rate = '1/s'",
+        "rate = '10/s', per = 'address'",
+        "in_flight_max = 100",
+    ] {
         let budgets = budgets(keys);
         let start = Instant::now();
         let mut times: Vec<_> = thread::scope(|scope| {
@@ -63,6 +67,7 @@ fn admit_many(budgets: &Budgets, start: Instant) -> Vec<Duration> {
             address: None,
             consumer: None,
             subject: None,
+            country: ClientCountry::NotAsked,
             now: Moment::default() + (started - start),
         };
         drop(black_box(budgets.admit(TenantIndex(0), &request)));

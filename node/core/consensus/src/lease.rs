@@ -1,4 +1,4 @@
-//! Distributes fleet-wide budgets: the leader of the history, as [`Steward`], leases portions of each budget
+//! Distributes strict budgets: the leader of the history, as [`Steward`], leases portions of each budget
 //! to the nodes, the [`Holder`]s.
 //!
 //! `docs/contributing/leases.md` has the rules and the safety argument. The code names each rule where it enforces it.

@@ -1,9 +1,9 @@
-//! A node's state machine: measures demand, asks for leases, and sets the buckets of its budgets.
+//! A node's state machine: measures demand, asks for leases, and sets the buckets of its strict budgets.
 
 use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
-use graticule_node_routing::budget::{BudgetKey, Budgets, Census};
+use graticule_node_routing::budget::{BudgetKey, Budgets};
 use graticule_node_shared::Moment;
 
 use super::TTL;
@@ -11,15 +11,13 @@ use super::messages::{Answer, Ask, AskNumber, AskOutcome, Leases, ReignId};
 use super::rules::{Rule, enforced};
 
 mod account;
-mod accounts;
 mod clock_check;
 mod discovery;
 mod patience;
 mod rate_estimate;
 mod traffic;
 
-use account::{Account, Circumstances};
-use accounts::Accounts;
+use account::{Account, Circumstances, Terms};
 use clock_check::ClockCheck;
 use discovery::Discovery;
 use patience::Patience;
@@ -29,7 +27,11 @@ use patience::Patience;
 /// Every `now` must have been read after the other arguments were received.
 #[derive(Debug)]
 pub struct Holder {
-    accounts: Accounts,
+    /// One for each strict budget, ordered by key.
+    accounts: Vec<Account>,
+    /// A node with quotas stays a holder even without leases. The log then tells a node that is cut off among how
+    /// many nodes the rest of a quota is divided, also after a restart.
+    has_quotas: bool,
     circumstances: Circumstances,
     number: AskNumber,
     /// When the last ask was sent.
@@ -51,7 +53,7 @@ enum Phase {
     Left,
 }
 
-/// An assumption of the protocol that does not hold, so that even strict budgets may be exceeded.
+/// An assumption of the protocol that does not hold, so that strict budgets may be exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     /// One of two clocks runs too fast or too slow, or has stopped for a while.
@@ -63,13 +65,14 @@ pub enum Violation {
 }
 
 impl Holder {
-    /// How often [`sample`](Self::sample) must be called.
+    /// How often [`sample`](Self::sample) must be called, unless the holder [is idle](Self::is_idle).
     pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
     /// Creates the holder of a process. Without a history there is no steward, and it spends equal shares.
     pub fn new(generation: Generation, has_history: bool) -> Self {
         Self {
-            accounts: Accounts::default(),
+            accounts: Vec::new(),
+            has_quotas: false,
             circumstances: Circumstances { nodes: 1, has_history, clocks_agree: true },
             number: AskNumber { generation: generation.0, sequence: 0 },
             last_ask_at: Moment::default(),
@@ -83,27 +86,29 @@ impl Holder {
         }
     }
 
-    /// Does a part of the work of the first [`follow`](Self::follow), which takes long with many budgets. Returns
-    /// whether all of it is done. Must be called only before that, and always with the same budgets.
-    pub fn prepare(&mut self, budgets: &Budgets, now: Moment) -> bool {
-        self.accounts.open_next(budgets, now)
-    }
-
     /// Continues with the budgets of another policy, from the next sample on. Leases of removed budgets are
     /// dropped, and expire at the steward.
     pub fn follow(&mut self, budgets: &Budgets, now: Moment) {
-        self.accounts.follow(budgets, now);
+        self.has_quotas = !budgets.quotas.is_empty();
+        let mut before = std::mem::take(&mut self.accounts).into_iter().peekable();
+        for limiter in budgets.strict() {
+            while let Some(removed) = before.next_if(|account| *account.key() < limiter.key) {
+                removed.close(now);
+            }
+            self.accounts.extend(match before.next_if(|account| *account.key() == limiter.key) {
+                Some(account) => account.continue_with(limiter, now),
+                None => Account::new(limiter, now),
+            });
+        }
+        before.for_each(|removed| removed.close(now));
     }
 
-    /// Takes the regions of the nodes with equal shares, for the next samples.
-    pub fn set_census(&mut self, census: Census) {
-        self.accounts.census = census;
-    }
-
-    /// Measures demand, and updates buckets and gauges. `nodes` is the number of equal shares.
+    /// Measures demand, and updates buckets and gauges. `nodes` is the number of equal shares without a history.
     pub fn sample(&mut self, nodes: u32, now: Moment) {
         self.circumstances.nodes = nodes;
-        self.accounts.sample(self.circumstances, now);
+        for account in &mut self.accounts {
+            account.sample(self.circumstances, now);
+        }
     }
 
     /// Returns the next ask with its recipient, one of the `voters`, if it is time for one. It replaces the
@@ -114,7 +119,7 @@ impl Holder {
             self.patience.record_timeout();
             self.handle_failure(now);
         }
-        if self.in_flight.is_some() || waited < ASK_INTERVAL_MIN || !self.needs_steward() {
+        if self.in_flight.is_some() || waited < ASK_INTERVAL_MIN || !self.is_asking() {
             return None;
         }
         let recipient = self.discovery.recipient(voters, now)?;
@@ -125,7 +130,7 @@ impl Holder {
     /// Returns the ask for the accounts at these positions, which is in flight from now on.
     fn begin_ask(&mut self, listed: &[usize], now: Moment) -> Ask {
         let is_whole = !enforced(Rule::WholeMeansAll) || self.covers_other_reigns(listed, now);
-        let budgets: Vec<_> = listed.iter().filter_map(|at| self.accounts.at_mut(*at).list(now)).collect();
+        let budgets: Vec<_> = listed.iter().map(|at| self.accounts[*at].list(self.reign, now)).collect();
         self.number.sequence += 1;
         self.last_ask_at = now;
         self.in_flight = Some(budgets.iter().map(|listing| listing.key.clone()).collect());
@@ -136,8 +141,8 @@ impl Holder {
     /// Returns whether the accounts at these positions include all with a lease of another reign.
     fn covers_other_reigns(&self, listed: &[usize], now: Moment) -> bool {
         let is_unreported = |account: &&Account| account.holds_from_other_reign(self.reign, now);
-        let reported = listed.iter().map(|at| self.accounts.at(*at)).filter(is_unreported).count();
-        reported == self.accounts.in_use().map(|(_, account)| account).filter(is_unreported).count()
+        let reported = listed.iter().map(|at| &self.accounts[*at]).filter(is_unreported).count();
+        reported == self.accounts.iter().filter(is_unreported).count()
     }
 
     /// Returns the positions of the accounts to list, or `None` if no ask is due.
@@ -145,18 +150,17 @@ impl Holder {
         if self.phase == Phase::Leaving {
             return Some(Vec::new());
         }
-        let mut listed: Vec<_> =
-            self.accounts.in_use().filter(|(_, account)| account.is_listed()).map(|(at, _)| at).collect();
+        let mut listed: Vec<_> = (0..self.accounts.len()).collect();
         let horizon = now + self.patience.lead_time();
-        let is_due = |at: &usize| self.accounts.at(*at).is_due(self.reign, horizon);
+        let is_due = |at: &usize| self.accounts[*at].is_due(self.reign, horizon);
         // Without any budget to list, asks only keep this node in the list of holders.
         let interval = if listed.is_empty() { TTL / 2 } else { ASK_INTERVAL };
-        if waited < interval && self.steward(now).is_some() && !listed.iter().any(is_due) {
+        if waited < interval && self.discovery.steward(now).is_some() && !listed.iter().any(is_due) {
             return None;
         }
         if listed.len() > FEW_BUDGETS {
             listed.retain(is_due);
-            listed.sort_by_key(|at| self.accounts.at(*at).priority(horizon));
+            listed.sort_by_key(|at| self.accounts[*at].priority(horizon));
             listed.truncate(Ask::BUDGETS_MAX);
         }
         Some(listed)
@@ -190,17 +194,15 @@ impl Holder {
         self.discovery.record_answer(now);
         self.compare_clocks(Moment::from_micros(leases.clock), now);
         let until = if enforced(Rule::LeaseRunsFromAsk) { self.last_ask_at } else { now } + TTL;
-        let reign = self.reign;
-        let circumstances = self.circumstances;
+        let terms = Terms { reign: self.reign, decided_at: leases.clock, until };
         for (key, grant) in listed.iter().zip(&leases.grants) {
-            if let Some(account) = self.accounts.get_mut(key) {
-                account.accept(*grant, reign, until);
-                account.apply(circumstances, now);
+            if let Some(at) = self.position(key) {
+                self.accounts[at].accept(*grant, terms, self.circumstances, now);
             }
         }
         for key in &leases.outdated {
-            if let Some(account) = self.accounts.get_mut(key) {
-                account.mark_outdated();
+            if let Some(at) = self.position(key) {
+                self.accounts[at].mark_outdated();
             }
         }
         if self.phase == Phase::Leaving {
@@ -230,25 +232,39 @@ impl Holder {
         }
     }
 
-    /// Returns whether the node has fleet-wide budgets and a history, and has not returned its leases.
+    /// Returns whether nothing is to be done until the next [`follow`](Self::follow).
+    pub fn is_idle(&self) -> bool {
+        self.accounts.is_empty() && !self.is_asking()
+    }
+
+    /// Returns whether the node has strict budgets and a history, and has not returned its leases.
     pub fn needs_steward(&self) -> bool {
-        self.circumstances.has_history && self.phase != Phase::Left && self.accounts.has_fleet_wide()
+        self.is_asking() && !self.accounts.is_empty()
     }
 
-    /// Returns the steward, if it has answered within the time of a lease.
+    /// Returns the steward of the node's strict budgets, if it has answered within the time of a lease.
     pub fn steward(&self, now: Moment) -> Option<&NodeName> {
-        self.discovery.steward(now)
+        if self.accounts.is_empty() { None } else { self.discovery.steward(now) }
     }
 
-    /// Returns the assumption that the last answer has shown to be false.
+    /// Returns the assumption that the last answer has shown to be false, if the node has strict budgets.
     pub fn violation(&self) -> Option<Violation> {
-        self.violation
+        if self.accounts.is_empty() { None } else { self.violation }
+    }
+
+    fn is_asking(&self) -> bool {
+        self.circumstances.has_history
+            && self.phase != Phase::Left
+            && (self.has_quotas || !self.accounts.is_empty())
+    }
+
+    fn position(&self, key: &BudgetKey) -> Option<usize> {
+        self.accounts.binary_search_by(|account| account.key().cmp(key)).ok()
     }
 
     fn drop_leases(&mut self, now: Moment) {
-        for account in self.accounts.in_use_mut() {
-            account.drop_lease();
-            account.apply(self.circumstances, now);
+        for account in &mut self.accounts {
+            account.drop_lease(self.circumstances, now);
         }
     }
 }

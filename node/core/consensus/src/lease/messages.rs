@@ -53,9 +53,23 @@ pub(super) struct Listing {
     pub(super) burst: u32,
     #[n(2)]
     pub(super) held: Portion,
-    /// `None` if the node wants no lease.
+    /// `None` if the node wants no lease. Only a node of 0.5.0 sends that, for a budget that is not strict.
     #[n(3)]
     pub(super) demand: Option<Demand>,
+    /// A steward of 0.5.0 ignores this.
+    #[n(4)]
+    pub(super) unspent: Option<Unspent>,
+}
+
+/// The tokens that a node has removed from its bucket, because a grant has made its burst smaller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Unspent {
+    #[n(0)]
+    pub(super) tokens: u32,
+    /// Identifies that grant by [`Leases::clock`]. The number of its ask would not, because a steward that has
+    /// forgotten a silent node decides about a repeated ask again.
+    #[n(1)]
+    pub(super) decided_at: u64,
 }
 
 /// The response to an [`Ask`].
@@ -102,6 +116,9 @@ pub(super) struct Grant {
     /// Whether the node will get more as soon as others have given it up.
     #[n(1)]
     pub(super) is_partial: bool,
+    /// Unspent tokens that come with a larger burst. A node of 0.5.0 ignores them.
+    #[n(2)]
+    pub(super) tokens: Option<u32>,
 }
 
 impl Ask {
@@ -143,7 +160,7 @@ impl Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lease::testing::{ask, node};
+    use crate::lease::testing::{ask, grant, listing, node};
 
     // The expected bytes are CBOR (RFC 8949): a structure is the array of its fields, and a variant the array of its
     // number and of the array of its fields.
@@ -152,7 +169,7 @@ mod tests {
     fn ask_keeps_its_wire_form() {
         let held = Portion { share: 4, burst: 5 };
         let demand = Some(Demand { current: 6, average: 7 });
-        let budgets = vec![Listing { key: "a/b".parse().unwrap(), burst: 9, held, demand }];
+        let budgets = vec![Listing { key: "a/b".parse().unwrap(), burst: 9, held, demand, unspent: None }];
         let ask = Ask { reign: Some(ReignId { term: 3, voter: 8 }), budgets, ..ask(2, held) };
         let sent = b"\x85\x82\x01\x02\x82\x03\x08\xf5\xf4\x81\x84\x63a/b\x09\x82\x04\x05\x82\x06\x07";
         assert_eq!(ask.encode(), sent);
@@ -162,7 +179,7 @@ mod tests {
     #[test]
     fn answers_keep_their_wire_form_and_the_number_of_their_ask() {
         let ask = ask(2, Portion::NONE);
-        let grants = vec![Grant { portion: Portion { share: 4, burst: 5 }, is_partial: true }];
+        let grants = vec![grant(Portion { share: 4, burst: 5 }, true)];
         let leases = Leases { grants, outdated: vec!["a/b".parse().unwrap()], clock: 9 };
         let answers: [(Answer, &[u8]); 4] = [
             (ask.answer(AskOutcome::Leases(leases)), b"\x00\x81\x83\x81\x82\x82\x04\x05\xf5\x81\x63a/b\x09"),
@@ -178,8 +195,27 @@ mod tests {
     }
 
     #[test]
+    fn tokens_are_further_fields_that_release_0_5_0_skips() {
+        #[derive(Debug, PartialEq, Decode)]
+        struct ReleasedListing(#[n(0)] String, #[n(1)] u32, #[n(2)] Portion, #[n(3)] Option<Demand>);
+        #[derive(Debug, PartialEq, Decode)]
+        struct ReleasedGrant(#[n(0)] Portion, #[n(1)] bool);
+
+        let portion = Portion { share: 4, burst: 5 };
+        let unspent = Some(Unspent { tokens: 6, decided_at: 7 });
+        let sent = codec::encode(&Listing { burst: 9, demand: None, unspent, ..listing(portion) });
+        assert_eq!(sent, b"\x85\x65a/all\x09\x82\x04\x05\xf6\x82\x06\x07");
+        assert_eq!(codec::decode(&sent), Ok(ReleasedListing("a/all".to_owned(), 9, portion, None)));
+
+        let sent = codec::encode(&Grant { tokens: Some(6), ..grant(portion, true) });
+        assert_eq!(sent, b"\x83\x82\x04\x05\xf5\x06");
+        assert_eq!(codec::decode(&sent), Ok(ReleasedGrant(portion, true)));
+    }
+
+    #[test]
     fn largest_answer_fits_the_limit() {
-        let grant = Grant { portion: Portion { share: u32::MAX, burst: u32::MAX }, is_partial: true };
+        let grant =
+            Grant { tokens: Some(u32::MAX), ..grant(Portion { share: u32::MAX, burst: u32::MAX }, true) };
         let key: BudgetKey = "k".repeat(BudgetKey::BYTES_MAX).parse().unwrap();
         let leases = Leases {
             grants: vec![grant; Ask::BUDGETS_MAX],

@@ -25,8 +25,12 @@ pub(super) enum Rule {
     LeaseRunsFromAsk,
     /// Rule 10: an ask is whole only if the reign knows all other leases of the node.
     WholeMeansAll,
-    /// Rule 11: a larger portion adds no tokens.
-    GrowthAddsNoTokens,
+    /// Rule 11: a larger portion adds only the tokens that its grant carries.
+    OnlyGrantedTokens,
+    /// Rule 12: unspent tokens are taken only while their room is still counted for their node.
+    UnspentNamesGrant,
+    /// Rule 13: the reserve fits into the burst that is counted for nobody.
+    ReserveFits,
 }
 
 /// Returns whether a rule is enforced. Outside of tests, all are.

@@ -5,11 +5,12 @@ use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_routing::budget::Budgets;
 use graticule_node_shared::Moment;
 
-use super::messages::{Ask, AskNumber, Listing, ReignId};
+use super::messages::{Ask, AskNumber, Grant, Listing, ReignId};
 use super::portion::{Demand, Portion, WHOLE};
 use crate::history::Entry;
 use crate::raft::{Replica, SavedLog, VoterId};
 
+pub(super) const QUOTA: &str = "daily = { quota = '5/day' }";
 pub(super) const REIGN: ReignId = ReignId { term: 1, voter: 1 };
 /// All of a budget with a burst of 100, and half of it.
 pub(super) const ALL: Portion = Portion { share: WHOLE, burst: 100 };
@@ -31,7 +32,12 @@ pub(super) fn budgets(written: &str) -> Budgets {
 /// Lists a budget with a burst of 100 for a node that could use all of it.
 pub(super) fn listing(held: Portion) -> Listing {
     let demand = Some(Demand { current: WHOLE, average: WHOLE });
-    Listing { key: "a/all".parse().unwrap(), burst: 100, held, demand }
+    Listing { key: "a/all".parse().unwrap(), burst: 100, held, demand, unspent: None }
+}
+
+/// Returns a grant without tokens.
+pub(super) fn grant(portion: Portion, is_partial: bool) -> Grant {
+    Grant { portion, is_partial, tokens: None }
 }
 
 /// Returns a whole ask of the first generation with one [`listing`].

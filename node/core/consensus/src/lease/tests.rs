@@ -6,3 +6,4 @@ mod lifecycle;
 mod messages;
 mod pulses;
 mod rules;
+mod tokens;

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use graticule_node_policy::document::testing::policy_with_budgets;
-use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::budget::Enforcement;
 
 use super::*;
-use crate::lease::messages::Grant;
 use crate::lease::portion::Portion;
-use crate::lease::testing::{HALF, REIGN, at, budgets, node};
+use crate::lease::testing::{HALF, QUOTA, REIGN, at, budgets, grant, node};
 
 const STRICT: &str = "all = { rate = '100/s', strict = true }";
 
@@ -52,13 +50,13 @@ impl Node {
     }
 
     fn enforcement(&self) -> Enforcement {
-        self.budgets.all()[0].meter.reading().enforcement
+        self.budgets.strict()[0].reading(at(0)).enforcement
     }
 }
 
 /// Returns the leases that grant half of each listed budget, decided at `millis`.
 fn leases(ask: &Ask, millis: u64) -> Leases {
-    let grants = vec![Grant { portion: HALF, is_partial: false }; ask.budgets.len()];
+    let grants = vec![grant(HALF, false); ask.budgets.len()];
     Leases { grants, outdated: Vec::new(), clock: millis * 1_000 }
 }
 
@@ -71,14 +69,20 @@ fn strict_budgets(count: usize) -> String {
 }
 
 #[test]
-fn node_without_a_history_or_without_fleet_wide_budgets_never_asks() {
-    let mut alone = Node { holder: Holder::new(Generation(7), false), budgets: budgets(STRICT) };
-    alone.follow(STRICT, 0);
-    let local = Node::new("each = { rate = '5/s', per = 'address' }, busy = { in_flight_max = 4 }");
-    for mut node in [alone, local] {
-        assert!(!node.holder.needs_steward());
-        assert_eq!(node.ask(10_000), None);
-    }
+fn node_without_a_history_never_asks() {
+    let mut node = Node { holder: Holder::new(Generation(7), false), budgets: budgets(STRICT) };
+    node.follow(&format!("{STRICT}, {QUOTA}"), 0);
+    assert!(!node.holder.needs_steward() && !node.holder.is_idle());
+    assert_eq!(node.ask(10_000), None);
+}
+
+#[test]
+fn node_without_strict_budgets_or_quotas_is_idle() {
+    let mut node = Node::leased(STRICT);
+    node.follow("all = { rate = '100/s' }, each = { rate = '5/s', per = 'address' }", 1_100);
+    assert!(node.holder.is_idle() && !node.holder.needs_steward());
+    assert_eq!(node.holder.steward(at(1_100)), None);
+    assert_eq!(node.ask(10_000), None);
 }
 
 #[test]
@@ -134,8 +138,9 @@ fn node_with_leases_asks_every_250_ms_and_reports_them() {
 }
 
 #[test]
-fn node_that_wants_no_lease_asks_every_2500_ms() {
-    let mut node = Node::leased("all = { rate = '100/s' }");
+fn node_with_only_quotas_asks_every_2500_ms_but_needs_no_steward() {
+    let mut node = Node::leased(QUOTA);
+    assert!(!node.holder.needs_steward() && !node.holder.is_idle());
     assert_eq!(node.ask(3_499), None);
     assert_eq!(node.ask(3_500).unwrap().budgets, []);
 }
@@ -198,18 +203,20 @@ fn grants_reach_their_budgets_if_the_policy_changes_during_an_ask() {
     let ask = node.ask(1_000).unwrap();
     node.follow(&format!("{b}, {c}"), 1_010);
     node.holder.handle_answer(halves(&ask, 1_015), at(1_020));
-    let enforcements: Vec<_> = node.budgets.all().iter().map(|it| it.meter.reading().enforcement).collect();
+    let enforcements: Vec<_> =
+        node.budgets.strict().iter().map(|it| it.reading(at(1_020)).enforcement).collect();
     assert_eq!(enforcements, [Enforcement::Exact, Enforcement::NoLease]);
 }
 
 #[test]
 fn requests_with_an_earlier_policy_cannot_spend_a_lease_that_is_no_longer_reported() {
-    for next in ["other = { rate = '1/s' }", "a = { rate = '1/s' }", "all = { in_flight_max = 4 }"] {
+    for next in [STRICT.replace("all", "other"), STRICT.replace("all", "a"), STRICT.replace("true", "false")]
+    {
         let mut node = Node::leased(STRICT);
-        let meter = Arc::clone(&node.budgets.all()[0].meter);
-        assert!(meter.bucket.check(at(2_000)).is_ok());
-        node.follow(next, 2_000);
-        assert!(meter.bucket.check(at(3_000)).is_err(), "{next}");
+        let leased = Arc::clone(node.budgets.strict()[0].leased().unwrap());
+        assert!(leased.bucket.check(at(2_000)).is_ok());
+        node.follow(&next, 2_000);
+        assert!(leased.bucket.check(at(3_000)).is_err(), "{next}");
     }
 }
 
@@ -233,25 +240,4 @@ fn steward_is_known_for_the_time_of_a_lease() {
     let mut node = Node::leased(STRICT);
     assert_eq!([5_999, 6_000].map(|millis| node.holder.steward(at(millis)).is_some()), [true, false]);
     assert_eq!(node.ask(6_000).unwrap().budgets[0].held, Portion::NONE);
-}
-
-#[test]
-fn idle_budgets_are_sampled_in_turns_and_those_in_use_every_time() {
-    let mut policy = policy_with_budgets("all = { rate = '100/s' }");
-    let like = Tenant::clone(&policy.tenants[0]);
-    let tenant = |number| Tenant { id: format!("t{number:05}").parse().unwrap(), ..like.clone() }.into();
-    policy.tenants = (0..3 * Accounts::IDLE_SAMPLED_MAX).map(tenant).collect();
-    let mut node = Node { holder: Holder::new(Generation(7), true), budgets: Budgets::new(&policy, 1) };
-    node.holder.follow(&node.budgets, at(0));
-    let last = &node.budgets.all().last().unwrap().meter;
-    let demands = [100, 200, 300, 400].map(|millis| {
-        last.count(true);
-        node.holder.sample(4, at(millis));
-        last.reading().demand
-    });
-    assert!(demands[1] == 0.0 && demands[2] > 0.0 && demands[3] > demands[2], "{demands:?}");
-    assert!(node.budgets.all().iter().all(|limiter| limiter.meter.reading().share > 0.0));
-    let listed: Vec<_> =
-        node.ask(500).unwrap().budgets.iter().map(|listing| listing.key.to_string()).collect();
-    assert_eq!(listed, ["t14999/all"]);
 }

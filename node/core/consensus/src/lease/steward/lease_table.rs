@@ -1,4 +1,4 @@
-//! What each node may hold of each budget, and how much more it can be granted (rules 4 and 5).
+//! What each node may hold of each budget, and how much more it can be granted (rules 4, 5, 12 and 13).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use graticule_node_shared::Moment;
 
 use super::fair_shares::FairShares;
 use crate::lease::TTL_WITH_DRIFT;
-use crate::lease::messages::{Ask, Grant, Listing};
+use crate::lease::messages::{Ask, Grant, Listing, Unspent};
 use crate::lease::portion::{Demand, Portion, WHOLE};
 use crate::lease::rules::{Rule, enforced};
 
@@ -31,9 +31,14 @@ pub(super) struct GrantContext {
     pub(super) now: Moment,
 }
 
-/// The leases of one budget, the most recent last.
+/// The leases of one budget.
 #[derive(Debug, Default)]
-struct Rows(Vec<Row>);
+struct Rows {
+    /// The most recent is last.
+    rows: Vec<Row>,
+    /// The unspent tokens that are in no node's bucket.
+    reserve: u32,
+}
 
 /// One node's lease of one budget.
 #[derive(Debug)]
@@ -45,7 +50,7 @@ struct Row {
     granted: Portion,
     /// The most that the node may hold, whether or not it has received the grant.
     counted: Portion,
-    until: Moment,
+    decided_at: Moment,
     is_outdated: bool,
 }
 
@@ -58,22 +63,31 @@ impl LeaseTable {
     /// Grants a holder as much of its fair portion as no other node may hold.
     pub(super) fn grant(&mut self, listing: &Listing, context: GrantContext) -> Grant {
         let others = self.budgets.entry(listing.key.clone()).or_default();
-        let previous = others.take_grant(context);
+        let previous = others.take_row(context);
+        let free = others.free(listing);
         let shares = others.fair_shares(listing);
         let fair = shares.portion(listing.demand);
         // Nothing shrinks during the freeze either, because no other node could use it.
         let mut granted = if context.is_frozen { listing.held } else { fair };
         if enforced(Rule::PortionsFit) {
             // The last grant has been counted ever since, so it can be renewed while the burst is being lowered.
-            granted = granted.min(others.free(listing).max(previous));
+            granted = granted.min(previous.as_ref().map_or(free, |row| free.max(row.granted)));
         }
+        if let Some(unspent) = listing.unspent {
+            others.add_to_reserve(unspent, previous.as_ref());
+        }
+        let tokens = others.take_from_reserve(listing.held, granted, free);
         if !context.is_frozen {
             others.mark_outdated(&shares, |holder| {
                 self.outdated.entry(holder).or_default().insert(listing.key.clone());
             });
         }
-        others.0.push(Row::new(listing, granted, context));
-        Grant { portion: granted, is_partial: granted.is_short_of(fair) }
+        others.rows.push(Row::new(listing, granted, context));
+        Grant {
+            portion: granted,
+            is_partial: granted.is_short_of(fair),
+            tokens: (tokens > 0).then_some(tokens),
+        }
     }
 
     /// Returns the budgets that a holder should list again, as far as they fit into an ask.
@@ -83,42 +97,64 @@ impl LeaseTable {
 
     /// Removes all leases of a holder that has dropped them.
     pub(super) fn release(&mut self, holder: HolderId) {
-        self.budgets.values_mut().for_each(|rows| rows.0.retain(|row| row.holder != holder));
+        self.budgets.values_mut().for_each(|leases| leases.rows.retain(|row| row.holder != holder));
     }
 
     /// Removes the budgets whose leases have all ended.
     pub(super) fn expire(&mut self, now: Moment) {
-        self.budgets.retain(|_, rows| rows.0.last().is_some_and(|row| now < row.until));
+        self.budgets.retain(|_, leases| leases.rows.last().is_some_and(|row| row.is_counted(now)));
     }
 }
 
 impl Rows {
-    /// Removes the leases that have ended, and that of the asking holder. Returns what it was granted last.
-    fn take_grant(&mut self, GrantContext { holder, now, .. }: GrantContext) -> Portion {
-        self.0.retain(|row| now < row.until);
-        self.0.extract_if(.., |row| row.holder == holder).next().map_or(Portion::NONE, |row| row.granted)
+    /// Removes the leases that have ended. Removes and returns that of the asking holder.
+    fn take_row(&mut self, GrantContext { holder, now, .. }: GrantContext) -> Option<Row> {
+        self.rows.retain(|row| row.is_counted(now));
+        self.rows.extract_if(.., |row| row.holder == holder).next()
+    }
+
+    /// Keeps the tokens that a holder has removed, if its `previous` lease has been counted for their room ever since.
+    /// Otherwise, other nodes may have filled that room meanwhile.
+    fn add_to_reserve(&mut self, unspent: Unspent, previous: Option<&Row>) {
+        let room = previous
+            .filter(|row| row.decided_at.as_micros() == unspent.decided_at)
+            .map_or(0, |row| row.counted.saturating_sub(row.granted).burst);
+        let tokens =
+            if enforced(Rule::UnspentNamesGrant) { unspent.tokens.min(room) } else { unspent.tokens };
+        self.reserve = self.reserve.saturating_add(tokens);
+    }
+
+    /// Returns the tokens for a holder whose portion goes from `held` to `granted`, while others leave it `free`.
+    fn take_from_reserve(&mut self, held: Portion, granted: Portion, free: Portion) -> u32 {
+        if enforced(Rule::ReserveFits) {
+            self.reserve = self.reserve.min(free.saturating_sub(held).burst);
+        }
+        let tokens = self.reserve.min(granted.saturating_sub(held).burst);
+        self.reserve -= tokens;
+        tokens
     }
 
     /// Divides the budget among these holders and the one that has sent `listing`.
     fn fair_shares(&self, listing: &Listing) -> FairShares {
-        let demands = self.0.iter().filter_map(|row| row.demand).chain(listing.demand);
+        let demands = self.rows.iter().filter_map(|row| row.demand).chain(listing.demand);
         FairShares::new(demands, self.highest_burst(listing))
     }
 
     /// Returns what none of these holders may hold.
     fn free(&self, listing: &Listing) -> Portion {
-        let all = Portion { share: WHOLE, burst: self.highest_burst(listing).max(self.0.len() as u32 + 1) };
-        self.0.iter().fold(all, |free, row| free.saturating_sub(row.counted))
+        let all =
+            Portion { share: WHOLE, burst: self.highest_burst(listing).max(self.rows.len() as u32 + 1) };
+        self.rows.iter().fold(all, |free, row| free.saturating_sub(row.counted))
     }
 
     /// During a rollout, the highest burst counts. Nodes with a lower one would otherwise get none.
     fn highest_burst(&self, listing: &Listing) -> u32 {
-        self.0.iter().fold(listing.burst, |highest, row| highest.max(row.burst))
+        self.rows.iter().fold(listing.burst, |highest, row| highest.max(row.burst))
     }
 
     /// Calls `notify`, once per lease, with the holders that have much more or less than their fair portion.
     fn mark_outdated(&mut self, shares: &FairShares, mut notify: impl FnMut(HolderId)) {
-        for row in self.0.iter_mut().filter(|row| !row.is_outdated) {
+        for row in self.rows.iter_mut().filter(|row| !row.is_outdated) {
             let fair = shares.portion(row.demand);
             row.is_outdated = fair.is_short_of(row.granted) || row.granted.is_short_of(fair);
             if row.is_outdated {
@@ -136,9 +172,13 @@ impl Row {
             burst: listing.burst,
             granted,
             counted: if enforced(Rule::LargerPortionCounts) { granted.max(listing.held) } else { granted },
-            until: context.now + TTL_WITH_DRIFT,
+            decided_at: context.now,
             is_outdated: false,
         }
+    }
+
+    fn is_counted(&self, now: Moment) -> bool {
+        now < self.decided_at + TTL_WITH_DRIFT
     }
 }
 

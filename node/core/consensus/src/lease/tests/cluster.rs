@@ -1,4 +1,4 @@
-//! Five nodes in steps of 10 ms, and a checker that only knows when requests were admitted.
+//! A few nodes in steps of 10 ms, and a checker that only knows when requests were admitted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use graticule_gossip_core::{Generation, NodeName};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
-use graticule_node_policy::policy::{Content, Policy, TenantIndex};
+use graticule_node_policy::policy::{BudgetLimit, ClientCountry, Content, Policy, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Reading};
-use graticule_node_shared::Moment;
+use graticule_node_shared::{Moment, Quota};
 use http::Method;
 
 use crate::history::Entry;
@@ -17,8 +17,10 @@ use crate::lease::{Answer, Ask, Holder, Steward};
 use crate::raft::testing::{Random, save};
 use crate::raft::{Replica, SavedLog, VoterId, VoterMessage};
 
-/// The budget that the checker assumes: two requests in each step.
+/// A budget of two requests in each step.
 pub(super) const STRICT: &str = "all = { rate = '200/s', burst = 20, strict = true }";
+/// A budget whose burst takes 10 s to refill, so that tokens which are spent twice exceed its bound.
+pub(super) const DEEP: &str = "all = { rate = '10/s', burst = 100, strict = true }";
 pub(super) const NODES: usize = 5;
 /// The nodes that are no voters at first.
 pub(super) const A: usize = 3;
@@ -34,6 +36,8 @@ pub(super) struct Cluster {
     /// How many more steps each message takes.
     pub(super) latency_steps: u64,
     pub(super) random: Random,
+    /// The limit that the checker assumes: that of the last budget at the start.
+    pub(super) bound: Quota,
     policy: Policy,
     names: Vec<NodeName>,
     now_ms: u64,
@@ -72,9 +76,18 @@ enum Message {
 impl Cluster {
     /// Starts a cluster in which the test moves asks and answers. The first of three voters is the steward.
     pub(super) fn manual(policy: Policy) -> Self {
+        Self::with_nodes(NODES, policy)
+    }
+
+    /// Like [`manual`](Self::manual), with another number of nodes.
+    pub(super) fn with_nodes(count: usize, policy: Policy) -> Self {
         let nodes =
-            (1..=NODES as u64).map(|id| Node::new(VoterId(id), SavedLog::default(), &policy, 0)).collect();
-        let names = (0..NODES).map(|at| format!("node-{at}").parse().unwrap()).collect();
+            (1..=count as u64).map(|id| Node::new(VoterId(id), SavedLog::default(), &policy, 0)).collect();
+        let names = (0..count).map(|at| format!("node-{at}").parse().unwrap()).collect();
+        let bound = match policy.tenants.last().and_then(|tenant| tenant.budgets.last()).map(|it| it.limit) {
+            Some(BudgetLimit::Fleet { quota, .. }) => quota,
+            _ => panic!("the last budget is not fleet-wide"),
+        };
         let (is_automatic, disorder, now_ms, network, admissions) = Default::default();
         let mut cluster = Self {
             nodes,
@@ -82,6 +95,7 @@ impl Cluster {
             disorder,
             latency_steps: 0,
             random: Random(0),
+            bound,
             policy,
             names,
             now_ms,
@@ -102,6 +116,18 @@ impl Cluster {
         cluster
     }
 
+    /// Starts a cluster without requests, whose buckets have been filling for `ms`.
+    pub(super) fn idle(count: usize, budgets: &str, ms: u64) -> Self {
+        let mut cluster =
+            Self { is_automatic: true, ..Self::with_nodes(count, policy_with_budgets(budgets)) };
+        cluster.nodes.iter_mut().for_each(|node| node.load = 0);
+        // The requests during the start are no demand for a budget that is added afterwards.
+        cluster.set_budgets("");
+        cluster.set_budgets(budgets);
+        cluster.run(ms);
+        cluster
+    }
+
     pub(super) fn set_voter(&mut self, node: usize, is_voter: bool) {
         let id = self.nodes[node].replica.id();
         let steward = self.steward().unwrap();
@@ -113,7 +139,7 @@ impl Cluster {
     /// Returns the steward with the highest term that is not cut off.
     pub(super) fn steward(&self) -> Option<usize> {
         let reigns = |at: &usize| self.nodes[*at].steward.is_reigning() && !self.nodes[*at].is_cut_off;
-        (0..NODES).filter(reigns).max_by_key(|at| self.nodes[*at].replica.term())
+        (0..self.nodes.len()).filter(reigns).max_by_key(|at| self.nodes[*at].replica.term())
     }
 
     /// Cuts off the steward, and returns the next one as soon as it reigns.
@@ -196,13 +222,14 @@ impl Cluster {
         result.expect("within 30 s")
     }
 
-    /// Returns whether no window has more admissions than [`STRICT`] allows.
+    /// Returns whether no window has more admissions than the `bound` allows.
     pub(super) fn is_within_bound(&self) -> bool {
+        let per_step = self.bound.rate.per_second() * STEP_MS as f64 / 1_000.0;
         // The largest excess over the rate among all windows that end with the current step.
         let mut excess = 0.0_f64;
         self.admissions.iter().all(|admitted| {
-            excess = (excess - 2.0 * 1.001).max(0.0) + f64::from(*admitted);
-            excess <= 20.0
+            excess = (excess - per_step * 1.001).max(0.0) + f64::from(*admitted);
+            excess <= f64::from(self.bound.burst)
         })
     }
 
@@ -214,7 +241,7 @@ impl Cluster {
             }
         }
         let mut admitted = 0;
-        for at in 0..NODES {
+        for at in 0..self.nodes.len() {
             let node = &mut self.nodes[at];
             node.clock = node.clock + Duration::from_millis(STEP_MS).mul_f64(node.clock_speed);
             if !node.is_stalled {
@@ -233,7 +260,7 @@ impl Cluster {
         let votes = node.execute();
         let answers = node.steward.poll(&mut node.replica, &node.holders, node.clock);
         if self.now_ms.is_multiple_of(100) {
-            node.holder.sample(NODES as u32, node.clock);
+            node.holder.sample(self.names.len() as u32, node.clock);
         }
         let id = node.replica.id();
         if self.is_automatic
@@ -295,7 +322,7 @@ impl Node {
     }
 
     pub(super) fn readings(&self) -> Vec<Reading> {
-        self.budgets.all().iter().map(|limiter| limiter.meter.reading()).collect()
+        self.budgets.strict().iter().map(|limiter| limiter.reading(self.clock)).collect()
     }
 
     pub(super) fn follow(&mut self, policy: &Policy) {
@@ -317,6 +344,7 @@ impl Node {
             alternatives: &[],
             rule: None,
             client: ClientKey::of([0; 4].into()),
+            country: ClientCountry::NotAsked,
             now: self.clock,
         };
         (0..self.load).map(|_| u32::from(self.budgets.admit(tenant, &request).is_ok())).sum()

@@ -2,7 +2,7 @@
 
 use graticule_node_policy::document::testing::policy_with_budgets;
 
-use super::cluster::{A, B, Cluster, NODES, STEP_MS, STRICT};
+use super::cluster::{A, B, Cluster, DEEP, NODES, STEP_MS, STRICT};
 use crate::raft::testing::Random;
 
 /// Checks that the budget is used after the time of an election and a freeze, and was never exceeded.
@@ -113,7 +113,7 @@ fn voter_without_its_disk_does_not_replace_the_lost_majority() {
 
 #[test]
 fn random_faults_never_exceed_the_budget() {
-    for seed in 0..std::env::var("SEEDS").map_or(50, |seeds| seeds.parse().unwrap()) {
+    for seed in seeds() {
         let mut cluster = Cluster::automatic(STRICT);
         let mut random = Random(seed);
         cluster.random = Random(random.draw());
@@ -129,6 +129,33 @@ fn random_faults_never_exceed_the_budget() {
         cluster.disorder = 0;
         assert_recovers(cluster, &format!("seed {seed}"));
     }
+}
+
+#[test]
+fn random_faults_never_let_a_token_be_spent_twice() {
+    for seed in seeds() {
+        let mut cluster = Cluster::idle(NODES, DEEP, 12_000);
+        let mut random = Random(seed);
+        cluster.random = Random(random.draw());
+        cluster.disorder = random.below(50);
+        for _ in 0..20 {
+            inject(&mut cluster, &mut random);
+            // Buckets fill during the pause. A short flood then moves tokens, and a longer one spends them all.
+            cluster.set_loads([0; NODES]);
+            cluster.run(random.below(800) as u64 * STEP_MS);
+            cluster.nodes[random.below(NODES)].load = 1;
+            cluster.run(random.below(20) as u64 * STEP_MS);
+            if random.with(300) {
+                cluster.set_loads([20; NODES]);
+                cluster.run(1_000);
+            }
+        }
+        assert!(cluster.is_within_bound(), "seed {seed}");
+    }
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("SEEDS").map_or(50, |seeds| seeds.parse().unwrap())
 }
 
 fn inject(cluster: &mut Cluster, random: &mut Random) {

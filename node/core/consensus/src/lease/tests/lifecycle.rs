@@ -1,12 +1,11 @@
-//! Nodes that come and go, budgets that change, and budgets that are not strict.
+//! Nodes that come and go, and budgets that change.
 
 use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_routing::budget::Enforcement;
 
 use super::cluster::{A, B, Cluster, NODES, STRICT, many_budgets};
 use crate::lease::Violation;
-
-const LENIENT: &str = "all = { rate = '200/s', burst = 20 }";
+use crate::lease::testing::QUOTA;
 
 fn enforcement(cluster: &Cluster, node: usize) -> Enforcement {
     cluster.nodes[node].readings()[0].enforcement
@@ -55,26 +54,14 @@ fn removed_budget_limits_nothing_and_begins_empty_when_it_returns() {
 }
 
 #[test]
-fn budget_that_is_not_strict_keeps_its_last_share_without_a_steward() {
-    let mut cluster = Cluster::automatic(LENIENT);
-    cluster.set_loads([0, 0, 0, 4, 0]);
-    cluster.run(12_000);
-    assert_eq!([A, B].map(|node| enforcement(&cluster, node)), [Enforcement::Exact, Enforcement::Idle]);
-    cluster.nodes[A].is_cut_off = true;
-    assert!((198..=202).contains(&cluster.run(20_000)));
-    assert_eq!(enforcement(&cluster, A), Enforcement::Approximate);
-}
-
-#[test]
-fn node_without_a_lease_spends_an_equal_share_during_a_freeze() {
-    let mut cluster = Cluster::automatic(LENIENT);
-    cluster.set_loads([0; NODES]);
-    cluster.run(12_000);
-    cluster.replace_steward();
-    cluster.nodes[A].load = 4;
-    assert!((40..=42).contains(&cluster.run(4_000)));
-    cluster.run(1_500);
-    assert!(cluster.run(1_000) >= 198);
+fn nodes_without_strict_budgets_stay_holders_only_if_they_have_quotas() {
+    for (budgets, holders) in [("all = { rate = '200/s' }", 0), (QUOTA, NODES)] {
+        let mut cluster = Cluster::automatic(STRICT);
+        cluster.set_loads([0; NODES]);
+        cluster.set_budgets(budgets);
+        cluster.run(20_000);
+        assert_eq!(cluster.nodes[1].holders.len(), holders, "{budgets}");
+    }
 }
 
 #[test]
@@ -129,15 +116,4 @@ fn node_that_joins_during_the_rollout_of_a_higher_burst_gets_a_lease() {
     cluster.restart(B, true);
     cluster.run(1_500);
     assert_eq!(enforcement(&cluster, B), Enforcement::Exact);
-}
-
-#[test]
-fn node_with_a_tiny_share_spends_an_equal_one_without_a_steward() {
-    let mut cluster = Cluster::automatic(LENIENT);
-    cluster.set_loads([4, 0, 0, 0, 0]);
-    cluster.run(2_000);
-    cluster.nodes[A].is_cut_off = true;
-    cluster.set_loads([0, 0, 0, 4, 0]);
-    cluster.run(5_000);
-    assert!((39..=41).contains(&cluster.run(5_000)));
 }

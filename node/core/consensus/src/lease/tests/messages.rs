@@ -4,7 +4,7 @@ use graticule_node_policy::document::testing::policy_with_budgets;
 use proptest::prelude::*;
 
 use super::cluster::{A, B, Cluster, STRICT};
-use crate::lease::messages::{AskOutcome, Grant, Leases};
+use crate::lease::messages::{AskOutcome, Grant, Leases, Unspent};
 use crate::lease::portion::{Demand, Portion};
 use crate::lease::{Answer, Ask};
 
@@ -19,6 +19,7 @@ fn largest_ask_fits_its_limit_and_a_larger_one_is_refused() {
     let mut ask = cluster().ask(B);
     ask.budgets[0].key = "k".repeat(127).parse().unwrap();
     ask.budgets[0].held = Portion { share: u32::MAX, burst: u32::MAX };
+    ask.budgets[0].unspent = Some(Unspent { tokens: u32::MAX, decided_at: u64::MAX });
     ask.budgets.resize(Ask::BUDGETS_MAX, ask.budgets[0].clone());
     assert!(ask.encode().len() <= Ask::BYTES_MAX);
     assert_eq!(Ask::decode(&ask.encode()).as_ref(), Ok(&ask));
@@ -29,7 +30,11 @@ fn largest_ask_fits_its_limit_and_a_larger_one_is_refused() {
 #[test]
 fn node_spends_no_more_than_the_whole_budget_whatever_it_is_granted() {
     let mut cluster = cluster();
-    let grant = Grant { portion: Portion { share: u32::MAX, burst: u32::MAX }, is_partial: false };
+    let grant = Grant {
+        portion: Portion { share: u32::MAX, burst: u32::MAX },
+        is_partial: false,
+        tokens: Some(u32::MAX),
+    };
     let leases =
         Leases { grants: vec![grant; 3], outdated: vec!["unknown".parse().unwrap()], clock: u64::MAX };
     let answer = cluster.ask(A).answer(AskOutcome::Leases(leases));

@@ -3,7 +3,7 @@
 use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_policy::policy::Policy;
 
-use super::cluster::{A, B, Cluster, STRICT, many_budgets};
+use super::cluster::{A, B, Cluster, DEEP, NODES, STRICT, many_budgets};
 use crate::lease::rules::{DISABLED, Rule};
 
 fn needs(rule: Rule, scene: impl Fn(&mut Cluster)) {
@@ -142,13 +142,47 @@ fn rule_10_part_of_a_report_is_lost() {
 }
 
 #[test]
-fn rule_11_share_moves_a_hundred_times() {
-    needs(Rule::GrowthAddsNoTokens, |cluster| {
-        for (from, to) in [(A, B), (B, A)].repeat(50) {
-            cluster.nodes[from].load = 0;
-            cluster.nodes[to].load = 20;
-            cluster.exchange(&[to, from, from, to], 0);
-            assert!(cluster.nodes[to].readings()[0].share > 0.75);
-        }
+fn rule_11_burst_moves_after_it_was_spent() {
+    needs_with(Rule::OnlyGrantedTokens, &policy_with_budgets(DEEP), |cluster| {
+        cluster.exchange(&[A, B, A, A, B], 0);
+    });
+}
+
+/// `A` fills the whole burst, and then removes half of its tokens, because `B` has asked.
+fn unspent_half(cluster: &mut Cluster) {
+    cluster.set_loads([0; NODES]);
+    cluster.exchange(&[A; 45], 0);
+    cluster.exchange(&[B, A], 0);
+}
+
+#[test]
+fn rule_12_unspent_tokens_arrive_after_their_room_was_filled_again() {
+    needs_with(Rule::UnspentNamesGrant, &policy_with_budgets(DEEP), |cluster| {
+        unspent_half(cluster);
+        let delayed = cluster.ask(A);
+        cluster.exchange(&[B; 65], 0);
+        cluster.exchange(&[1, 1], 0);
+        cluster.set_loads([0, 0, 0, 0, 20]);
+        cluster.run(100);
+        cluster.nodes[B].leave();
+        cluster.exchange(&[B], 0);
+        cluster.deliver(A, delayed, 0);
+        cluster.exchange(&[1], 0);
+        cluster.nodes[1].load = 20;
+    });
+}
+
+#[test]
+fn rule_13_burst_is_lowered_while_tokens_are_in_the_reserve() {
+    needs_with(Rule::ReserveFits, &policy_with_budgets(DEEP), |cluster| {
+        unspent_half(cluster);
+        cluster.exchange(&[A], 0);
+        cluster.set_budgets("all = { rate = '10/s', burst = 20, strict = true }");
+        cluster.bound.burst = 20;
+        cluster.exchange(&[A, B, A, A, B], 0);
+        cluster.set_loads([20; NODES]);
+        cluster.run(100);
+        cluster.nodes[B].leave();
+        cluster.exchange(&[B, A], 0);
     });
 }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::lease::testing::{ALL, HALF, at, listing};
+use crate::lease::testing::{ALL, HALF, at, grant, listing};
 
 const A: HolderId = HolderId(1);
 const B: HolderId = HolderId(2);
@@ -20,7 +20,7 @@ fn frozen(holder: HolderId) -> GrantContext {
 fn leased_to_a() -> LeaseTable {
     let mut table = LeaseTable::default();
     let grant = table.grant(&listing(Portion::NONE), context(A, 0));
-    assert_eq!(grant, Grant { portion: ALL, is_partial: false });
+    assert_eq!(grant, Grant { portion: ALL, is_partial: false, tokens: None });
     table
 }
 
@@ -28,11 +28,11 @@ fn leased_to_a() -> LeaseTable {
 fn portion_moves_only_after_its_holder_has_reported_the_smaller_one() {
     let mut table = leased_to_a();
     let mut grant = |holder, held| table.grant(&listing(held), context(holder, 0));
-    assert_eq!(grant(B, Portion::NONE), Grant { portion: Portion::NONE, is_partial: true });
-    assert_eq!(grant(A, ALL), Grant { portion: HALF, is_partial: false });
+    assert_eq!(grant(B, Portion::NONE), Grant { portion: Portion::NONE, is_partial: true, tokens: None });
+    assert_eq!(grant(A, ALL), Grant { portion: HALF, is_partial: false, tokens: None });
     assert_eq!(grant(B, Portion::NONE).portion, Portion::NONE, "the answer to A may be lost");
     assert_eq!(grant(A, HALF).portion, HALF);
-    assert_eq!(grant(B, Portion::NONE), Grant { portion: HALF, is_partial: false });
+    assert_eq!(grant(B, Portion::NONE), Grant { portion: HALF, is_partial: false, tokens: None });
 }
 
 #[test]
@@ -46,7 +46,10 @@ fn lease_of_a_silent_holder_counts_for_its_ttl_with_drift() {
 fn holder_that_reports_no_lease_and_no_demand_frees_its_portion() {
     let mut table = leased_to_a();
     let idle = Listing { demand: None, ..listing(Portion::NONE) };
-    assert_eq!(table.grant(&idle, context(A, 1)), Grant { portion: Portion::NONE, is_partial: false });
+    assert_eq!(
+        table.grant(&idle, context(A, 1)),
+        Grant { portion: Portion::NONE, is_partial: false, tokens: None }
+    );
     assert_eq!(table.grant(&listing(Portion::NONE), context(B, 2)).portion.share, WHOLE);
 }
 
@@ -67,8 +70,14 @@ fn frozen_leases_neither_grow_nor_shrink() {
     let mut table = LeaseTable::default();
     let small = Portion { share: 100_000, burst: 10 };
     let large = Portion { share: 900_000, burst: 90 };
-    assert_eq!(table.grant(&listing(small), frozen(A)), Grant { portion: small, is_partial: true });
-    assert_eq!(table.grant(&listing(large), frozen(B)), Grant { portion: large, is_partial: false });
+    assert_eq!(
+        table.grant(&listing(small), frozen(A)),
+        Grant { portion: small, is_partial: true, tokens: None }
+    );
+    assert_eq!(
+        table.grant(&listing(large), frozen(B)),
+        Grant { portion: large, is_partial: false, tokens: None }
+    );
     assert_eq!(table.take_outdated(A), [], "asking again would change nothing");
 }
 
@@ -126,6 +135,51 @@ fn full_table_renews_its_budgets_and_accepts_others_when_one_has_expired() {
     assert_eq!(table.budgets.len(), 1, "a budget with a lease stays");
     table.expire(at(5_011));
     assert!(table.budgets.is_empty());
+}
+
+/// Returns a table in which `A` has been told at 1 ms to give half of its portion to `B`.
+fn shrinking() -> LeaseTable {
+    let mut table = leased_to_a();
+    table.grant(&listing(Portion::NONE), context(B, 0));
+    assert_eq!(table.grant(&listing(ALL), context(A, 1)).portion, HALF);
+    table
+}
+
+/// Lists the half that `A` has kept, with the tokens that the grant of that time has removed.
+fn report(tokens: u32, decided_ms: u64) -> Listing {
+    Listing { unspent: Some(Unspent { tokens, decided_at: decided_ms * 1_000 }), ..listing(HALF) }
+}
+
+fn tokens_for_b(table: &mut LeaseTable, millis: u64) -> Option<u32> {
+    table.grant(&listing(Portion::NONE), context(B, millis)).tokens
+}
+
+#[test]
+fn unspent_tokens_move_once_and_only_as_many_as_the_released_burst_had_room_for() {
+    for (reported, moved) in [(30, 30), (u32::MAX, 50)] {
+        let mut table = shrinking();
+        assert_eq!(table.grant(&report(reported, 1), context(A, 2)).tokens, None);
+        assert_eq!(tokens_for_b(&mut table, 3), Some(moved));
+        assert_eq!(tokens_for_b(&mut table, 4), None, "the tokens of a lost answer are lost");
+    }
+}
+
+#[test]
+fn grant_carries_no_more_tokens_than_its_burst_grows() {
+    let mut table = shrinking();
+    table.grant(&report(50, 1), context(A, 2));
+    let third = table.grant(&listing(Portion::NONE), context(HolderId(3), 3));
+    assert_eq!((third.portion.burst, third.tokens), (33, Some(33)));
+    assert_eq!(tokens_for_b(&mut table, 4), Some(17));
+}
+
+#[test]
+fn tokens_of_an_ended_lease_are_refused_even_if_the_ask_before_them_is_repeated() {
+    let mut table = shrinking();
+    table.grant(&listing(Portion::NONE), context(B, 6_000));
+    assert_eq!(table.grant(&listing(ALL), context(A, 6_001)).portion, Portion::NONE);
+    table.release(B);
+    assert_eq!(table.grant(&report(50, 1), context(A, 6_002)), grant(ALL, false));
 }
 
 proptest! {
