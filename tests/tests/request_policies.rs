@@ -438,7 +438,10 @@ fn history_publishes_lists_and_revokes_keys_at_once() {
             history.changed("stale", "acme", |document| document + "\n[limits]\nbody_bytes_max = 9\n");
         write_keys(&stale, &["kept", "leaked"]);
         let applied = history.apply("eu-central-1", &stale, &["--now"]).await.succeeded();
-        assert!(applied.stderr.contains("acme/keys.txt has a key that was revoked"), "{applied:?}");
+        assert!(
+            applied.stderr.contains("acme/keys.txt has a key or password that was revoked"),
+            "{applied:?}"
+        );
         assert!(applied.stdout.contains("body_bytes_max"), "{applied:?}");
         assert_eq!(outcome(edge, &get("/").header("x-api-key", "leaked")).await, "consumer-unknown");
     });

@@ -201,6 +201,7 @@ fn tokens_reach_only_their_tenants_and_are_named_in_the_history() {
             saas.command(&format!("history show acme --token {}", saas.operator)).await.succeeded().stdout;
         assert!(shown.contains("token `portal`") && shown.contains("token `signup`"), "{shown}");
 
+        saas.call("PATCH tenants/acme", json!({ "suspended": null })).await.has(200);
         let rollback = format!("history rollback acme --note like-beta --key {}", saas.published.key);
         saas.published.run(LEADER, &rollback.split(' ').collect::<Vec<_>>()).await.succeeded();
         let texts = saas.call("GET tenants/acme/texts", NONE).await.has(200);
@@ -314,10 +315,11 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
             ["acme", "pro", "suspended", "5", "API"]
         );
 
-        published
-            .apply(OTHER, &export.join("tenants/acme.toml"), &["--overwrite", "--adopt"])
-            .await
-            .succeeded();
+        let stale = export.join("tenants/acme.toml");
+        let refused = published.apply(OTHER, &stale, &["--overwrite", "--adopt"]).await.ended_with(2).stderr;
+        assert!(refused.contains("graticule tenant resume acme"), "{refused}");
+        saas.command("tenant resume acme").await.succeeded();
+        published.apply(OTHER, &stale, &["--overwrite", "--adopt"]).await.succeeded();
         saas.assert_everywhere("acme", key, 200).await;
         assert!(saas.command("tenant suspend acme").await.ended_with(2).stderr.contains("graticule apply"));
         saas.command("tenant key revoke acme app ci --adopt").await.succeeded();

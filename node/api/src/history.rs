@@ -166,7 +166,7 @@ pub struct HistoryDocument {
     /// The erased lives of a tenant's id, which no document may have again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub erased_lives: Vec<String>,
-    /// The fingerprints of the API keys that were removed from a tenant or plan, which it cannot get again.
+    /// The fingerprints of the API keys and passwords that were removed from a tenant or plan, which it cannot get again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked_keys: Vec<u64>,
 }

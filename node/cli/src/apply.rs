@@ -245,14 +245,17 @@ impl Comparison {
                 listed(&rolling)
             ));
         }
+        published.check_resumes_nothing(&selection.differences, |path, text| {
+            options.overwrite || base.as_ref().is_some_and(|base| base.knows(path, Some(text)))
+        })?;
         let corrected = published.keep_revocations(&mut selection.differences);
         if !corrected.is_empty() && !options.overwrite {
             published.check_revokes_nothing(&selection.differences, &corrected)?;
         }
         for path in corrected.keys() {
             print_error(format_args!(
-                "warning: {path} has a key that was revoked, or lacks the `expires` of one; the fleet keeps its revocations, \
-                 so copy them from `graticule history export`"
+                "warning: {path} has a key or password that was revoked, or lacks the `expires` of a key; the fleet keeps \
+                 its revocations, so copy them from `graticule history export`"
             ));
         }
         let has_revoked_keys = !corrected.is_empty();
@@ -345,7 +348,7 @@ impl Comparison {
         })
     }
 
-    /// Signs the removal of API keys as a change of its own, which applies at once, and which no failed rollout undoes.
+    /// Signs the removal of keys and users as a change of its own, which applies at once, and which no failed rollout undoes.
     fn sign_revocations(
         &mut self,
         key: &SigningKey,
@@ -369,7 +372,9 @@ impl Comparison {
         publication: Publication,
     ) -> Result<(), Failure> {
         if let Some(revocations) = revocations {
-            print_error("revoking the removed API keys on all nodes, before the rest is rolled out");
+            print_error(
+                "revoking the removed API keys and users on all nodes, before the rest is rolled out",
+            );
             revocations.publish(admin, &self.published.history).await?;
         }
         let differences = self.selection.differences.iter();

@@ -7,7 +7,7 @@ use std::path::Path;
 use graticule_node_api::client;
 use graticule_node_api::history::{DocumentText, TextsQuery};
 use graticule_node_consensus::history::{DocumentKind, DocumentPath};
-use graticule_node_editing::{Object, from_toml, is_managed, to_toml};
+use graticule_node_editing::{from_toml, is_managed, is_suspended, to_toml};
 use graticule_node_policy::document::{check_tenant, with_life, without_life, written_life};
 use graticule_node_policy::policy::Life;
 use graticule_node_reader::source::Source;
@@ -278,18 +278,15 @@ pub(super) fn restored_text(exported: &str) -> String {
 
 /// Returns the text of an exported file with the suspension of its tenant's `last` text; `None` if it lifts none.
 pub(super) fn with_suspension(path: &DocumentPath, exported: &str, last: &str) -> Option<String> {
-    let is_suspended = |keys: &Object| keys.get(SUSPENDED).is_some_and(|value| *value == true);
     let mut keys = from_toml(exported).ok()?;
     if is_suspended(&keys) || !is_suspended(&from_toml(last).ok()?) {
         return None;
     }
-    keys.insert(SUSPENDED.to_owned(), true.into());
+    keys.insert("suspended".to_owned(), true.into());
     let DocumentKind::Tenant(id) = path.kind() else { return None };
     // Publishing replaces the version.
     Some(with_life(&to_toml(id.as_str(), 1, &keys), &life_of(exported)))
 }
-
-const SUSPENDED: &str = "suspended";
 
 #[cfg(test)]
 mod tests;

@@ -1,37 +1,38 @@
-//! Takes API keys out of texts, so that an earlier text brings back no key that was revoked or has expired.
+//! Takes API keys and passwords out of texts, so that an earlier text brings back none that was revoked or has expired.
 
 use graticule_node_consensus::history::{DocumentKind, DocumentPath};
 use graticule_node_editing::{
-    Object, from_toml, is_managed, keep_expiries, key_digests, remove_keys, to_toml, unmanaged,
+    Object, credentials, from_toml, is_managed, keep_expiries, remove_credentials, to_toml, unmanaged,
 };
-use graticule_node_policy::document::{key_in_line, with_life, written_life};
-use graticule_node_policy::policy::ApiKeyDigest;
+use graticule_node_policy::document::{ListedCredential, with_life, written_life};
 
-/// Returns the `earlier` text with only the keys of the `last` one, and with their expiries; `None` if that changes nothing,
-/// or if the tenant API does not manage the tenant.
+/// Returns the `earlier` text with only the credentials of the `last` one, and with their expiries; `None` if that changes
+/// nothing, or if the tenant API does not manage the tenant.
 pub(super) fn without_revived_keys(path: &DocumentPath, earlier: &str, last: &str) -> Option<String> {
     if !is_managed(last.as_bytes()) {
         return None;
     }
     let last = from_toml(last).ok()?;
-    let valid = key_digests(&last);
+    let valid = credentials(&last);
     edited(path, earlier, |document| {
-        remove_keys(document, |key| !valid.contains(key));
+        remove_credentials(document, |credential| !valid.contains(credential));
         keep_expiries(&last, document, |_, _| true);
     })
 }
 
-/// Returns a document or a file of keys without some keys; `None` if it has none of them.
-pub(super) fn without_keys(
+/// Returns a document or a file without some keys or passwords; `None` if it has none of them.
+pub(super) fn without_credentials(
     path: &DocumentPath,
     text: &str,
-    is_removed: impl Fn(&ApiKeyDigest) -> bool,
+    is_removed: impl Fn(&ListedCredential) -> bool,
 ) -> Option<String> {
     if path.kind() != DocumentKind::File {
-        return edited(path, text, |document| remove_keys(document, is_removed));
+        return edited(path, text, |document| remove_credentials(document, is_removed));
     }
     let lines = text.split_inclusive(['\n', '\r']);
-    let kept: String = lines.filter(|line| key_in_line(line).is_none_or(|key| !is_removed(&key))).collect();
+    let kept: String = lines
+        .filter(|line| ListedCredential::in_line(line).is_none_or(|listed| !is_removed(&listed)))
+        .collect();
     (kept.len() < text.len()).then_some(kept)
 }
 

@@ -42,7 +42,7 @@ impl AdminError {
     /// Returns whether the same body would be refused again.
     pub(crate) fn is_about_body(&self) -> bool {
         matches!(self, Self::Problem { status: 400 | 413 | 422, .. })
-            || ["signer", "match-taken", "domain-of-zone", "rejected", "not-managed"]
+            || ["signer", "match-taken", "domain-of-zone", "rejected", "not-managed", "key-revoked"]
                 .iter()
                 .any(|kind| self.is(kind))
     }

@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
-use graticule_node_editing::{Action, Edit, Object, keep_expiries, remove_keys, transplant};
-use graticule_node_policy::policy::{ApiKeyDigest, TenantId};
+use graticule_node_editing::{
+    Action, Edit, Object, credentials, keep_expiries, remove_credentials, transplant,
+};
+use graticule_node_policy::document::ListedCredential;
+use graticule_node_policy::policy::TenantId;
 
 use crate::resources::Latest;
 use crate::revocations;
@@ -13,8 +16,8 @@ use crate::revocations;
 pub(super) struct Amendment {
     /// In the order of [`Catalogue::versions_in_force`].
     pub(super) versions: Vec<AmendedVersion>,
-    /// The keys that none of them has any more.
-    pub(super) revoked: BTreeSet<ApiKeyDigest>,
+    /// The keys and passwords that none of them has any more.
+    pub(super) revoked: BTreeSet<ListedCredential>,
 }
 
 pub(super) struct AmendedVersion {
@@ -38,7 +41,7 @@ impl Amendment {
             return None;
         }
         let mut versions = Vec::new();
-        let mut revoked = BTreeSet::new();
+        let mut revoked = BTreeSet::<ListedCredential>::new();
         for signed in in_force.into_iter().map(|signed| signed.map(Latest::only).unwrap_or_default()) {
             if signed.contents.is_some() && !signed.is_managed() {
                 return None;
@@ -66,8 +69,11 @@ impl Amendment {
             }
             versions.push(AmendedVersion { signed, old: before, new: after });
         }
+        // Another version can lose a user who has only moved to another consumer.
+        let kept = new.map(credentials).unwrap_or_default();
+        revoked.retain(|credential| !credential.is_password() || !kept.contains(credential));
         for new in versions.iter_mut().filter_map(|version| version.new.as_mut()) {
-            remove_keys(new, |key| revoked.contains(key));
+            remove_credentials(new, |credential| revoked.contains(credential));
         }
         Some(Self { versions, revoked })
     }

@@ -23,7 +23,10 @@ pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;
 pub use precondition::{Precondition, entity_tag};
-pub use revocation::{digest_of, keep_expiries, key_digests, remove_keys, restrictions_of};
+pub use revocation::{
+    credentials, digest_of, is_from_controller, is_suspended, keep_expiries, remove_credentials,
+    restrictions_of,
+};
 pub use rollback::{Reach, keep_in_rollback};
 pub use side_effects::{SideEffect, side_effects};
 pub use text::{from_toml, is_managed, to_toml, unmanaged};

@@ -1,17 +1,31 @@
-//! Finds the API keys of a document by their digests, whatever their names are, and keeps them revoked or expired.
+//! Finds the API keys and passwords of a document, whichever consumers have them, and keeps them revoked or expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_policy::document::{CONTROLLER_KEY, ListedCredential};
 use graticule_node_policy::policy::ApiKeyDigest;
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::toml_tree::{self, Node};
 use graticule_node_reader::value_readers::unix_time;
 use serde_json::{Value, json};
 
+use crate::edit::consumers;
 use crate::json::Object;
+use crate::values::METADATA;
+
+/// Returns the keys and passwords that a document lists itself, and not in files.
+pub fn credentials(document: &Object) -> BTreeSet<ListedCredential> {
+    let lists =
+        consumers(document).flat_map(|(_, consumer)| ListedCredential::LISTS.map(|list| consumer.get(list)));
+    lists.flatten().filter_map(Value::as_array).flatten().filter_map(credential_of).collect()
+}
+
+fn credential_of(item: &Value) -> Option<ListedCredential> {
+    ListedCredential::parse(item.get(DIGEST).unwrap_or(item).as_str()?)
+}
 
 /// Returns the digests of the keys that a document lists itself, and not in files.
-pub fn key_digests(document: &Object) -> BTreeSet<ApiKeyDigest> {
+pub(crate) fn key_digests(document: &Object) -> BTreeSet<ApiKeyDigest> {
     all_keys(document).filter_map(digest_of).collect()
 }
 
@@ -20,11 +34,25 @@ pub fn digest_of(key: &Value) -> Option<ApiKeyDigest> {
     ApiKeyDigest::from_hex(key.get(DIGEST).unwrap_or(key).as_str()?.trim_end_matches(['-', '*', ' ']))
 }
 
-/// Removes keys from all consumers, under all their names.
-pub fn remove_keys(document: &mut Object, is_removed: impl Fn(&ApiKeyDigest) -> bool) {
-    for (_, keys) in key_lists(document) {
-        keys.retain(|key| !digest_of(key).is_some_and(|digest| is_removed(&digest)));
+/// Removes keys and passwords from all consumers, under all their names.
+pub fn remove_credentials(document: &mut Object, is_removed: impl Fn(&ListedCredential) -> bool) {
+    for (_, consumer) in document.get_mut(CONSUMERS).and_then(Value::as_object_mut).into_iter().flatten() {
+        for list in ListedCredential::LISTS {
+            if let Some(Value::Array(items)) = consumer.get_mut(list) {
+                items.retain(|item| !credential_of(item).is_some_and(|credential| is_removed(&credential)));
+            }
+        }
     }
+}
+
+/// Like [`graticule_node_policy::document::is_from_controller`], for a document in JSON.
+pub fn is_from_controller(document: &Object) -> bool {
+    let controller = document.get(METADATA).and_then(|metadata| metadata.get(CONTROLLER_KEY));
+    controller.is_some() && document.contains_key("within_plan")
+}
+
+pub fn is_suspended(document: &Object) -> bool {
+    document.get(SUSPENDED) == Some(&Value::Bool(true))
 }
 
 /// Gives keys of `new` the expiry that they have in `old`, if they would otherwise last longer and `is_kept` says so. It
@@ -59,10 +87,9 @@ pub(crate) fn reconcile_keys(original: &Object, wanted: &Object, edited: &mut Ob
     keep_expiries(wanted, edited, |_, _| true);
 }
 
-/// Returns `old` with the suspension and the keys of `new`, if that suspends the tenant, revokes a key or lets one expire
-/// earlier.
+/// Returns `old` with the suspension and the keys of `new`, and without the users that `new` lacks, if that suspends the
+/// tenant, revokes a key or a user, or lets a key expire earlier.
 pub fn restrictions_of(old: &Object, new: &Object) -> Option<Object> {
-    let is_suspended = |document: &Object| document.get(SUSPENDED) == Some(&Value::Bool(true));
     let mut restricted = old.clone();
     if is_suspended(new) {
         restricted.insert(SUSPENDED.to_owned(), true.into());
@@ -73,6 +100,11 @@ pub fn restrictions_of(old: &Object, new: &Object) -> Option<Object> {
         }
     }
     reconcile_keys(old, new, &mut restricted);
+    if !is_from_controller(old) {
+        // A new password needs stages, and its user would be locked out until they have ended.
+        let kept = credentials(new);
+        remove_credentials(&mut restricted, |listed| listed.is_password() && !listed.has_user_in(&kept));
+    }
     (restricted != *old).then_some(restricted)
 }
 
@@ -117,7 +149,9 @@ mod tests {
         let [one, other] = ["ab", "cd"].map(|digits| digits.repeat(32));
         let keys = json!([one, { "name": "copy", "digest": one.to_uppercase() }, format!("{one}  -"), other, "file:keys"]);
         let mut document = with_keys(&keys);
-        remove_keys(&mut document, |digest| digest.0 == [0xab; 32]);
+        remove_credentials(&mut document, |listed| {
+            *listed == ListedCredential::Key(ApiKeyDigest([0xab; 32]))
+        });
         assert_eq!(document, with_keys(&json!([other, "file:keys"])));
     }
 
@@ -149,5 +183,20 @@ mod tests {
             restrictions_of(&old, &with(&with(&old, "acme"), "suspended")),
             Some(with(&old, "suspended"))
         );
+    }
+
+    #[test]
+    fn restrictions_lack_a_removed_user_but_leave_a_new_password_to_the_stages() {
+        let with_users = |users: &[&str]| {
+            json!({ "consumers": { "staff": { "users": users } } }).as_object().unwrap().clone()
+        };
+        let ann = "ann:$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0";
+        let mut old = with_users(&[ann, &ann.replace("ann", "bob")]);
+        let new = with_users(&["ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI="]);
+        assert_eq!(restrictions_of(&old, &new), Some(with_users(&[ann])));
+
+        old.insert("within_plan".to_owned(), json!(true));
+        old.insert(METADATA.to_owned(), json!({ "controller": "a" }));
+        assert_eq!(restrictions_of(&old, &new), None);
     }
 }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::domains::PROOFS;
 use crate::json::Object;
-use crate::revocation::{digest_of, keep_expiries, key_digests};
+use crate::revocation::{digest_of, is_suspended, keep_expiries, key_digests};
 use crate::values::TOP_UPS;
 
 /// How far a rollback goes.
@@ -41,8 +41,9 @@ pub fn keep_in_rollback(earlier: &mut Object, last: &Object, reach: Reach) -> Ve
     }
     if reach == Reach::Version {
         if copy(last, earlier, "suspended") {
-            let is_suspended = last.get("suspended") == Some(&Value::Bool(true));
-            kept.push(if is_suspended { "the suspension" } else { "the end of the suspension" }.to_owned());
+            kept.push(
+                if is_suspended(last) { "the suspension" } else { "the end of the suspension" }.to_owned(),
+            );
         }
         for (host, proof) in table(last, PROOFS) {
             if let Some(old) = earlier.get_mut(PROOFS).and_then(|proofs| proofs.get_mut(&host)) {

@@ -1,25 +1,24 @@
-//! Keeps a change from undoing revocations, and finds those that it makes itself.
+//! Keeps a change from undoing revocations and suspensions, and finds the revocations that it makes itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_api::history::NewRevision;
 use graticule_node_consensus::history::{DocumentKind, DocumentPath};
-use graticule_node_editing::is_managed;
-use graticule_node_policy::document::{key_in_line, listed_keys, written_life};
-use graticule_node_policy::policy::ApiKeyDigest;
+use graticule_node_editing::{from_toml, is_managed, is_suspended};
+use graticule_node_policy::document::{ListedCredential, listed_credentials, written_life};
 use graticule_node_reader::source::Source;
 
 use super::{Difference, PublishedDocuments, named_files};
 use crate::Failure;
-use crate::revoked_keys::{with_expiries, without_keys};
+use crate::revoked_keys::{with_expiries, without_credentials};
 use crate::same_tenant::{has_same_keys, life_of};
 
 /// The new texts of a change, by path.
 type NewTexts<'d> = BTreeMap<&'d DocumentPath, &'d str>;
 
 impl PublishedDocuments {
-    /// Takes revoked keys out of new texts, gives keys their expiries back, and drops the differences of which nothing
-    /// remains. Returns the texts that it has corrected.
+    /// Takes revoked credentials out of new texts, gives keys their expiries back, and drops the differences of which
+    /// nothing remains. Returns the texts that it has corrected.
     pub(crate) fn keep_revocations(
         &self,
         differences: &mut Vec<Difference>,
@@ -41,14 +40,14 @@ impl PublishedDocuments {
         let last = self.text(path).unwrap_or_default();
         if path.kind() == DocumentKind::File {
             let revoked = self.revoked_for_users_of(path, new);
-            // A key that the published file has belongs to another document that names the file.
-            let present: BTreeSet<_> = keys_in_file(last).collect();
-            return without_keys(path, text, |key| {
-                revoked.contains(&key.fingerprint()) && !present.contains(key)
+            // A credential that the published file has belongs to another document that names the file.
+            let present: BTreeSet<_> = ListedCredential::in_file(last).collect();
+            return without_credentials(path, text, |listed| {
+                revoked.contains(&listed.fingerprint()) && !present.contains(listed)
             });
         }
         let revoked: BTreeSet<_> = self.by_path.get(path)?.revoked_keys.iter().copied().collect();
-        let without = without_keys(path, text, |key| revoked.contains(&key.fingerprint()));
+        let without = without_credentials(path, text, |listed| revoked.contains(&listed.fingerprint()));
         let corrected = with_expiries(path, without.as_deref().unwrap_or(text), last).or(without)?;
         let is_as_published = has_same_keys(&corrected, last)
             && is_managed(text.as_bytes()) == is_managed(last.as_bytes())
@@ -56,7 +55,7 @@ impl PublishedDocuments {
         Some(if is_as_published { last.to_owned() } else { corrected })
     }
 
-    /// Returns the fingerprints of the keys that were revoked for the documents which name a file after a change.
+    /// Returns the fingerprints of the credentials that were revoked for the documents which name a file after a change.
     fn revoked_for_users_of(&self, file: &DocumentPath, new: &NewTexts<'_>) -> BTreeSet<u64> {
         let name = file.to_string();
         let mut revoked = BTreeSet::new();
@@ -70,33 +69,38 @@ impl PublishedDocuments {
         revoked
     }
 
-    /// Returns the published texts without the keys that `differences` remove. They permit nothing new, so they can apply
-    /// at once, and a rollout that fails afterwards returns to them.
+    /// Returns the published texts without the keys and users that `differences` remove. They permit nothing new, so they
+    /// can apply at once, and a rollout that fails afterwards returns to them.
     pub(crate) fn revocations_in(&self, differences: &[Difference]) -> Vec<Difference> {
         let new = new_texts(differences);
         let contents = |file: &str| {
             let path: DocumentPath = file.parse().ok()?;
             new.get(&path).copied().or_else(|| self.text(&path)).map(str::as_bytes)
         };
-        // A key that only moves to another document or file must not be revoked on its way.
-        let mut remaining = BTreeSet::new();
+        let mut by_path = BTreeMap::new();
         for (&path, &text) in &new {
-            if path.kind() == DocumentKind::File {
-                remaining.extend(keys_in_file(text));
+            let credentials = if path.kind() == DocumentKind::File {
+                ListedCredential::in_file(text).collect()
             } else {
-                remaining.extend(listed_keys(&Source::new(path.as_str(), text), contents));
-            }
+                listed_credentials(&Source::new(path.as_str(), text), contents)
+            };
+            by_path.insert(path, credentials);
         }
+        // A credential that only moves to another document or file must not be revoked on its way.
+        let remaining: BTreeSet<_> = by_path.values().flatten().collect();
         // Only a staged change can replace a halted one.
-        let settled = new.keys().copied().filter(|path| self.is_settled(path));
-        let revoking = settled.filter_map(|path| {
-            let text = without_keys(path, self.text(path)?, |key| !remaining.contains(key))?;
+        let settled = by_path.iter().filter(|(path, _)| self.is_settled(path));
+        let revoking = settled.filter_map(|(&path, own)| {
+            // A new password needs stages, and its user would be locked out until they have ended.
+            let is_removed =
+                |listed: &ListedCredential| !remaining.contains(listed) && !listed.has_user_in(own);
+            let text = without_credentials(path, self.text(path)?, is_removed)?;
             Some(Difference { path: path.clone(), text: Some(text) })
         });
         revoking.collect()
     }
 
-    /// Fails if an `outdated` text also lacks a key. That may be the successor of the revoked one, and would be lost for good.
+    /// Fails if an `outdated` text also lacks a key or user. That may succeed the revoked one, and would be lost for good.
     pub(crate) fn check_revokes_nothing(
         &self,
         differences: &[Difference],
@@ -108,9 +112,37 @@ impl PublishedDocuments {
             return Ok(());
         };
         Err(Failure::Failed(format!(
-            "{path} seems outdated: it would undo a revocation, and lacks a key that the fleet has; nothing was published: \
-             copy the keys from `graticule history export`, or revoke the missing key with --overwrite"
+            "{path} seems outdated: it would undo a revocation, and lacks a key or password that the fleet has; nothing was \
+             published: copy them from `graticule history export`, or revoke the missing one with --overwrite"
         )))
+    }
+
+    /// Fails if a new text would end a suspension that its writer may not know of. `may_replace` says whether the writer
+    /// means to replace a published text, which is not enough if the tenant API has written that.
+    pub(crate) fn check_resumes_nothing(
+        &self,
+        differences: &[Difference],
+        may_replace: impl Fn(&DocumentPath, &str) -> bool,
+    ) -> Result<(), Failure> {
+        for (path, text) in new_texts(differences) {
+            if path.kind() == DocumentKind::File || has_suspension(text) {
+                continue;
+            }
+            let partial = self.partial(path).iter().filter_map(|version| version.text.as_deref());
+            let restored = || self.previous(path).filter(|last| written_life(text) == Some(life_of(last)));
+            for last in partial.chain(self.text(path).or_else(restored)).filter(|last| has_suspension(last)) {
+                let command = match path.tenant_id() {
+                    Some(id) if is_managed(last.as_bytes()) => format!("graticule tenant resume {id}"),
+                    _ if may_replace(path, last) => continue,
+                    _ => format!("graticule apply {path} --overwrite"),
+                };
+                return Err(Failure::Failed(format!(
+                    "{path} is suspended, and your file may be older than that; nothing was published: add \
+                     `suspended = true` to the file, or end the suspension with `{command}`"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Takes revisions for published, so that the next ones follow them. The leader refuses those if another writer has
@@ -129,17 +161,36 @@ fn new_texts(differences: &[Difference]) -> NewTexts<'_> {
     differences.iter().filter_map(|new| Some((&new.path, new.text.as_deref()?))).collect()
 }
 
-fn keys_in_file(text: &str) -> impl Iterator<Item = ApiKeyDigest> {
-    text.split(['\n', '\r']).filter_map(key_in_line)
+pub(super) fn has_suspension(text: &str) -> bool {
+    from_toml(text.trim_start_matches('\u{feff}')).is_ok_and(|document| is_suspended(&document))
 }
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_policy::document::with_life;
+    use graticule_node_policy::policy::Life;
+    use graticule_node_reader::source::MANAGED_MARK;
+
     use super::*;
-    use crate::published::testing::{ACME, Directory, text};
+    use crate::published::testing::{ACME, Directory, document, text};
 
     const LEAKED: &str = "abababababababababababababababababababababababababababababababab";
     const GOOD: &str = "cdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcd";
+    const ANN: &str = "ann:$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0";
+    const ANN_CHANGED: &str = "ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=";
+    const BOB: &str = "bob:$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0";
+
+    fn staff(users: &[&str]) -> String {
+        format!("access = 'consumers'\nconsumers.staff.users = {users:?}\n{}", text("acme"))
+    }
+
+    /// Returns why acme cannot get this text, if that would end a suspension.
+    fn refusal(published: &PublishedDocuments, text: &str, overwrites: bool) -> Option<String> {
+        match published.check_resumes_nothing(&[difference(ACME, text)], |_, _| overwrites) {
+            Err(Failure::Failed(message)) => Some(message),
+            _ => None,
+        }
+    }
 
     fn acme(keys: &[&str], more: &str) -> String {
         format!("access = 'consumers'\nconsumers.app.keys = {keys:?}\n{more}\n{}", text("acme"))
@@ -149,12 +200,13 @@ mod tests {
         Difference { path: path.parse().unwrap(), text: Some(text.to_owned()) }
     }
 
-    /// Returns a fleet with this text at `path`, for which the key [`LEAKED`] was revoked.
+    /// Returns a fleet with this text at `path`, for which the key [`LEAKED`] and the password [`ANN`] were revoked.
     fn after_revocation(path: &str, text: &str) -> PublishedDocuments {
         let mut published = Directory::new().found();
         published.set(path, Some(text));
         let document = published.by_path.get_mut(&path.parse::<DocumentPath>().unwrap()).unwrap();
-        document.revoked_keys = vec![ApiKeyDigest([0xab; 32]).fingerprint()];
+        document.revoked_keys =
+            [LEAKED, ANN].map(|entry| ListedCredential::parse(entry).unwrap().fingerprint()).to_vec();
         published
     }
 
@@ -227,5 +279,62 @@ mod tests {
         let text = first.text.as_deref().unwrap();
         assert!(text.contains(GOOD) && !text.contains(LEAKED) && !text.contains("compression"), "{text}");
         assert!(published.revocations_in(&[Difference { text: None, ..difference(ACME, "") }]).is_empty());
+    }
+
+    #[test]
+    fn stale_text_or_file_brings_back_no_user() {
+        let published = after_revocation(ACME, &staff(&[BOB]));
+        let mut stale = vec![difference(ACME, &staff(&[ANN, BOB]))];
+        assert_eq!((published.keep_revocations(&mut stale).len(), stale.len()), (1, 0));
+
+        let mut published = after_revocation(ACME, &staff(&["file:users.txt"]));
+        published.set("users.txt", Some(""));
+        let mut stale = vec![difference("users.txt", &format!("# staff\n{ANN}\n{BOB}\n"))];
+        published.keep_revocations(&mut stale);
+        assert_eq!(stale[0].text, Some(format!("# staff\n{BOB}\n")));
+    }
+
+    #[test]
+    fn text_with_an_earlier_password_does_not_revoke_the_present_one() {
+        let published = after_revocation(ACME, &staff(&[ANN_CHANGED]));
+        let mut stale = vec![difference(ACME, &staff(&[ANN]))];
+        let outdated = published.keep_revocations(&mut stale);
+        assert!(published.check_revokes_nothing(&stale, &outdated).is_err());
+    }
+
+    #[test]
+    fn removal_of_a_user_goes_ahead_of_its_change_but_a_new_password_locks_nobody_out() {
+        let mut published = Directory::new().found();
+        published.set(ACME, Some(&staff(&[ANN, BOB])));
+        let first = published.revocations_in(&[difference(ACME, &staff(&[ANN_CHANGED]))]);
+        assert!(has_same_keys(first[0].text.as_deref().unwrap(), &staff(&[ANN])));
+
+        let first = published.revocations_in(&[difference(ACME, &text("acme"))]);
+        assert!(has_same_keys(first[0].text.as_deref().unwrap(), &staff(&[])));
+        assert!(published.load_with(&first).is_ok());
+    }
+
+    #[test]
+    fn suspension_from_a_file_ends_only_if_the_writer_means_to_replace_it() {
+        let suspended = format!("suspended = true\n{}", text("acme"));
+        let mut published = Directory::new().found();
+        published.set(ACME, Some(&suspended));
+        let message = refusal(&published, &text("acme"), false).unwrap();
+        assert!(message.contains("`graticule apply tenants/acme.toml --overwrite`"), "{message}");
+        assert_eq!(refusal(&published, &text("acme"), true), None);
+        assert_eq!(refusal(&published, &format!("compression = true\n{suspended}"), false), None);
+    }
+
+    #[test]
+    fn suspension_by_the_tenant_api_ends_by_no_file_and_spares_a_later_tenant() {
+        let suspended = format!("{MANAGED_MARK}\nsuspended = true\n{}", text("acme"));
+        let mut published = Directory::new().found();
+        published.set(ACME, Some(&suspended));
+        let message = refusal(&published, &text("acme"), true).unwrap();
+        assert!(message.contains("`graticule tenant resume acme`"), "{message}");
+
+        published.by_path.extend([document(ACME, None, Some(&suspended))]);
+        assert!(refusal(&published, &with_life(&text("acme"), &Life::UNNAMED), true).is_some());
+        assert_eq!(refusal(&published, &text("acme"), false), None);
     }
 }

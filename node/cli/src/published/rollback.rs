@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use graticule_node_api::history::DocumentText;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_editing::{
-    Reach, bind_top_ups, from_toml, is_managed, keep_in_rollback, to_toml, unmanaged,
+    Reach, bind_top_ups, from_toml, is_managed, is_suspended, keep_in_rollback, to_toml, unmanaged,
 };
 use graticule_node_policy::document::{Plans, with_life, written_life};
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_reader::source::Source;
 use serde_json::Value;
 
+use super::revocations::has_suspension;
 use super::{ACTIVE, Difference, PublishedDocuments, named_files};
 use crate::Failure;
 use crate::output::listed;
@@ -100,6 +101,12 @@ impl PublishedDocuments {
         if let (Ok(written), Ok(last_keys)) = (written, last_keys) {
             let mut document = written.clone();
             rollback.kept.extend(keep_in_rollback(&mut document, &last_keys, reach));
+            // It can have come after the change that the operator means, for example from a billing service.
+            let stays_suspended = is_managed(last.as_bytes()) && has_suspension(last);
+            if stays_suspended && !is_suspended(&document) {
+                document.insert("suspended".to_owned(), true.into());
+                rollback.kept.push(format!("the suspension, which `graticule tenant resume {tenant}` ends"));
+            }
             let plans = self.paths().filter(|path| path.is_plan());
             let plans =
                 Plans::read(plans.filter_map(|path| Some(Source::new(path.as_str(), self.text(path)?))));
@@ -110,7 +117,8 @@ impl PublishedDocuments {
             if document != written {
                 // Publishing replaces the version.
                 let marked = to_toml(tenant.as_str(), 1, &document);
-                text = if is_managed(earlier.as_bytes()) { marked } else { unmanaged(&marked).to_owned() };
+                let stays_managed = stays_suspended || is_managed(earlier.as_bytes());
+                text = if stays_managed { marked } else { unmanaged(&marked).to_owned() };
             }
         }
         // A text without a life would continue the tenant in force, or begin a new one.

@@ -56,6 +56,19 @@ fn rollback_undoes_a_change_of_a_file_alone_and_refuses_one_without_effect() {
     );
 }
 
+#[test]
+fn rollback_ends_a_suspension_from_a_file_but_none_by_the_tenant_api() {
+    let roll_back = |mark: &str| {
+        let suspended = format!("{mark}\nsuspended = true\n{}", text("acme"));
+        let by_path = [document(ACME, Some(&suspended), Some(&text("acme")))];
+        let published = PublishedDocuments { by_path: by_path.into(), ..Directory::new().found() };
+        published.rollback(&"acme".parse().unwrap())
+    };
+    assert!(roll_back("").is_ok());
+    let refusal = roll_back(graticule_node_reader::source::MANAGED_MARK);
+    assert!(matches!(refusal, Err(Failure::Failed(text)) if text.contains("`graticule tenant resume acme`")));
+}
+
 fn paths(differences: &[Difference]) -> Vec<&str> {
     differences.iter().map(|difference| difference.path.as_str()).collect()
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 
+use graticule_node_policy::document::CONTROLLER_KEY;
 use graticule_node_policy::policy::ListenerName;
 use serde_json::{Value, json};
 
@@ -470,6 +471,4 @@ fn table<const N: usize>(keys: [(&str, Value); N]) -> Table {
     keys.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// The key of `metadata` that names the controller.
-const CONTROLLER_KEY: &str = "controller";
 const WEIGHT_MAX: u32 = 1_000_000;

@@ -6,7 +6,8 @@ use graticule_node_consensus::history::{
     CallRecord, Change, DocumentPath, Memo, Revision, is_routine, is_routine_after,
 };
 use graticule_node_editing::{Action, Edit, Object, Target, restrictions_of};
-use graticule_node_policy::policy::{ApiKeyDigest, TenantId};
+use graticule_node_policy::document::ListedCredential;
+use graticule_node_policy::policy::TenantId;
 
 use super::{Draft, NextVersion, Proposal};
 use crate::amendment::Amendment;
@@ -93,7 +94,7 @@ impl Proposal<'_> {
     pub(super) fn change(
         &self,
         revisions: Vec<Revision>,
-        revoked: &BTreeSet<ApiKeyDigest>,
+        revoked: &BTreeSet<ListedCredential>,
         existed: Option<bool>,
         is_erasure: bool,
     ) -> Change {
@@ -112,7 +113,7 @@ impl Proposal<'_> {
                     ..CallRecord::default()
                 })
             }),
-            revoked: revoked.iter().map(ApiKeyDigest::fingerprint).collect(),
+            revoked: revoked.iter().map(ListedCredential::fingerprint).collect(),
         });
         let memos =
             memo.filter(|memo| memo.call.is_some() || !memo.revoked.is_empty()).map(|memo| vec![memo]);

@@ -1,5 +1,5 @@
 //! What the history remembers about a tenant besides its texts: the calls that must not be repeated, and the API keys
-//! that must not return. Neither a rollback nor the removal of the tenant forgets these; its erasure does.
+//! and passwords that must not return. Neither a rollback nor the removal of the tenant forgets these; its erasure does.
 
 use minicbor::{Decode, Encode};
 
@@ -14,7 +14,7 @@ pub struct Memo {
     /// The call, if it has an `Idempotency-Key`.
     #[n(1)]
     pub call: Option<CallRecord>,
-    /// The fingerprints of the API keys that it revokes.
+    /// The fingerprints of the API keys and passwords that it revokes.
     #[n(2)]
     pub revoked: Vec<u64>,
 }

@@ -1,9 +1,8 @@
-//! Records the API keys that a change removes, and keeps later changes from bringing them back.
+//! Records the API keys and passwords that a change removes, and keeps later changes from bringing them back.
 
 use std::collections::BTreeSet;
 
-use graticule_node_policy::document::listed_keys;
-use graticule_node_policy::policy::ApiKeyDigest;
+use graticule_node_policy::document::{ListedCredential, is_from_controller, listed_credentials};
 
 use super::catalogue::Catalogue;
 use super::document_path::DocumentPath;
@@ -13,10 +12,10 @@ use super::outcome::Outcome;
 use super::permission::may_name;
 use super::signature::SignedDocument;
 
-/// Returns the memos of a change, with the keys that it removes from tenants and plans, directly or in their files. Fails
-/// if it adds a key that was removed before.
+/// Returns the memos of a change, with the credentials that it removes from tenants and plans, directly or in their
+/// files. Fails if it adds one that was removed before.
 ///
-/// A document that is removed as a whole keeps its keys, so that its removal can be undone.
+/// A document that is removed as a whole keeps its credentials, so that its removal can be undone.
 pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<Option<Vec<Memo>>, String> {
     // Only the tenant API makes amendments, and it compares each version in force itself.
     if change.is_amendment() {
@@ -31,17 +30,20 @@ pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<
         if after.get(path).is_none() || before.get(path).is_none() && earlier.is_empty() {
             continue;
         }
-        let [old, new] = [&before, &after].map(|outcome| keys_of(outcome, path));
+        let [old, new] = [&before, &after].map(|outcome| credentials_of(outcome, path));
         let mut known: BTreeSet<_> = earlier.iter().copied().collect();
-        if let Some(key) = new.difference(&old).find(|key| known.contains(&key.fingerprint())) {
-            let digest = key.abbreviated();
-            return Err(format!(
-                "{path}: the key with the digest {digest}.. was revoked; remove it, and issue a new one"
-            ));
+        if let Some(revived) = new.difference(&old).find(|added| known.contains(&added.fingerprint())) {
+            return Err(format!("{path}: {revived} was revoked; remove it, and issue a new one"));
         }
         known.extend(memos.iter().filter(|memo| memo.path == *path).flat_map(|memo| &memo.revoked));
-        let removed = old.difference(&new).map(ApiKeyDigest::fingerprint);
-        let revoked: Vec<_> = removed.filter(|key| !known.contains(key)).take(room).collect();
+        let mut removed: Vec<_> = old.difference(&new).collect();
+        if removed.iter().any(|credential| credential.is_password())
+            && before.get(path).and_then(SignedDocument::source).is_some_and(|text| is_from_controller(&text))
+        {
+            removed.retain(|credential| !credential.is_password());
+        }
+        let fingerprints = removed.into_iter().map(ListedCredential::fingerprint);
+        let revoked: Vec<_> = fingerprints.filter(|number| !known.contains(number)).take(room).collect();
         room -= revoked.len();
         if !revoked.is_empty() {
             memos.push(Memo { path: path.clone(), call: None, revoked });
@@ -61,22 +63,25 @@ fn concerned_documents<'a>(catalogue: &'a Catalogue, change: &'a Change) -> BTre
     changed().filter(|path| has_consumers(path)).chain(users.map(|active| &active.path)).collect()
 }
 
-fn keys_of(outcome: &Outcome<'_>, path: &DocumentPath) -> BTreeSet<ApiKeyDigest> {
+fn credentials_of(outcome: &Outcome<'_>, path: &DocumentPath) -> BTreeSet<ListedCredential> {
     let Some(source) = outcome.get(path).and_then(SignedDocument::source) else { return BTreeSet::new() };
-    listed_keys(&source, |file| outcome.get(&file.parse::<DocumentPath>().ok()?)?.contents.as_deref())
+    listed_credentials(&source, |file| outcome.get(&file.parse::<DocumentPath>().ok()?)?.contents.as_deref())
 }
 
-/// The keys that one change records. They must fit into the room that its texts leave in an entry of the log.
+/// The credentials that one change records. They must fit into the room that its texts leave in an entry of the log.
 const FINGERPRINTS_MAX: usize = 50_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::testing::{Author, BOTH, append, change, founded, path, tenant};
-    use crate::history::{Entry, Revision};
+    use crate::history::testing::{Author, BOTH, append, change, founded, mesh, path, tenant};
+    use crate::history::{Entry, FrameEncoder, Revision, RootSigners, Snapshot};
 
     const LEAKED: &str = "abababababababababababababababababababababababababababababababab";
     const GOOD: &str = "cdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcd";
+    const ANN: &str = "ann:$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0";
+    const ANN_CHANGED: &str = "ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=";
+    const BOB: &str = "bob:$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0";
 
     /// Signs the next version of a document. `text` gets the version.
     fn next(catalogue: &Catalogue, path: &str, text: impl Fn(u64) -> String) -> Revision {
@@ -87,6 +92,29 @@ mod tests {
         next(catalogue, &format!("tenants/{id}.toml"), |version| {
             format!("access = 'consumers'\nconsumers.app.keys = {keys:?}\n{}", tenant(id, version, BOTH))
         })
+    }
+
+    /// Signs the next version of acme, with the keys `more` at its top.
+    fn with_users(catalogue: &Catalogue, users: &[&str], more: &str) -> Revision {
+        next(catalogue, "tenants/acme.toml", |version| {
+            let rest = tenant("acme", version, BOTH);
+            format!("{more}\naccess = 'consumers'\nconsumers.staff.users = {users:?}\n{rest}")
+        })
+    }
+
+    /// Returns a history in which acme has lost the key [`LEAKED`] and the user [`ANN`].
+    fn after_revocations() -> Catalogue {
+        let mut catalogue = founded(&Author::new(1));
+        publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[LEAKED])]).unwrap();
+        publish(&mut catalogue, |known| vec![with_users(known, &[ANN, BOB], "")]).unwrap();
+        publish(&mut catalogue, |known| vec![with_users(known, &[BOB], "")]).unwrap();
+        catalogue
+    }
+
+    /// Returns whether a leader with this catalogue lets acme have that key again, and that user.
+    fn accepts_revoked(catalogue: &Catalogue) -> [bool; 2] {
+        [with_keys(catalogue, "acme", &[LEAKED]), with_users(catalogue, &[ANN], "")]
+            .map(|stale| memos_with_revocations(catalogue, &change(vec![stale], true)).is_ok())
     }
 
     fn list(catalogue: &Catalogue, keys: &[&str]) -> Revision {
@@ -151,5 +179,66 @@ mod tests {
         publish(&mut catalogue, |_| vec![Author::new(1).revise("acme", 6, ["", BOTH])]).unwrap();
         assert!(publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[LEAKED, GOOD])]).is_err());
         assert_eq!(publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[GOOD])]), Ok(()));
+    }
+
+    #[test]
+    fn neither_a_removed_user_nor_an_earlier_password_returns() {
+        let mut catalogue = founded(&Author::new(1));
+        publish(&mut catalogue, |known| vec![with_users(known, &[ANN, BOB], "")]).unwrap();
+        publish(&mut catalogue, |known| vec![with_users(known, &[ANN_CHANGED], "")]).unwrap();
+        for (stale, user) in [(ANN, "ann"), (BOB, "bob")] {
+            let refusal = publish(&mut catalogue, |known| vec![with_users(known, &[stale], "")]).unwrap_err();
+            assert!(refusal.contains(&format!("the password of the user `{user}` was revoked")), "{refusal}");
+            let in_file =
+                |known: &Catalogue| vec![list(known, &[stale]), with_users(known, &["file:keys.txt"], "")];
+            assert!(publish(&mut catalogue, in_file).is_err());
+        }
+        let returned = ANN_CHANGED.replace("ann", "bob");
+        assert_eq!(publish(&mut catalogue, |known| vec![with_users(known, &[&returned], "")]), Ok(()));
+    }
+
+    #[test]
+    fn users_of_the_controller_return_with_their_secret() {
+        for (marks, returns) in
+            [("within_plan = true\nmetadata.controller = 'a'", true), ("metadata.controller = 'a'", false)]
+        {
+            let mut catalogue = founded(&Author::new(1));
+            publish(&mut catalogue, |known| vec![with_users(known, &[ANN], marks)]).unwrap();
+            publish(&mut catalogue, |known| vec![with_users(known, &[], marks)]).unwrap();
+            let result = publish(&mut catalogue, |known| vec![with_users(known, &[ANN], marks)]);
+            assert_eq!(result.is_ok(), returns, "{marks}");
+        }
+    }
+
+    #[test]
+    fn revocations_survive_a_restart_without_the_log_a_new_machine_and_a_snapshot() {
+        let catalogue = after_revocations();
+        let index = catalogue.index();
+        let stored = catalogue.encode_each().filter_map(|(_, record)| record);
+        let restarted = Catalogue::restore(catalogue.history(), index, index, stored).unwrap();
+
+        let mut copied = Catalogue::default();
+        let root = RootSigners { mesh: &mesh(), keys: &[Author::new(1).key()] };
+        assert_eq!(copied.install(catalogue.since(0), root, None), Ok(Vec::new()));
+
+        let (frame, _) = FrameEncoder::first(&catalogue, 0, mesh(), 0).encode(&catalogue, Vec::new());
+        let restored = Snapshot::decode(&frame).unwrap().catalogue;
+
+        for leader in [catalogue, restarted, copied, restored] {
+            assert_eq!(accepts_revoked(&leader), [false, false]);
+        }
+    }
+
+    #[test]
+    fn erasure_leaves_no_revocation_for_a_later_tenant_with_the_id() {
+        let mut catalogue = after_revocations();
+        for (note, is_forgotten) in [("", false), (Catalogue::ERASURE_NOTE, true)] {
+            let version = catalogue.latest_version(&path("acme")) + 1;
+            let removal = change(vec![Author::new(1).revise("acme", version, ["", ""])], true);
+            let memos = memos_with_revocations(&catalogue, &removal).unwrap();
+            append(&mut catalogue, [Entry::Change(Change { note: note.to_owned(), memos, ..removal })]);
+            assert_eq!(catalogue.revoked_keys(&path("acme")).is_empty(), is_forgotten);
+            assert_eq!(accepts_revoked(&catalogue), [is_forgotten; 2]);
+        }
     }
 }

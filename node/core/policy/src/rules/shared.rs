@@ -21,6 +21,7 @@ pub use feed_text::{FeedError, parse_feed};
 pub use file_reader::DescriptionUse;
 pub use header_names::is_managed_header;
 pub(crate) use header_names::{has_name, header_name};
+pub(crate) use list_file::without_comment;
 pub use network_list::NetworkList;
 pub use own_response::{OwnResponse, Page, RequestUrl};
 pub(crate) use own_response::{

@@ -11,7 +11,7 @@ impl Catalogue {
         self.document(path)?.memory.as_ref()?.call(key, now_ms)
     }
 
-    /// Returns the fingerprints of the API keys that were revoked under the id of a tenant, or the name of a plan.
+    /// Returns the fingerprints of the API keys and passwords that were revoked under a tenant's id or a plan's name.
     pub fn revoked_keys(&self, path: &DocumentPath) -> &[u64] {
         self.document(path).and_then(|record| record.memory.as_deref()).map_or(&[], |memory| memory.revoked())
     }

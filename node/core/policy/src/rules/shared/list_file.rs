@@ -54,7 +54,7 @@ fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
 
 /// Returns the part of a line before its comment. `;` begins one only as a word, because it may be meant to separate
 /// entries.
-fn without_comment(line: &str) -> &str {
+pub(crate) fn without_comment(line: &str) -> &str {
     let line = line.split('#').next().unwrap_or_default();
     let is_comment =
         |(at, _): &(usize, &str)| line[..*at].chars().next_back().is_none_or(char::is_whitespace);
