@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics};
 use graticule_node_reader::source::Source;
 
 use crate::policy::{Policy, TenantId};
@@ -124,7 +124,10 @@ pub fn load_sources(
             conflicts::conflicts(&reading.claimants()).into_iter().map(|found| found.diagnostic).collect()
         }
     };
-    let diagnostics = reading.into_diagnostics(between_tenants);
+    let with_invalid_plan = reading.files_with_invalid_plan();
+    let mut diagnostics = reading.into_diagnostics(between_tenants);
+    // The errors of the plan itself are the cause.
+    diagnostics.retain(|found| found.cause != Cause::UnknownBase || !with_invalid_plan.contains(&found.file));
     match loaded {
         Some((policy, documents)) if !diagnostics.iter().any(Diagnostic::is_error) => {
             Ok(LoadedDocuments { policy, documents, warnings: diagnostics })

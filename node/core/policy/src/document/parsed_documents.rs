@@ -1,6 +1,6 @@
 //! Reads all documents as far as possible, whatever errors some of them have.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
@@ -31,6 +31,8 @@ pub(super) struct ParsedDocuments {
     /// The plans that the tenants were read with.
     pub(super) plans: BTreeMap<PlanName, Arc<PlanDocument>>,
     plan_diagnostics: Vec<Diagnostic>,
+    /// The names of all plans that have a file, also of the invalid ones.
+    written_plans: BTreeSet<PlanName>,
     /// The results of reading the tenants' documents, ordered by id and file; those without an id come
     /// first.
     pub(super) tenants: Vec<ParsedTenant>,
@@ -59,6 +61,8 @@ impl ParsedDocuments {
                 listed.truncate(max);
             }
         }
+        let written_plans =
+            of_plans.iter().filter_map(|at| plans::name_of(&sources.name(*at)).ok()).collect();
         let mut plan_diagnostics = Vec::new();
         let plans = of_plans.into_iter().filter_map(|at| {
             let plan = read_plan(&sources.read(at), names, previous, cache, &mut plan_diagnostics)?;
@@ -72,7 +76,7 @@ impl ParsedDocuments {
             .collect();
         let plans = pass.finish();
         tenants.sort_by(|a, b| a.order().cmp(&b.order()));
-        Self { fleet_diagnostics, fleet: parsed_fleet, plans, plan_diagnostics, tenants }
+        Self { fleet_diagnostics, fleet: parsed_fleet, plans, plan_diagnostics, written_plans, tenants }
     }
 
     /// Returns whether the fleet document has no errors.
@@ -88,6 +92,14 @@ impl ParsedDocuments {
             let location = self.fleet.version.unwrap_or(Location::Document);
             self.fleet_diagnostics.error_with(location, change.message("the fleet document"), change.help());
         }
+    }
+
+    /// Returns the files of the tenants whose plan exists, but has errors.
+    pub(super) fn files_with_invalid_plan(&self) -> BTreeSet<String> {
+        let is_invalid =
+            |name: &PlanName| self.written_plans.contains(name) && !self.plans.contains_key(name);
+        let tenants = self.tenants.iter().filter(|read| read.plan().is_some_and(is_invalid));
+        tenants.map(|read| read.file().to_owned()).collect()
     }
 
     /// Returns all tenants whose id is known.

@@ -162,6 +162,14 @@ fn errors_point_at_the_file_that_has_the_key() {
 }
 
 #[test]
+fn mistake_in_a_plan_is_not_reported_for_its_tenants() {
+    let lost = Source::new("tenants/c.toml", "version = 1\nid = 'c'\nplan = 'gold'");
+    let found = errors(&[plan(&PRO.replace("weight", "wieght")), tenant("a", ""), tenant("b", ""), lost]);
+    assert!(found.starts_with("plans/pro.toml:2:"), "{found}");
+    assert!(!found.contains("unknown plan `pro`") && found.contains("unknown plan `gold`"), "{found}");
+}
+
+#[test]
 fn id_that_is_invalid_in_its_place_is_reported_once() {
     let found = errors(&[plan(PRO), tenant("a", ""), tenant("b..c", ""), tenant("d..e", "")]);
     assert!(
