@@ -164,7 +164,7 @@ fn errors_point_at_the_file_that_has_the_key() {
 #[test]
 fn mistake_in_a_plan_is_not_reported_for_its_tenants() {
     let lost = Source::new("tenants/c.toml", "version = 1\nid = 'c'\nplan = 'gold'");
-    let found = errors(&[plan(&PRO.replace("weight", "wieght")), tenant("a", ""), tenant("b", ""), lost]);
+    let found = errors(&[plan(&PRO.replace("weight", "weights")), tenant("a", ""), tenant("b", ""), lost]);
     assert!(found.starts_with("plans/pro.toml:2:"), "{found}");
     assert!(!found.contains("unknown plan `pro`") && found.contains("unknown plan `gold`"), "{found}");
 }
