@@ -29,7 +29,7 @@ mod via;
 
 pub use client_address::{
     ClientAddressHeader, ClientAddressRule, client_address, forward_client_address, forwarded_client_address,
-    forwarded_peer_address, is_untrusted_proxy,
+    forwarded_peer_address, is_client_hidden,
 };
 pub use client_scheme::{X_FORWARDED_PROTO, client_used_tls, forwarded_proto_is_tls, reports_tls};
 pub use connection_auth::{ConnectionAuth, is_connection_authenticated};

@@ -68,7 +68,7 @@ fn request(headers: &Headers) -> Request<'_> {
         headers,
         client: Some([192, 0, 2, 1].into()),
         arrival: graticule_node_routing::decide::ClientTransport::Cleartext,
-        is_from_untrusted_proxy: false,
+        is_client_hidden: false,
         has_https: false,
         tried: RegionSet::EMPTY,
         declined: RegionSet::EMPTY,

@@ -163,7 +163,7 @@ impl Stages<'_> {
     fn screen(&self, is_portal: bool) -> Result<Option<Answer>, Reason> {
         let Some(gate) = &self.document.gate else { return Ok(None) };
         if is_portal {
-            if self.request.is_from_untrusted_proxy && !gate.general.allows_everybody() {
+            if self.request.is_client_hidden && !gate.general.admits_hidden_client(self.request.client) {
                 return Err(Reason::NetworkNotPermitted);
             }
             return gate::screen_portal(gate, self.request.client, &self.snapshot.feeds).map(|()| None);
@@ -453,7 +453,7 @@ pub(crate) fn admits_connection(
         content: Content { method: &Method::CONNECT, path: "/", query: "", headers: &headers },
         alternatives: &[],
         client,
-        is_from_untrusted_proxy: false,
+        is_client_hidden: false,
         is_acme_challenge: false,
     };
     document.gate.as_ref().is_none_or(|gate| gate::screen(gate, &request, &snapshot.feeds).is_ok())
@@ -498,7 +498,7 @@ impl<'a> Request<'a> {
             arrival: ClientTransport::Secured { server_name: None },
             has_https: false,
             client: None,
-            is_from_untrusted_proxy: false,
+            is_client_hidden: false,
             tried: RegionSet::EMPTY,
             declined: RegionSet::EMPTY,
             listener: None,
@@ -512,13 +512,13 @@ impl<'a> Request<'a> {
     }
 
     fn screened(&self) -> ScreenedRequest<'a> {
-        let Self { host, alternatives, client, is_from_untrusted_proxy, .. } = *self;
+        let Self { host, alternatives, client, is_client_hidden, .. } = *self;
         ScreenedRequest {
             host,
             content: self.content(),
             alternatives,
             client,
-            is_from_untrusted_proxy,
+            is_client_hidden,
             is_acme_challenge: tenant::is_acme_challenge(self),
         }
     }

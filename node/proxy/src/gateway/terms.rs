@@ -58,7 +58,7 @@ pub(crate) struct Origin {
     pub(crate) head: HeldHead,
     pub(crate) address: Option<IpAddr>,
     /// Only the edge node knows this.
-    pub(crate) is_from_untrusted_proxy: bool,
+    pub(crate) is_client_hidden: bool,
     /// The region of the edge, if that is another node.
     pub(crate) edge: Option<Rc<RegionName>>,
 }
@@ -222,7 +222,7 @@ impl Terms {
             content: Content { method: &request.method, path: &path.path, query, headers: &request.headers },
             alternatives: &path.alternatives,
             client: self.origin.address,
-            is_from_untrusted_proxy: self.origin.is_from_untrusted_proxy,
+            is_client_hidden: self.origin.is_client_hidden,
             is_acme_challenge: false,
         };
         let consumer = self.credential().map(|credential| &credential.consumer);

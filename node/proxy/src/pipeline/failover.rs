@@ -317,7 +317,7 @@ impl Failover {
             has_https: facts.has_https,
             listener: facts.listener,
             client: facts.client,
-            is_from_untrusted_proxy: facts.is_from_untrusted_proxy,
+            is_client_hidden: facts.is_client_hidden,
             tried,
             declined: self.declined,
             random: self.random,

@@ -56,8 +56,8 @@ pub(super) struct RequestFacts {
     pub(super) listener: Option<ListenerName>,
     /// The client's address, if it is known.
     pub(super) client: Option<IpAddr>,
-    /// Whether that is the address of an [untrusted proxy](headers::is_untrusted_proxy).
-    pub(super) is_from_untrusted_proxy: bool,
+    /// Whether a proxy [hides the client](headers::is_client_hidden).
+    pub(super) is_client_hidden: bool,
     trace: TraceContext,
     /// The random ID of this node's span.
     span: u64,
@@ -113,7 +113,7 @@ impl RequestFacts {
         Origin {
             head: HeldHead::Whole(Rc::clone(&self.request)),
             address: self.client,
-            is_from_untrusted_proxy: self.is_from_untrusted_proxy,
+            is_client_hidden: self.is_client_hidden,
             edge: None,
         }
     }
@@ -222,8 +222,7 @@ pub(super) fn client_request(
     }
     let proxies = &gateway.settings.client_address;
     let address = headers::client_address(headers, client.address, proxies);
-    let is_from_untrusted_proxy =
-        address.is_some_and(|address| headers::is_untrusted_proxy(headers, address, client.address, proxies));
+    let is_client_hidden = headers::is_client_hidden(headers, address, client.address, proxies);
     let reports_tls = client.secured.is_none() && headers::reports_tls(headers);
     strip_for_next_hop(headers, upgrade.is_some());
     let behind_tls = add_forwarded(gateway, headers, client);
@@ -265,7 +264,7 @@ pub(super) fn client_request(
         alternatives,
         host,
         client: address,
-        is_from_untrusted_proxy,
+        is_client_hidden,
         trace,
         span,
     };
@@ -315,7 +314,7 @@ pub(super) fn connection(
         alternatives: Vec::new(),
         host,
         client: Some(addresses.source.ip()),
-        is_from_untrusted_proxy: false,
+        is_client_hidden: false,
         trace,
         span,
     })

@@ -28,7 +28,7 @@ pub(super) async fn route(edge: &mut EdgeRequest) -> Routed {
     }
     let gateway = &edge.gateway;
     gateway.shared.confirmations.enforce(&routed.snapshot, &mut routed.explained, &*gateway.world.clock);
-    if edge.facts.is_from_untrusted_proxy
+    if edge.facts.is_client_hidden
         && matches!(routed.explained.decision, Decision::Refuse(Reason::NetworkNotPermitted))
         && let Some((tenant, proxy)) = routed.tenant().zip(edge.facts.client)
     {

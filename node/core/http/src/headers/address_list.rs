@@ -1,32 +1,19 @@
-//! Parses the addresses that a header lists, from the client to the last proxy.
+//! Parses the addresses that a header lists, from the last proxy back to the client.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use smallvec::SmallVec;
-
-use super::{ADDRESS_LIST_BYTES_MAX, ADDRESSES_MAX, Headers, forwarded};
-
-/// The addresses in a list; `None` for an element that is not an address.
-pub(super) type Addresses = SmallVec<[Option<IpAddr>; 8]>;
-
-/// The number of elements that this mesh has appended to a list, which do not count against its limits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Appended {
-    /// The list is as it was received.
-    None = 0,
-    /// The edge node has appended the address of its peer.
-    One = 1,
-}
+use super::forwarded::{self, Element};
+use super::{ADDRESS_LIST_BYTES_MAX, ADDRESSES_MAX, Headers};
 
 /// Returns the last addresses in all lines of `X-Forwarded-For`, from right to left. The length of the list does not
 /// matter: a client could otherwise make itself unknown with a long one, and so escape a denylist.
 pub(super) fn x_forwarded_for(headers: &Headers) -> impl Iterator<Item = Option<IpAddr>> {
     let lines = headers.get_all("x-forwarded-for").rev();
     let elements = lines.flat_map(|line| line.rsplit(|byte| *byte == b','));
-    elements.take(Appended::One.elements_max()).map(|element| loose_address(element.trim_ascii()))
+    elements.take(ELEMENTS_READ_MAX).map(|element| loose_address(element.trim_ascii()))
 }
 
-/// Returns whether a received `X-Forwarded-For` has at least one element and is within the limits.
+/// Returns whether a received list has at least one line and is within the limits.
 pub(super) fn is_within_limits<'h>(lines: impl Iterator<Item = &'h [u8]> + Clone) -> bool {
     let (count, bytes) = lines.clone().fold((0, 0), |(count, bytes), line| (count + 1, bytes + line.len()));
     // Elements are separated by commas, so a short list cannot have too many.
@@ -37,54 +24,39 @@ pub(super) fn is_within_limits<'h>(lines: impl Iterator<Item = &'h [u8]> + Clone
     bytes <= ADDRESS_LIST_BYTES_MAX && count + commas <= ADDRESSES_MAX
 }
 
-/// Returns the `for` addresses of all `Forwarded` lines; `None` if the header is missing, malformed or
-/// over a limit.
-pub(super) fn forwarded(headers: &Headers, appended: Appended) -> Option<Addresses> {
-    forwarded_elements(headers, appended)
-        .map(|elements| elements.iter().map(forwarded::Element::address).collect())
+/// Like [`x_forwarded_for`], for the elements of `Forwarded`. A malformed one is `None`.
+pub(super) fn forwarded(headers: &Headers) -> impl Iterator<Item = Option<Element>> {
+    headers.get_all("forwarded").rev().flat_map(forwarded::elements).take(ELEMENTS_READ_MAX)
 }
 
-/// Returns the parsed elements of all `Forwarded` lines; `None` if the header is missing, malformed or
-/// over a limit.
-pub(super) fn forwarded_elements(headers: &Headers, appended: Appended) -> Option<Vec<forwarded::Element>> {
-    let mut elements = Vec::new();
-    for line in lines(headers, "forwarded", appended)? {
-        elements.extend(forwarded::parse(line)?);
-        (elements.len() <= appended.elements_max()).then_some(())?;
-    }
-    (!elements.is_empty()).then_some(elements)
+/// Returns the senders in [`forwarded`]; `None` for an element without an address.
+pub(super) fn forwarded_for(headers: &Headers) -> impl Iterator<Item = Option<IpAddr>> {
+    forwarded(headers).map(|element| element?.address())
 }
 
-impl forwarded::Element {
+/// Returns whether a received `Forwarded` is within the limits, and has only valid elements, and at least one.
+pub(super) fn is_valid_forwarded(headers: &Headers) -> bool {
+    let mut elements = forwarded(headers).peekable();
+    is_within_limits(headers.get_all("forwarded"))
+        && elements.peek().is_some()
+        && elements.all(|element| element.is_some())
+}
+
+impl Element {
     /// Returns the address of the sender (`for`), if it is one and not an obfuscated name or `unknown`.
     pub(super) fn address(&self) -> Option<IpAddr> {
-        strict_address(self.node.as_deref()?)
+        loose_address(self.node.as_deref()?)
     }
 }
 
-/// Returns the address in a header that contains nothing else.
+/// Returns the address in a header that contains nothing else. The last line counts, because some proxies, such as
+/// `HAProxy`, add theirs after those of the client.
 pub(super) fn single_address(headers: &Headers, name: &str) -> Option<IpAddr> {
-    loose_address(headers.get_only(name)?.trim_ascii())
+    loose_address(headers.get_all(name).next_back()?.trim_ascii())
 }
 
-/// Returns the lines of a header if their total length is within the limit.
-fn lines<'h>(headers: &'h Headers, name: &str, appended: Appended) -> Option<impl Iterator<Item = &'h [u8]>> {
-    let all = headers.get_all(name);
-    (all.clone().map(<[u8]>::len).sum::<usize>() <= appended.bytes_max()).then_some(all)
-}
-
-impl Appended {
-    fn elements_max(self) -> usize {
-        ADDRESSES_MAX + self as usize
-    }
-
-    fn bytes_max(self) -> usize {
-        ADDRESS_LIST_BYTES_MAX + self as usize * ELEMENT_BYTES_MAX
-    }
-}
-
-/// An upper limit for the length of an element that a node appends.
-const ELEMENT_BYTES_MAX: usize = 64;
+/// The longest list that is forwarded, and the peer that the edge node has appended to it.
+const ELEMENTS_READ_MAX: usize = ADDRESSES_MAX + 1;
 
 /// Parses an address in any form that is common in `X-Forwarded-For`: with or without port, IPv6 with or
 /// without brackets.

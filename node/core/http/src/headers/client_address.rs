@@ -8,7 +8,7 @@ use http::header::HeaderName;
 use ipnet::IpNet;
 use smallvec::SmallVec;
 
-use super::address_list::{self, Addresses, Appended};
+use super::address_list;
 use super::kind::{Kind, KindSet};
 use super::{ADDRESSES_MAX, Headers, X_FORWARDED_PROTO};
 
@@ -52,32 +52,41 @@ pub fn client_address(headers: &Headers, peer: IpAddr, rule: &ClientAddressRule)
         return Some(peer);
     }
     match &rule.header {
-        ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => {
-            rule.listed_client(headers, Appended::None)
-        }
+        ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => rule.listed_client(headers),
         ClientAddressHeader::Single(name) => address_list::single_address(headers, name.as_str()),
         ClientAddressHeader::None => Some(peer),
     }
 }
 
-/// Returns whether `client`, the result of [`client_address`], is a proxy that is missing from the trusted ones: it has a
-/// private address, and has forwarded the request for somebody. Public addresses do not count, because an allowlist that
-/// names one, such as that of an office's proxy, means the clients behind it.
+/// Returns whether a proxy has forwarded the request for somebody whose address is not `client`, the result of
+/// [`client_address`]. There are two such cases:
+///
+/// - A trusted proxy reports no address. A request without any header of proxies is its own, such as a health check.
+/// - `client` is a proxy with a private address that is missing from the trusted ones. Public addresses do not count,
+///   because an allowlist that names one, such as that of an office's proxy, means the clients behind it.
 #[inline]
-pub fn is_untrusted_proxy(headers: &Headers, client: IpAddr, peer: IpAddr, rule: &ClientAddressRule) -> bool {
+pub fn is_client_hidden(
+    headers: &Headers,
+    client: Option<IpAddr>,
+    peer: IpAddr,
+    rule: &ClientAddressRule,
+) -> bool {
+    let is_forwarded = || headers.may_have_any(ADDED_BY_PROXIES) || headers.contains("via");
+    let Some(client) = client else { return is_forwarded() || headers.contains(rule.header.carrier()) };
     if !is_private(client) {
         return false;
     }
     if !rule.trusts(peer.to_canonical()) {
-        return headers.may_have_any(ADDED_BY_PROXIES) || headers.contains("via");
+        return is_forwarded();
     }
+    let is_trusted = |address: &Option<IpAddr>| address.is_some_and(|address| rule.trusts(address));
     match rule.header {
         ClientAddressHeader::XForwardedFor => {
-            let is_trusted = |address: &Option<IpAddr>| address.is_some_and(|address| rule.trusts(address));
             address_list::x_forwarded_for(headers).skip_while(is_trusted).nth(1).is_some()
         }
-        ClientAddressHeader::Forwarded => address_list::forwarded(headers, Appended::None)
-            .is_some_and(|list| rule.client_position(&list) > 0),
+        ClientAddressHeader::Forwarded => {
+            address_list::forwarded_for(headers).skip_while(is_trusted).nth(1).is_some()
+        }
         ClientAddressHeader::Single(_) | ClientAddressHeader::None => false,
     }
 }
@@ -86,15 +95,15 @@ pub fn is_untrusted_proxy(headers: &Headers, client: IpAddr, peer: IpAddr, rule:
 /// header only.
 ///
 /// The list of a trusted peer is forwarded in one line, with the peer's address appended. If the list is
-/// missing, malformed or over a limit, `unknown` replaces it, so that the next recipient does not
+/// missing, malformed or over a limit, its client or `unknown` replaces it, so that the next recipient does not
 /// mistake the peer for the client. The list of an untrusted peer is replaced by the peer's address.
-/// [`ClientAddressHeader::Single`] is forwarded unchanged from a trusted peer, or removed if it is not
+/// The last line of a [`ClientAddressHeader::Single`] is forwarded from a trusted peer, or removed if it is not
 /// an address. Of the headers that describe the original request, only a trusted peer's `X-Forwarded-Proto`
 /// and [`trusted_headers`](ClientAddressRule::trusted_headers) stay: most proxies pass on those of their clients.
 pub fn forward_client_address(headers: &mut Headers, rule: &ClientAddressRule, peer: IpAddr) {
     let peer = peer.to_canonical();
     let trusted = rule.trusts(peer);
-    let change = rule.change(headers, trusted);
+    let change = rule.change(headers, peer, trusted);
     let carrier = rule.header.carrier();
     remove_other_claims(headers, rule, trusted);
     let mut value = Line::new();
@@ -111,11 +120,17 @@ pub fn forward_client_address(headers: &mut Headers, rule: &ClientAddressRule, p
                 headers.append_element(carrier, &value);
             }
         },
-        Change::Replace { is_unknown } => {
-            if is_unknown {
-                value.extend_from_slice(rule.header.unknown().as_bytes());
+        Change::Shorten { client } => {
+            match client {
+                Some(client) => rule.header.push_element(client, &mut value),
+                None => value.extend_from_slice(rule.header.unknown().as_bytes()),
             }
+            value.extend_from_slice(b", ");
             rule.header.push_element(peer, &mut value);
+            headers.insert(carrier, value);
+        }
+        Change::Replace(address) => {
+            rule.header.push_element(address, &mut value);
             headers.insert(carrier, value);
         }
         Change::Keep => {}
@@ -142,7 +157,8 @@ fn remove_other_claims(headers: &mut Headers, rule: &ClientAddressRule, trusted:
 /// Reduces a valid `Forwarded` to addresses and schemes. Frameworks take `host` from its first element, which is the client's.
 fn remove_other_parameters(headers: &mut Headers) {
     let mut line = Line::new();
-    for element in address_list::forwarded_elements(headers, Appended::None).unwrap_or_default() {
+    let elements: Vec<_> = address_list::forwarded(headers).flatten().collect();
+    for element in elements.into_iter().rev() {
         if !line.is_empty() {
             line.extend_from_slice(b", ");
         }
@@ -150,7 +166,8 @@ fn remove_other_parameters(headers: &mut Headers) {
             Some(address) => ClientAddressHeader::Forwarded.push_element(address, &mut line),
             None => line.extend_from_slice(b"for=unknown"),
         }
-        if let Some(scheme) = element.scheme.filter(|scheme| scheme.iter().all(u8::is_ascii_alphabetic)) {
+        let is_name = |scheme: &Vec<u8>| !scheme.is_empty() && scheme.iter().all(u8::is_ascii_alphabetic);
+        if let Some(scheme) = element.scheme.filter(is_name) {
             line.extend_from_slice(b";proto=");
             line.extend_from_slice(&scheme);
         }
@@ -162,8 +179,10 @@ fn remove_other_parameters(headers: &mut Headers) {
 enum Change {
     /// The peer's address is appended to the received list.
     Append,
-    /// The peer's address replaces what was received. If `is_unknown` is set, it follows `unknown`.
-    Replace { is_unknown: bool },
+    /// The received list is replaced by its client, or by `unknown`, and the peer's address is appended.
+    Shorten { client: Option<IpAddr> },
+    /// This address replaces what was received.
+    Replace(IpAddr),
     /// The received value is forwarded.
     Keep,
     /// The header is removed.
@@ -176,9 +195,7 @@ enum Change {
 pub fn forwarded_client_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
     match &rule.header {
         ClientAddressHeader::Single(name) => address_list::single_address(headers, name.as_str()),
-        ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => {
-            rule.listed_client(headers, Appended::One)
-        }
+        ClientAddressHeader::XForwardedFor | ClientAddressHeader::Forwarded => rule.listed_client(headers),
         ClientAddressHeader::None => address_list::x_forwarded_for(headers).next()?,
     }
 }
@@ -191,7 +208,7 @@ pub fn forwarded_client_address(headers: &Headers, rule: &ClientAddressRule) -> 
 pub fn forwarded_peer_address(headers: &Headers, rule: &ClientAddressRule) -> Option<IpAddr> {
     match &rule.header {
         ClientAddressHeader::XForwardedFor => address_list::x_forwarded_for(headers).next()?,
-        ClientAddressHeader::Forwarded => *address_list::forwarded(headers, Appended::One)?.last()?,
+        ClientAddressHeader::Forwarded => address_list::forwarded_for(headers).next()?,
         ClientAddressHeader::Single(_) | ClientAddressHeader::None => forwarded_client_address(headers, rule),
     }
 }
@@ -209,9 +226,9 @@ impl ClientAddressRule {
     }
 
     /// Returns the client in the list of the rule's header, if there is one.
-    fn listed_client(&self, headers: &Headers, appended: Appended) -> Option<IpAddr> {
+    fn listed_client(&self, headers: &Headers) -> Option<IpAddr> {
         if self.header == ClientAddressHeader::Forwarded {
-            return self.client_of(address_list::forwarded(headers, appended)?.into_iter().rev());
+            return self.client_of(address_list::forwarded_for(headers));
         }
         if let Some(client) =
             headers.only(Kind::ForwardedFor).and_then(|list| self.client_of_short_list(list))
@@ -231,8 +248,8 @@ impl ClientAddressRule {
         Some(if self.trusts(second.into()) { first } else { second }.into())
     }
 
-    /// Like [`client_position`](Self::client_position), for addresses from right to left. Reads no more
-    /// of them than necessary.
+    /// Returns the first address that is not trusted, or the last if all are. `addresses` go from right to left, so what
+    /// the client has written itself is never read.
     fn client_of(&self, addresses: impl Iterator<Item = Option<IpAddr>>) -> Option<IpAddr> {
         let mut client = None;
         for address in addresses {
@@ -244,31 +261,25 @@ impl ClientAddressRule {
         client
     }
 
-    /// Returns the client's position in a list: the rightmost address that is not trusted, or the
-    /// leftmost if all are.
-    pub(super) fn client_position(&self, list: &Addresses) -> usize {
-        let is_untrusted = |address: &Option<IpAddr>| address.is_none_or(|address| !self.trusts(address));
-        list.iter().rposition(is_untrusted).unwrap_or(0)
-    }
-
     /// Returns what happens to the rule's header in a request of a peer that is `trusted` or not.
-    fn change(&self, headers: &Headers, trusted: bool) -> Change {
+    fn change(&self, headers: &Headers, peer: IpAddr, trusted: bool) -> Change {
         let has_valid_list = match &self.header {
             ClientAddressHeader::Single(name) if trusted => {
-                let is_address = address_list::single_address(headers, name.as_str()).is_some();
-                return if is_address { Change::Keep } else { Change::Remove };
+                return match address_list::single_address(headers, name.as_str()) {
+                    Some(_) if headers.get_only(name.as_str()).is_some() => Change::Keep,
+                    Some(client) => Change::Replace(client),
+                    None => Change::Remove,
+                };
             }
-            ClientAddressHeader::Forwarded if trusted => {
-                address_list::forwarded(headers, Appended::None).is_some()
-            }
+            ClientAddressHeader::Forwarded if trusted => address_list::is_valid_forwarded(headers),
             ClientAddressHeader::XForwardedFor if trusted => {
                 // A short list in one line cannot have too many elements.
                 headers.only(Kind::ForwardedFor).is_some_and(|list| list.len() < ADDRESSES_MAX)
                     || address_list::is_within_limits(headers.get_all(X_FORWARDED_FOR))
             }
-            _ => return Change::Replace { is_unknown: false },
+            _ => return Change::Replace(peer),
         };
-        if has_valid_list { Change::Append } else { Change::Replace { is_unknown: true } }
+        if has_valid_list { Change::Append } else { Change::Shorten { client: self.listed_client(headers) } }
     }
 }
 
@@ -282,11 +293,11 @@ impl ClientAddressHeader {
         }
     }
 
-    /// Returns an element for an unknown address, and the separator after it.
+    /// Returns an element for an unknown address.
     fn unknown(&self) -> &'static str {
         match self {
-            Self::Forwarded => "for=unknown, ",
-            _ => "unknown, ",
+            Self::Forwarded => "for=unknown",
+            _ => "unknown",
         }
     }
 

@@ -3,9 +3,8 @@
 use std::net::IpAddr;
 
 use super::Headers;
-use super::address_list::{self, Appended};
+use super::address_list;
 use super::client_address::{ClientAddressHeader, ClientAddressRule};
-use super::forwarded::{self, Element};
 
 /// Returns whether the client connected with TLS, if a trusted proxy reports it.
 ///
@@ -40,7 +39,7 @@ pub fn forwarded_proto_is_tls(headers: &Headers) -> bool {
 /// Returns whether any proxy, trusted or not, reports that its client connected with TLS.
 #[inline]
 pub fn reports_tls(headers: &Headers) -> bool {
-    let elements = headers.get_all("forwarded").filter_map(forwarded::parse).flatten();
+    let elements = address_list::forwarded(headers).flatten();
     forwarded_proto_is_tls(headers)
         || elements.filter_map(|element| element.scheme).any(|scheme| Scheme::of(&scheme) == Scheme::Secure)
 }
@@ -66,10 +65,14 @@ fn x_forwarded_proto(headers: &Headers) -> Option<Scheme> {
 
 impl ClientAddressRule {
     fn forwarded_scheme(&self, headers: &Headers) -> Option<Scheme> {
-        let elements = address_list::forwarded_elements(headers, Appended::None)?;
-        let addresses = elements.iter().map(Element::address).collect();
-        let from_client = elements.get(self.client_position(&addresses)..)?;
-        from_client.iter().find_map(|element| element.scheme.as_deref()).map(Scheme::of)
+        let mut scheme = None;
+        for element in address_list::forwarded(headers).map_while(|element| element) {
+            scheme = element.scheme.as_deref().map(Scheme::of).or(scheme);
+            if element.address().is_none_or(|address| !self.trusts(address)) {
+                break;
+            }
+        }
+        scheme
     }
 }
 
@@ -121,6 +124,7 @@ mod tests {
             "for=192.0.2.1, for=10.1.1.1;proto=https",
             "for=10.2.2.2;proto=https, for=10.1.1.1;proto=http",
             "proto=https",
+            "proto=http;by=\", for=192.0.2.1;proto=https",
         ] {
             assert!(forwarded(secure), "{secure}");
         }

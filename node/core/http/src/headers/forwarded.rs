@@ -1,23 +1,36 @@
 //! The syntax of `Forwarded` (RFC 7239): elements, parameters, quoting.
 
-/// Parses one line of `Forwarded` into its elements, in order; `None` if the line is malformed. Empty
+/// Parses one line of `Forwarded` into its elements, from right to left; `None` for one that is malformed. Empty
 /// elements are ignored (RFC 9110, section 5.6.1.2).
 ///
-/// The whole line must be valid. Otherwise, a client could use an unterminated quote to hide the
-/// elements that proxies append.
-pub(super) fn parse(line: &[u8]) -> Option<Vec<Element>> {
-    let mut parser = Parser { rest: line };
-    let mut elements = Vec::new();
-    loop {
-        parser.skip_space();
-        if !matches!(parser.rest.first(), None | Some(b',')) {
-            elements.push(parser.element()?);
-        }
-        if !parser.take(b',') {
-            break;
+/// Proxies append to what their client has sent. Read from the left, an unterminated quote would hide their elements.
+pub(super) fn elements(line: &[u8]) -> impl Iterator<Item = Option<Element>> {
+    let mut rest = Some(line);
+    let texts = std::iter::from_fn(move || {
+        let text = rest?;
+        let comma = last_separator(text);
+        rest = comma.map(|at| &text[..at]);
+        Some(text[comma.map_or(0, |at| at + 1)..].trim_ascii())
+    });
+    texts.filter(|text| !text.is_empty()).map(|text| {
+        let mut parser = Parser { rest: text };
+        let element = parser.element()?;
+        parser.rest.is_empty().then_some(element)
+    })
+}
+
+/// Returns the position of the last comma outside of quotes.
+fn last_separator(text: &[u8]) -> Option<usize> {
+    let mut is_quoted = false;
+    for (at, byte) in text.iter().enumerate().rev() {
+        match byte {
+            b',' if !is_quoted => return Some(at),
+            // An opening quote follows `=`, and one inside of a value follows a backslash.
+            b'"' => is_quoted = !is_quoted || text[..at].ends_with(b"\\"),
+            _ => {}
         }
     }
-    parser.rest.is_empty().then_some(elements)
+    None
 }
 
 struct Parser<'a> {
@@ -40,7 +53,7 @@ impl Parser<'_> {
         let mut parameters = 0;
         loop {
             self.skip_space();
-            let name = self.token().to_vec();
+            let name = self.take_while(is_token).to_vec();
             if !name.is_empty() {
                 let value = self.value()?;
                 parameters += 1;
@@ -57,13 +70,14 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses `=` and a token or quoted string.
+    /// Parses `=` and a value. Proxies that fill in a template, such as `for=%[src];host=%[req.hdr(host)]`, quote neither
+    /// ports nor IPv6 addresses, and can leave a value empty.
     fn value(&mut self) -> Option<Vec<u8>> {
         if !self.take(b'=') {
             return None;
         }
-        let value = if self.take(b'"') { self.quoted()? } else { self.token().to_vec() };
-        (!value.is_empty()).then_some(value)
+        let is_bare = |byte: u8| byte.is_ascii_graphic() && !b"\",;".contains(&byte);
+        if self.take(b'"') { self.quoted() } else { Some(self.take_while(is_bare).to_vec()) }
     }
 
     /// Parses the rest of a quoted string, after its opening quote.
@@ -84,11 +98,11 @@ impl Parser<'_> {
         }
     }
 
-    fn token(&mut self) -> &[u8] {
-        let end = self.rest.iter().position(|byte| !is_token(*byte)).unwrap_or(self.rest.len());
-        let (token, rest) = self.rest.split_at(end);
+    fn take_while(&mut self, belongs: impl Fn(u8) -> bool) -> &[u8] {
+        let end = self.rest.iter().position(|byte| !belongs(*byte)).unwrap_or(self.rest.len());
+        let (taken, rest) = self.rest.split_at(end);
         self.rest = rest;
-        token
+        taken
     }
 
     fn skip_space(&mut self) {
@@ -111,6 +125,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    /// Returns the elements from left to right, if all are valid.
+    fn parse(line: &[u8]) -> Option<Vec<Element>> {
+        let mut all = elements(line).collect::<Option<Vec<_>>>()?;
+        all.reverse();
+        Some(all)
+    }
 
     fn parsed(line: &str) -> Option<Vec<Option<String>>> {
         let text = |value: Vec<u8>| String::from_utf8(value).unwrap();
@@ -165,21 +186,23 @@ mod tests {
     }
 
     #[test]
-    fn malformed_element_invalidates_the_line() {
+    fn values_need_no_quotes_and_may_be_empty() {
+        assert_eq!(parsed("for=192.0.2.1:80;host=a.example:8443"), Some(nodes(&["192.0.2.1:80"])));
+        assert_eq!(parsed("for=[::1];proto-version=, for=::2;by=\"\""), Some(nodes(&["[::1]", "::2"])));
+    }
+
+    #[test]
+    fn malformed_elements_are_recognised() {
         for wrong in [
             "for=\"",
             "for=\"a",
             "for=\"a\\",
-            "for=",
-            "for=\"\"",
             "for",
             "=a",
             "for =a",
             "for= a",
             "for=a for=b",
             "for=a;for=b",
-            "for=[::1]",
-            "for=192.0.2.1:80",
             "for=\"a\"b",
             "for=\", for=192.0.2.1",
             "for=a\u{e9}",
@@ -197,9 +220,16 @@ mod tests {
         }
 
         #[test]
+        fn last_element_does_not_depend_on_what_precedes_it(front in r#"(for=|[a",;=\\ ]){0,12}"#) {
+            for last in ["for=a", r#"for="a""#, r#"host="\\\", for=b\\";for=a"#] {
+                let element = elements(format!("{front},{last}").as_bytes()).next().flatten();
+                prop_assert_eq!(element.and_then(|element| element.node), Some(b"a".to_vec()));
+            }
+        }
+
+        #[test]
         fn arbitrary_lines_do_not_panic_or_return_more_than_they_contain(line in prop::collection::vec(any::<u8>(), 0..200)) {
-            let elements = parse(&line).unwrap_or_default();
-            let values = elements.into_iter().flat_map(|element| [element.node, element.scheme]).flatten();
+            let values = elements(&line).flatten().flat_map(|element| [element.node, element.scheme]).flatten();
             prop_assert!(values.map(|value| value.len()).sum::<usize>() <= line.len());
         }
     }

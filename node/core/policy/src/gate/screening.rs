@@ -21,8 +21,9 @@ pub struct ScreenedRequest<'a> {
     pub alternatives: &'a [String],
     /// The client's address; `None` if it is unknown.
     pub client: Option<IpAddr>,
-    /// Whether that is the address of an untrusted proxy. It can be denied, but earns the clients behind it no privilege.
-    pub is_from_untrusted_proxy: bool,
+    /// Whether a proxy has forwarded it for somebody whose address is unknown. If that proxy is not trusted, `client` is its
+    /// address, which can be denied, but earns the clients behind it no privilege.
+    pub is_client_hidden: bool,
     /// Whether it is an ACME challenge, which each host must be able to answer.
     pub is_acme_challenge: bool,
 }
@@ -56,7 +57,8 @@ pub fn screen(
     let routes =
         gate.unambiguous_request(&request.content, request.alternatives).ok_or(Reason::BadRequest)?;
     let permits = |route: &GateRoute| {
-        admits(route, request.client, feeds) && (!request.is_from_untrusted_proxy || route.allows_everybody())
+        admits(route, request.client, feeds)
+            && (!request.is_client_hidden || route.admits_hidden_client(request.client))
     };
     let has_rules = !gate.rules.is_empty();
     // No route replaces the networks of another, so all have the same depth.
@@ -78,7 +80,7 @@ pub fn screen(
     if gate.redirect_host.as_deref().is_some_and(|host| host != request.host) && !request.is_acme_challenge {
         return Ok(Some(Answer::HostRedirect));
     }
-    let client = if request.is_from_untrusted_proxy { None } else { request.client };
+    let client = if request.is_client_hidden { None } else { request.client };
     Ok(match respond::responding_route(gate, &routes, client) {
         Some(route) => Some(Answer::Respond(route)),
         None if has_rules => respond::responding_rule(gate, &routes, client).map(Answer::RuleRespond),
@@ -142,7 +144,7 @@ mod tests {
             content,
             alternatives: &[],
             client,
-            is_from_untrusted_proxy: false,
+            is_client_hidden: false,
             is_acme_challenge: false,
         }
     }
@@ -196,10 +198,20 @@ mod tests {
     }
 
     #[test]
+    fn client_whom_a_trusted_proxy_hides_passes_no_denylist() {
+        let gate = gate("route = [{ path_prefix = '/a', networks.deny = ['198.51.100.0/24'] }]");
+        let headers = Headers::new();
+        let screened = |path| {
+            screen(&gate, &ScreenedRequest { client: None, is_client_hidden: true, ..get(path, &headers) })
+        };
+        assert_eq!([screened("/a"), screened("/b")], [Err(Reason::NetworkNotPermitted), Ok(None)]);
+    }
+
+    #[test]
     fn address_of_an_untrusted_proxy_can_be_denied_but_earns_no_privilege() {
         let headers = Headers::new();
         let client = Some([10, 0, 0, 1].into());
-        let request = ScreenedRequest { client, is_from_untrusted_proxy: true, ..get("/", &headers) };
+        let request = ScreenedRequest { client, is_client_hidden: true, ..get("/", &headers) };
         let screened = |policies| screen(&gate(policies), &request);
         assert_eq!(screened("networks.allow = ['10.0.0.0/8']"), Err(Reason::NetworkNotPermitted));
         assert_eq!(screened("networks.deny = ['10.0.0.0/8']"), Err(Reason::NetworkNotPermitted));

@@ -163,7 +163,7 @@ fn pass(gate: &Gate, line: &str, headers: &[(&str, &str)]) -> Passage {
         content,
         alternatives,
         client,
-        is_from_untrusted_proxy: false,
+        is_client_hidden: false,
         is_acme_challenge: false,
     };
     match screen(gate, &screened, crate::policy::FeedLists::NONE) {

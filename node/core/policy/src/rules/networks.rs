@@ -118,8 +118,15 @@ impl Gate {
 }
 
 impl GateRoute {
-    /// Returns whether each `allow` that applies has `0.0.0.0/0`, so that it does not matter who is behind a proxy.
-    pub fn allows_everybody(&self) -> bool {
+    /// Returns whether it does not matter who is behind a proxy, because each `allow` that applies has `0.0.0.0/0`. A `deny`
+    /// applies to the address of an `untrusted_proxy`. Without that address, the client could be anybody whom it lists.
+    pub fn admits_hidden_client(&self, untrusted_proxy: Option<IpAddr>) -> bool {
+        let mut tables = self.networks.iter().map(|networks| &networks.table);
+        if untrusted_proxy.is_none()
+            && tables.any(|table| !table.deny.is_empty() || !table.deny_feeds.is_empty())
+        {
+            return false;
+        }
         let has_everybody =
             |list: &Arc<NetworkList>| list.containing(&IpNet::V4(Ipv4Net::default())).is_some();
         let mut allowlists = self.networks.iter().filter_map(|networks| networks.table.allow.as_ref());

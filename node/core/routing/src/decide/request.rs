@@ -28,8 +28,8 @@ pub struct Request<'a> {
     pub listener: Option<ListenerName>,
     /// The client's address; `None` if it is unknown.
     pub client: Option<IpAddr>,
-    /// Whether that is the address of an [untrusted proxy](graticule_node_http::headers::is_untrusted_proxy).
-    pub is_from_untrusted_proxy: bool,
+    /// Whether a proxy [hides the client](graticule_node_http::headers::is_client_hidden).
+    pub is_client_hidden: bool,
     /// Regions in which this request has already failed.
     pub tried: RegionSet,
     /// Regions that it is not spilled to. They still get it if its first choice fails.

@@ -55,7 +55,7 @@ pub fn request<'a>(host: &'a str, headers: &'a Headers) -> Request<'a> {
         arrival: ClientTransport::Cleartext,
         has_https: false,
         client: None,
-        is_from_untrusted_proxy: false,
+        is_client_hidden: false,
         tried: RegionSet::EMPTY,
         declined: RegionSet::EMPTY,
         listener: None,

@@ -179,7 +179,7 @@ fn mark_for_primary(
     record.bind(Origin {
         head: target,
         address: None,
-        is_from_untrusted_proxy: false,
+        is_client_hidden: false,
         edge: Some(Rc::clone(&edge.region)),
     });
     primary::mark(record.slot(), usage, epoch, &head.method, &head.headers);

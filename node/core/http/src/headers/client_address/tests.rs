@@ -144,8 +144,9 @@ fn client_is_unknown_if_its_element_is_not_an_address() {
         "for=_hidden",
         "proto=https",
         "for=192.0.2.1, proto=https",
-        "for=2001:db8::7",
-        "for=\"2001:db8::7\"",
+        "for=\"_000000007F2F367E:60138\"",
+        "for=192.0.2.1, for=",
+        "for=192.0.2.1, for=192.0.2.2;for=192.0.2.3",
         "192.0.2.1",
         "for=192.0.2.1, for=\"[fe80::1%eth0]\"",
     ] {
@@ -160,10 +161,37 @@ fn elements_before_the_client_are_ignored() {
 }
 
 #[test]
-fn unterminated_quote_hides_no_elements() {
-    assert_eq!(from_rfc(&["for=\"192.0.2.66", "for=192.0.2.1"]), None);
-    assert_eq!(from_rfc(&["for=192.0.2.66;by=\", for=192.0.2.1"]), None);
-    assert_eq!(from_rfc(&["for=192.0.2.66;by=\", for=\"[2001:db8::7]\""]), None);
+fn forms_of_common_proxies_are_read() {
+    for (line, client) in [
+        ("proto=http;for=192.0.2.1", "192.0.2.1"),
+        ("host=\"a.example\";by=_haproxy;for=\"[2001:db8::7]:10\"", "2001:db8::7"),
+        ("for=192.0.2.1;host=a.example:8443;proto=https;proto-version=", "192.0.2.1"),
+        ("for=2001:db8::7;host=a.example;proto=https", "2001:db8::7"),
+    ] {
+        assert_eq!(from_rfc(&[line]), Some(ip(client)), "{line}");
+    }
+    assert_eq!(from_xff(&["203.0.113.5,192.0.2.1:8080"]), Some(ip("192.0.2.1")));
+}
+
+#[test]
+fn client_cannot_change_the_address_that_a_proxy_appends() {
+    let long =
+        [",".repeat(ADDRESSES_MAX), "for=a,".repeat(ADDRESSES_MAX), "a".repeat(ADDRESS_LIST_BYTES_MAX)];
+    let malformed = ["for=\"", "for=192.0.2.66;by=\"", "for=\"\\", "\"", "for=a;for=b", "\u{e9}", ""];
+    for own in malformed.into_iter().chain(long.iter().map(String::as_str)) {
+        for (name, rule, appended, client) in [
+            ("forwarded", rfc(), "for=192.0.2.1", "192.0.2.1"),
+            ("forwarded", rfc(), "for=\"[2001:db8::7]\", for=10.1.1.1", "2001:db8::7"),
+            ("x-forwarded-for", xff(), "192.0.2.1, 10.1.1.1", "192.0.2.1"),
+        ] {
+            let joined = format!("{own}, {appended}");
+            for lines in [vec![(name, joined.as_str())], vec![(name, own), (name, appended)]] {
+                assert_eq!(client_address(&map(&lines), ip(PROXY), &rule), Some(ip(client)), "{lines:?}");
+                let sent = forwarded(&lines, &rule, PROXY);
+                assert_eq!(forwarded_client_address(&sent, &rule), Some(ip(client)), "{lines:?}");
+            }
+        }
+    }
 }
 
 #[test]
@@ -174,35 +202,43 @@ fn ipv4_mapped_addresses_are_converted_to_ipv4() {
 }
 
 #[test]
-fn header_for_a_single_address_must_contain_exactly_one() {
+fn last_line_of_a_header_for_a_single_address_must_contain_exactly_one() {
     let read = |lines: &[(&'static str, &str)]| client_address(&map(lines), ip(PROXY), &single());
     assert_eq!(read(&[("x-real-ip", " 192.0.2.1 ")]), Some(ip("192.0.2.1")));
     assert_eq!(read(&[("x-real-ip", "10.9.9.9")]), Some(ip("10.9.9.9")));
     assert_eq!(read(&[("x-real-ip", "192.0.2.1, 192.0.2.2")]), None);
-    assert_eq!(read(&[("x-real-ip", "192.0.2.1"), ("x-real-ip", "192.0.2.1")]), None);
+    let added = [("x-real-ip", "192.0.2.66"), ("x-real-ip", "192.0.2.1")];
+    assert_eq!(read(&added), Some(ip("192.0.2.1")));
+    assert_eq!(forwarded(&added, &single(), PROXY), map(&added[1..]));
 }
 
 #[test]
 fn limits_are_exact() {
     let is_forwarded = |list: &str| {
         let sent = forwarded(&[("x-forwarded-for", list)], &xff(), PROXY);
-        sent != map(&[("x-forwarded-for", "unknown, 10.0.0.1")])
+        sent.get("x-forwarded-for").unwrap().len() > list.len()
     };
     let list = |count: usize| vec!["10.1.1.1"; count].join(",");
     assert!(is_forwarded(&list(ADDRESSES_MAX)));
     assert!(!is_forwarded(&list(ADDRESSES_MAX + 1)));
-    let padded = |bytes: usize| format!("{}192.0.2.1", " ".repeat(bytes - "192.0.2.1".len()));
+    let padded = |bytes: usize| format!("{},192.0.2.1", "a".repeat(bytes - ",192.0.2.1".len()));
     assert!(is_forwarded(&padded(ADDRESS_LIST_BYTES_MAX)));
     assert!(!is_forwarded(&padded(ADDRESS_LIST_BYTES_MAX + 1)));
-    let pairs = |count: usize| vec!["for=10.1.1.1"; count].join(",");
-    assert_eq!(from_rfc(&[&pairs(ADDRESSES_MAX)]), Some(ip("10.1.1.1")));
-    assert_eq!(from_rfc(&[&pairs(ADDRESSES_MAX + 1)]), None);
 }
 
 #[test]
-fn client_cannot_hide_behind_a_long_list() {
-    for own in [",".repeat(ADDRESSES_MAX), "a".repeat(ADDRESS_LIST_BYTES_MAX)] {
-        assert_eq!(from_xff(&[&format!("{own}, 192.0.2.1, 10.1.1.1")]), Some(ip("192.0.2.1")));
+fn trusted_proxy_without_an_address_hides_its_client_unless_the_request_is_its_own() {
+    let is_hidden = |lines: &[(&'static str, &str)], rule: &ClientAddressRule| {
+        let headers = map(lines);
+        is_client_hidden(&headers, client_address(&headers, ip(PROXY), rule), ip(PROXY), rule)
+    };
+    let custom = || rule(ClientAddressHeader::Single(HeaderName::from_static("x-visitor")));
+    assert!(is_hidden(&[("forwarded", "for=_hidden")], &rfc()));
+    assert!(is_hidden(&[("x-forwarded-for", "unknown")], &xff()));
+    assert!(is_hidden(&[("x-visitor", "192.0.2.66, 192.0.2.1")], &custom()));
+    for rule in [xff(), rfc(), custom()] {
+        assert!(is_hidden(&[("x-forwarded-proto", "https")], &rule));
+        assert!(!is_hidden(&[("user-agent", "ELB-HealthChecker/2.0")], &rule));
     }
 }
 
@@ -211,7 +247,7 @@ fn private_address_that_forwards_for_others_is_an_untrusted_proxy() {
     let is_proxy = |lines: &[(&'static str, &str)], rule: &ClientAddressRule, peer: &str| {
         let headers = map(lines);
         let client = client_address(&headers, ip(peer), rule).unwrap();
-        is_untrusted_proxy(&headers, client, ip(peer), rule)
+        is_client_hidden(&headers, Some(client), ip(peer), rule)
     };
     for name in ["x-forwarded-for", "forwarded", "x-real-ip", "x-forwarded-proto", "via"] {
         for peer in ["192.168.0.1", "::ffff:127.0.0.1", "fd00::1"] {
@@ -270,7 +306,7 @@ fn trusted_single_address_is_forwarded_unchanged_or_removed() {
 
 #[test]
 fn next_proxy_does_not_mistake_a_trusted_proxy_for_the_client() {
-    let long = vec!["10.1.1.1"; ADDRESSES_MAX + 1].join(",");
+    let long = vec!["unknown"; ADDRESSES_MAX + 1].join(",");
     for lines in [vec![], vec![("x-forwarded-for", &long[..])]] {
         let sent = forwarded(&lines, &xff(), PROXY);
         assert_eq!(sent, map(&[("x-forwarded-for", "unknown, 10.0.0.1")]));
@@ -381,9 +417,7 @@ proptest! {
             forward_client_address(&mut sent, &rule, peer);
             prop_assert!(sent.len() <= 1);
             if trusted && rule.header != ClientAddressHeader::None {
-                // The next proxy determines the same client, or none.
-                let next = client_address(&sent, ip("10.7.7.7"), &rule);
-                prop_assert!(next == known || next.is_none());
+                prop_assert_eq!(client_address(&sent, ip("10.7.7.7"), &rule), known);
             }
             if !trusted {
                 prop_assert_eq!(known, Some(peer));

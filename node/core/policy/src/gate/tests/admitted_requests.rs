@@ -27,7 +27,7 @@ impl Open {
             content,
             alternatives: &[],
             client,
-            is_from_untrusted_proxy: false,
+            is_client_hidden: false,
             is_acme_challenge: false,
         };
         let request = AdmittedRequest { head, consumer: self.consumer.as_ref(), is_at_edge: self.is_at_edge };

@@ -53,7 +53,7 @@ pub(in crate::decide) fn choose_after_loss(
         arrival: ClientTransport::Secured { server_name: None },
         has_https: false,
         client: served.address,
-        is_from_untrusted_proxy: false,
+        is_client_hidden: false,
         tried: RegionSet::from_iter([snapshot.here.region]),
         declined: RegionSet::EMPTY,
         listener: None,

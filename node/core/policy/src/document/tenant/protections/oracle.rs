@@ -32,7 +32,7 @@ fn send(tenant: &Tenant, method: &Method, path: &str, headers: &Headers) -> Opti
             content,
             alternatives: &[],
             client,
-            is_from_untrusted_proxy: false,
+            is_client_hidden: false,
             is_acme_challenge: false,
         };
         screen(gate, &request, FeedLists::NONE) == Ok(None)
