@@ -6,10 +6,12 @@ import http.client
 import json
 import shutil
 import ssl
+import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from harness import TIMEOUT_S, Case, Fleet, Node, backend, eventually, self_signed
+from harness import ANYWHERE, TIMEOUT_S, Case, Fleet, Node, backend, eventually, self_signed
+from harness.fleet import SETTINGS
 
 LISTED, OTHER, EXCEPTED = "198.51.100.7", "203.0.113.7", "10.1.2.3"
 DROP = "; A list\r\n198.51.100.0/24 ; SBL1\r\n10.0.0.0/8 ; SBL2\r\n; EOF\r\n"
@@ -128,7 +130,6 @@ class Feeds(Case):
         node.until_ready()
         self.assertEqual([self.status(node, "saved", client) for client in (LISTED, OTHER, EXCEPTED)], [403, 200, 200])
         Lists.responses["saved"] = (200, DROP, None)
-        # Its own list replaces the copy, which would be fetched again after a restart.
         saved = node.home / "data/feeds/saved"
         eventually("it fetches the list itself", lambda: saved.exists() and "SBL1" in saved.read_text())
 
@@ -183,3 +184,64 @@ class MissingList(Case):
         node.start()
         node.until_ready()
         self.assertEqual(Feeds.status(node, "shop", OTHER), 200)
+
+
+class Confirmations(Case):
+    """Changes that rely on a feed, in a fleet with a history."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.fleet = self.enterContext(Fleet(self.directory / self._testMethodName, "", ("eu-central", "us-east")))
+        settings = SETTINGS + 'ingress.trusted = ["127.0.0.0/8"]\nhistory.stage_time = "1s"\n'
+        settings += self.fleet.create_root_key(self.fleet.root_key.name)
+        for node in self.fleet:
+            node.configure(self.fleet, settings)
+        Lists.responses, Lists.statuses = {"drop": (503, "", None), "other": (503, "", None)}, []
+        server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 3444), Lists))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        self.enterContext(backend())
+        self.without_feeds = (self.fleet.documents / "fleet.toml").read_text()
+        self.fleet.add_tenant("shop", ANYWHERE)
+        self.fleet.start_history(all_vote=False)
+
+    def declare(self, path: str) -> None:
+        feed = f'feeds.drop = {{ url = "http://127.0.0.1:3444/{path}", refresh = "1s" }}\n'
+        self.fleet.write("fleet.toml", self.without_feeds + feed)
+
+    def apply(self) -> subprocess.CompletedProcess[str]:
+        options = ["--key", self.fleet.root_key, "--admin", self.fleet.nodes[0].admin_address]
+        command = ["graticule", "apply", self.fleet.documents, *options]
+        return subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+
+    def statuses(self, tenant: str, client: str) -> set[int]:
+        return {Feeds.status(node, tenant, client) for node in self.fleet}
+
+    def test_apply_succeeds_only_with_the_list_of_the_current_url(self) -> None:
+        self.declare("drop")
+        self.fleet.add_tenant("shop", f'{ANYWHERE}\nnetworks.deny = ["feed:drop"]')
+        for path, text, listed in [("drop", DROP, LISTED), ("other", JSON_LINES, OTHER)]:
+            self.declare(path)
+            for _ in range(2):
+                failed = self.apply()
+                self.assertEqual(failed.returncode, 3, failed.stderr)
+                self.assertIn("cannot download the feed `drop`", failed.stderr)
+            self.assertEqual(self.statuses("shop", listed), {200})
+            Lists.responses[path] = (200, text, None)
+            eventually("the command succeeds", lambda: self.apply().returncode == 0)
+            self.assertEqual(self.statuses("shop", listed), {403})
+
+    def test_broken_feed_fails_only_the_changes_of_its_tenants(self) -> None:
+        self.declare("drop")
+        self.assertEqual(self.apply().returncode, 3)
+        self.fleet.add_tenant("blog", ANYWHERE)
+        applied = self.apply()
+        self.assertEqual(applied.returncode, 0, applied.stderr)
+
+        def sign_up(tenant: str, keys: dict[str, object]) -> int:
+            pools = {"eu-central": {"backends": ["127.0.0.1:3000"]}}
+            document = {"match": [{"host": f"{tenant}.test"}], "residency": {"allow": ["any"]}, "pools": pools}
+            return self.fleet.nodes[0].call("PUT", f"/v1/tenants/{tenant}?wait", document | keys).status
+
+        self.assertEqual(sign_up("guarded", {"networks": {"deny": ["feed:drop"]}}), 202)
+        self.assertEqual(sign_up("open", {}), 201)

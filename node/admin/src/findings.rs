@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::{Budget, Finding};
 use graticule_node_control::own_certificates::OwnCertificates;
@@ -12,7 +12,7 @@ use graticule_node_diagnosis::{
     SkewedClock, SpilledTenant, Violation, degraded_region, dialled_region, shifted_chain, violated_residency,
 };
 use graticule_node_evidence::Incident;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Feed, FeedStage, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 use graticule_node_tls::certificates::Certificates;
@@ -59,12 +59,9 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     );
     findings.extend(local::unsafe_documents(&state.shared.hazards.load()));
     findings.extend(local::withheld_files(&state.shared.withheld_files.load()));
-    findings.extend(state.shared.feeds.load().iter().filter_map(|(name, status)| {
-        let age =
-            status.fetched_s.map(|fetched_s| std::time::Duration::from_secs(now_s.saturating_sub(fetched_s)));
-        let is_awaited = snapshot.feeds.awaits(name) && snapshot.policy.deny_feeds.contains(name);
-        Some(local::feed(name.as_str(), status.error.as_ref()?, age, is_awaited))
-    }));
+    findings.extend(
+        snapshot.policy.fleet.feeds.iter().filter_map(|declared| feed(state, &snapshot, declared, now_s)),
+    );
     findings.extend(state.shared.untrusted_proxy.recent(state.clock.now()).map(|refusal| {
         local::unknown_client(state.peers.node.as_str(), refusal.tenant.as_str(), refusal.proxy)
     }));
@@ -101,6 +98,20 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(archive(state));
     findings.extend(clock(state));
     findings
+}
+
+/// A running node also reports a download that a change waits for. With copied files, no command does.
+fn feed(state: &AdminState, snapshot: &Snapshot, declared: &Feed, now_s: u64) -> Option<Finding> {
+    let name = &declared.name;
+    let status = state.shared.feeds.load().get(name)?.clone();
+    let is_lacking = !snapshot.feeds.is_current(declared);
+    let is_pending = is_lacking && snapshot.feeds.stage != FeedStage::Starting;
+    let error =
+        status.error.as_deref().or(is_pending.then_some("the first download from its URL has not ended"))?;
+    let age = status.fetched_s.map(|fetched_s| Duration::from_secs(now_s.saturating_sub(fetched_s)));
+    let lacks_denylist = is_lacking && snapshot.policy.deny_feeds.contains(name);
+    let is_awaited = lacks_denylist && snapshot.feeds.awaits(name);
+    Some(local::feed(name.as_str(), error, age, is_awaited, lacks_denylist && status.error.is_some()))
 }
 
 fn degraded_regions(snapshot: &Snapshot) -> impl Iterator<Item = Finding> {

@@ -1,5 +1,6 @@
 //! The history of the fleet's documents in the admin API.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
 use graticule_node_control::problems::{bad_query, no_history, panicked};
 use graticule_node_control::snapshots::unconfirmed_archive;
-use graticule_node_control::{history_position, history_use};
+use graticule_node_control::{feeds, history_position, history_use};
 use graticule_node_tenant_api::texts::{document_texts, kept_texts, signer_name};
 use graticule_node_tenant_api::{long_bodies, spread_keys};
 use serde::de::DeserializeOwned;
@@ -358,7 +359,9 @@ async fn respond(state: &AdminState, requirement: Requirement, index: Result<u64
         } else {
             None
         };
-        Ok(Json(api::Committed { index, unconfirmed_nodes, left_nodes, unconfirmed_archive }).into_response())
+        let committed =
+            api::Committed { index, unconfirmed_nodes, left_nodes, unconfirmed_archive, lacks_feeds: false };
+        Ok(Json(committed).into_response())
     };
     confirming.await.unwrap_or_else(problem)
 }
@@ -410,13 +413,22 @@ pub(super) async fn unconfirmed(
 ) -> Response {
     let asking = async {
         let history = state.history.as_ref().ok_or_else(no_history)?;
-        let index = parameters(query)?.index.unwrap_or_else(|| history.state().catalogue.index());
+        let query = parameters(query)?;
+        let names: Result<BTreeSet<_>, _> =
+            query.feeds.iter().flat_map(|names| names.split(',')).map(str::parse).collect();
+        let names = names.map_err(|_| bad_query("expected feeds=NAME,NAME"))?;
+        let index = query.index.unwrap_or_else(|| history.state().catalogue.index());
         let nodes =
             history_position::unconfirmed_nodes(&state.peers, history, index, UNCONFIRMED_WAIT_MAX).await;
-        let left_nodes = state.peers.left_nodes();
-        let unconfirmed_archive = unconfirmed_archive(&state.peers, history, index).await;
-        Ok(Json(api::Committed { index, unconfirmed_nodes: Some(nodes), left_nodes, unconfirmed_archive })
-            .into_response())
+        let lacking = feeds::nodes_without(&state.peers, &names, &nodes).await;
+        let committed = api::Committed {
+            index,
+            lacks_feeds: !lacking.is_empty(),
+            unconfirmed_nodes: Some([nodes, lacking].concat()),
+            left_nodes: state.peers.left_nodes(),
+            unconfirmed_archive: unconfirmed_archive(&state.peers, history, index).await,
+        };
+        Ok(Json(committed).into_response())
     };
     asking.await.unwrap_or_else(problem)
 }

@@ -308,6 +308,9 @@ pub struct Committed {
     /// and if the called node has no archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_archive: Option<String>,
+    /// Whether some of `unconfirmed_nodes` have the documents, but lack the list of one of the query's `feeds`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_feeds: bool,
 }
 
 /// The query of `GET /v1/history/unconfirmed`.
@@ -315,6 +318,8 @@ pub struct Committed {
 pub struct UnconfirmedQuery {
     /// An entry that the called node waits for before it asks the others about all that it has.
     pub index: Option<u64>,
+    /// The feeds whose lists each node must have too, separated by commas.
+    pub feeds: Option<String>,
 }
 
 /// The query of `POST /v1/history/voters`. Exactly one parameter is needed.

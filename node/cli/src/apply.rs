@@ -11,6 +11,7 @@ use graticule_node_policy::document::changes::{only_restricts_access, widens_or_
 use graticule_node_reader::diagnostics::Diagnostic;
 
 use super::client::block_on;
+use super::confirmation::{Enforcement, feeds_of};
 use super::export_base::ExportBase;
 use super::managed::Adoption;
 use super::managed_files::ManagedFiles;
@@ -99,8 +100,7 @@ struct Comparison {
 struct Urgency {
     /// Whether it changes all nodes at once.
     is_immediate: bool,
-    /// Whether a node without it may permit what the documents forbid.
-    permits_less: bool,
+    enforcement: Enforcement,
 }
 
 /// Prints what would change.
@@ -152,7 +152,7 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
             &selection.differences,
         )?);
     }
-    let Urgency { is_immediate, permits_less } = comparison.review(&key, options)?;
+    let Urgency { is_immediate, enforcement } = comparison.review(&key, options)?;
     let revocations = if is_immediate { None } else { comparison.sign_revocations(&key, options)? };
     let Comparison { published, selection, .. } = &comparison;
     let publication = Publication {
@@ -162,7 +162,7 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
         batches: publication::batches(published, published.revisions(&key, &selection.differences)?)?,
     };
     let result = block_on(comparison.publish(admin, revocations, publication))?;
-    options.publish.confirmation.after(admin.at(), result.map(|()| permits_less))
+    options.publish.confirmation.after(admin.at(), result.map(|()| enforcement))
 }
 
 impl PlanOptions {
@@ -338,10 +338,16 @@ impl Comparison {
             removals::check(&removed, limits)?;
         }
         let is_settled = self.selection.changed().iter().all(|path| self.published.is_settled(path));
+        // A command that changes nothing may repeat a revocation, or one that has failed for lack of a feed.
+        let feeds = if plan.documents == 0 {
+            feeds_of(self.draft.texts.keys(), &[], &after.policy)
+        } else {
+            feeds_of(&self.changed, &before.policy.fleet.feeds, &after.policy)
+        };
+        let permits_less = plan.documents == 0 || widens_or_opens(&after, &before);
         Ok(Urgency {
             is_immediate: options.now || is_settled && only_restricts_access(&before, &after),
-            // A command that changes nothing may repeat a revocation.
-            permits_less: plan.documents == 0 || widens_or_opens(&after, &before),
+            enforcement: Enforcement { permits_less, feeds },
         })
     }
 

@@ -1,8 +1,12 @@
 //! Names the nodes that have not confirmed a change, and makes that a failure if it permits less, or with `--require-all`.
 
+use std::collections::BTreeSet;
+
 use graticule_gossip_core::NodeName;
 use graticule_node_api::history::{Committed, UnconfirmedQuery};
 use graticule_node_api::{Call, UnconfirmedNode, client};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_policy::policy::{Feed, FeedName, Policy};
 
 use super::Failure;
 use super::client::{Caller, block_on, call_as};
@@ -14,6 +18,15 @@ pub(super) struct Confirmation {
     /// Fail unless all known nodes confirm the change, also those that are down, cut off or have left; it is not undone
     #[arg(long)]
     require_all: bool,
+}
+
+/// What decides whether a published change is in force.
+#[derive(Debug, Default)]
+pub(super) struct Enforcement {
+    /// Whether a node without it may permit what the documents forbid.
+    pub(super) permits_less: bool,
+    /// The feeds whose lists the nodes need for it.
+    pub(super) feeds: BTreeSet<FeedName>,
 }
 
 impl Confirmation {
@@ -73,14 +86,47 @@ impl Confirmation {
         self.check(have_all_confirmed && are_none_missing)
     }
 
-    /// Like [`report`](Self::report), for all of the history that the called node has after a successful publication,
-    /// which says whether it permits less.
-    pub(super) fn after(self, admin: Caller<'_>, published: Result<bool, Failure>) -> Result<(), Failure> {
-        let permits_less = published?;
-        let committed = block_on(ask_nodes(admin, None))?;
+    /// Like [`report`](Self::report), for all of the history that the called node has after a successful publication.
+    pub(super) fn after(
+        self,
+        admin: Caller<'_>,
+        published: Result<Enforcement, Failure>,
+    ) -> Result<(), Failure> {
+        let Enforcement { permits_less, feeds } = published?;
+        let committed = block_on(ask_with_feeds(admin, None, &feeds))?;
         self.report_entry(&committed)?;
-        if permits_less { check_enforced(committed.unconfirmed_nodes.as_deref()) } else { Ok(()) }
+        if permits_less || committed.lacks_feeds {
+            check_enforced(committed.unconfirmed_nodes.as_deref())
+        } else {
+            Ok(())
+        }
     }
+}
+
+/// Returns the feeds that the documents at `paths` use, or declare otherwise than `before`. The feeds of other tenants do
+/// not count, so that a broken one fails no unrelated change.
+pub(super) fn feeds_of<'p>(
+    paths: impl IntoIterator<Item = &'p DocumentPath>,
+    before: &[Feed],
+    after: &Policy,
+) -> BTreeSet<FeedName> {
+    let declared = after.fleet.feeds.iter().filter(|feed| !before.contains(feed));
+    let mut feeds = BTreeSet::new();
+    let mut tenants = Vec::new();
+    for path in paths {
+        match path.kind() {
+            DocumentKind::Fleet => feeds.extend(declared.clone().map(|feed| feed.name.clone())),
+            DocumentKind::Tenant(id) => {
+                tenants.extend(after.tenant_by_id(&id).and_then(|at| after.tenant(at)))
+            }
+            DocumentKind::Plan(name) => {
+                tenants.extend(after.tenants.iter().filter(|tenant| tenant.plan.as_ref() == Some(&name)));
+            }
+            DocumentKind::File => {}
+        }
+    }
+    feeds.extend(tenants.into_iter().flat_map(|tenant| tenant.feeds()).cloned());
+    feeds
 }
 
 /// Fails unless all nodes have confirmed a change that permits less. `None` means that they are unknown.
@@ -89,16 +135,16 @@ pub(super) fn check_enforced(unconfirmed: Option<&[UnconfirmedNode]>) -> Result<
         return Ok(());
     }
     print_error(format_args!(
-        "the documents are published, but {} may still permit what they forbid; restore the connection, or stop such a node \
+        "the documents are published, but {} may still permit what they forbid; remove the cause, or stop such a node \
          and run `graticule forget NODE`",
         unconfirmed.map_or_else(|| "some nodes".to_owned(), names)
     ));
     Err(Failure::Unenforced)
 }
 
-/// Returns whether all nodes confirm the history of the called node, and names the others.
-pub(super) fn have_all_confirmed(admin: Caller<'_>) -> Result<bool, Failure> {
-    let Committed { unconfirmed_nodes, left_nodes, .. } = block_on(ask_nodes(admin, None))?;
+/// Returns whether all nodes confirm the history of the called node and the lists of `feeds`, and names the others.
+pub(super) fn have_all_confirmed(admin: Caller<'_>, feeds: &BTreeSet<FeedName>) -> Result<bool, Failure> {
+    let Committed { unconfirmed_nodes, left_nodes, .. } = block_on(ask_with_feeds(admin, None, feeds))?;
     Ok(Confirmation { require_all: true }.name(unconfirmed_nodes.as_deref(), &left_nodes))
 }
 
@@ -111,12 +157,19 @@ pub(super) async fn commit(admin: Caller<'_>, call: Call<Committed>) -> Result<C
 /// Returns the nodes that do not confirm an entry. They are `None` if the called node does not tell, which undoes no
 /// change.
 pub(super) async fn ask_nodes(admin: Caller<'_>, index: Option<u64>) -> Committed {
-    let asked = call_as(admin, &client::unconfirmed_nodes(&UnconfirmedQuery { index })).await;
+    ask_with_feeds(admin, index, &BTreeSet::new()).await
+}
+
+async fn ask_with_feeds(admin: Caller<'_>, index: Option<u64>, feeds: &BTreeSet<FeedName>) -> Committed {
+    let names: Vec<_> = feeds.iter().map(FeedName::as_str).collect();
+    let query = UnconfirmedQuery { index, feeds: (!names.is_empty()).then(|| names.join(",")) };
+    let asked = call_as(admin, &client::unconfirmed_nodes(&query)).await;
     asked.unwrap_or(Committed {
         index: index.unwrap_or_default(),
         unconfirmed_nodes: None,
         unconfirmed_archive: None,
         left_nodes: Vec::new(),
+        lacks_feeds: !feeds.is_empty(),
     })
 }
 

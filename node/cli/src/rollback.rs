@@ -8,6 +8,7 @@ use graticule_node_policy::policy::TenantId;
 
 use super::apply::side_effects;
 use super::client::{block_on, call_as};
+use super::confirmation::{Enforcement, feeds_of};
 use super::output::{print, print_error, print_json};
 use super::plan::Plan;
 use super::publication::{self, Publication};
@@ -44,8 +45,7 @@ pub(super) fn run(options: &RollbackOptions) -> Result<(), Failure> {
     }
 }
 
-/// Returns whether the rollback permits less.
-async fn roll_back(options: &RollbackOptions) -> Result<bool, Failure> {
+async fn roll_back(options: &RollbackOptions) -> Result<Enforcement, Failure> {
     let RollbackOptions { tenant, to, dry_run, force, publish, admin } = options;
     let key = publish.key()?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
@@ -93,7 +93,7 @@ async fn roll_back(options: &RollbackOptions) -> Result<bool, Failure> {
         if admin.json {
             print_json(&plan)?;
         }
-        return Ok(false);
+        return Ok(Enforcement::default());
     }
     let note = match to {
         _ if !publish.note.is_empty() => publish.note.clone(),
@@ -107,5 +107,8 @@ async fn roll_back(options: &RollbackOptions) -> Result<bool, Failure> {
         .filter(|new| !published.is_settled(&new.path) || published.differs(&new.path, new.text.as_deref()));
     publication::check_not_replaced(&replaced.map(|new| new.path).collect::<Vec<_>>())?;
     publication::until_in_use(admin.at(), published).await?;
-    Ok(widens_or_opens(&restored, &current))
+    Ok(Enforcement {
+        permits_less: widens_or_opens(&restored, &current),
+        feeds: feeds_of([&path], &[], &restored.policy),
+    })
 }

@@ -56,7 +56,8 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
         print(drift.text(&options.directory));
         history_notes(History { leader: drift.leader.clone(), ..history }).iter().for_each(print);
     }
-    let is_confirmed = !options.require_all || confirmation::have_all_confirmed(options.admin.at())?;
+    let feeds = confirmation::feeds_of(local.texts.keys(), &[], &local.loaded.policy);
+    let is_confirmed = !options.require_all || confirmation::have_all_confirmed(options.admin.at(), &feeds)?;
     if drift.is_none() && is_confirmed { Ok(()) } else { Err(Failure::Found) }
 }
 

@@ -19,13 +19,14 @@ use rand::Rng;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::peer_calls::Peers;
+use crate::peer_calls::{CallRouter, Peers};
 
+mod confirmation;
 mod copying;
 mod fetch;
 mod saved;
 
-pub use copying::add_calls;
+pub use confirmation::nodes_without;
 use fetch::{Download, FetchError};
 use saved::{Origin, SavedFeeds};
 
@@ -53,6 +54,11 @@ enum RefreshError {
     Authorities(io::Error),
     #[error("the thread for feeds has failed: {0}")]
     Thread(#[from] io::Error),
+}
+
+pub fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>) {
+    confirmation::add_calls(router, shared);
+    copying::add_calls(router, shared);
 }
 
 impl Feeds {
@@ -103,8 +109,10 @@ impl Feeds {
         let is_awaited = || {
             let snapshot = self.shared.snapshot();
             let statuses = self.shared.feeds.load_full();
-            let mut lacking = snapshot.policy.deny_feeds.iter().filter(|name| snapshot.feeds.awaits(name));
-            lacking.any(|name| statuses.get(name).is_none_or(|status| !status.is_lacked_by_fleet))
+            let policy = &snapshot.policy;
+            let denying = policy.fleet.feeds.iter().filter(|feed| policy.deny_feeds.contains(&feed.name));
+            let mut lacking = denying.filter(|feed| !snapshot.feeds.is_current(feed));
+            lacking.any(|feed| statuses.get(&feed.name).is_none_or(|status| !status.is_lacked_by_fleet))
         };
         let mut published = self.shared.published();
         while is_awaited() {
@@ -144,8 +152,10 @@ impl Feeds {
     async fn follow(self: Rc<Self>, feed: Feed, http_client: Rc<HttpClient>, peers: Peers) {
         // Its `except` may be new. The list of an earlier URL stays until this one has sent a good one.
         let known = self.shared.snapshot().feeds.get(&feed.name).cloned();
-        match known {
-            Some(list) => self.publish(&feed, list),
+        let origin = self.origins.lock().await.get(&feed.name).copied();
+        self.change_status(&feed.name, |status| status.error = None);
+        match known.zip(origin) {
+            Some((list, origin)) => self.publish(&feed, list, origin).await,
             None => self.restore(&feed).await,
         }
         tokio::join!(self.fetch_when_due(&feed, &http_client), self.copy_while_missing(&feed, &peers));
@@ -197,8 +207,7 @@ impl Feeds {
         });
         let list = parsing.await??;
         tracing::info!(feed = %feed.name, networks = list.count(), "feed refreshed");
-        self.publish(feed, Arc::new(list));
-        self.record(feed, origin).await;
+        self.publish(feed, Arc::new(list), origin).await;
         *entity_tag = new_tag;
         Ok(())
     }
@@ -216,10 +225,7 @@ impl Feeds {
         let saved = self.saved.clone();
         let name = feed.name.clone();
         match self.in_background(move || saved.load(&name)).await {
-            Ok(Some((origin, list))) => {
-                self.publish(feed, Arc::new(list));
-                self.record(feed, origin).await;
-            }
+            Ok(Some((origin, list))) => self.publish(feed, Arc::new(list), origin).await,
             Ok(None) => {}
             Err(error) => tracing::warn!(feed = %feed.name, %error, "ignoring the saved list of a feed"),
         }
@@ -234,9 +240,11 @@ impl Feeds {
         self.saved.remove(&name);
     }
 
-    fn publish(&self, feed: &Feed, list: Arc<NetworkList>) {
+    async fn publish(&self, feed: &Feed, list: Arc<NetworkList>, origin: Origin) {
+        self.record(feed, origin).await;
         self.change_status(&feed.name, |status| status.networks = list.count());
-        self.shared.update(|snapshot| Arc::make_mut(&mut snapshot.feeds).insert(feed, list));
+        let is_outdated = !origin.is_of(feed);
+        self.shared.update(|snapshot| Arc::make_mut(&mut snapshot.feeds).insert(feed, list, is_outdated));
     }
 
     async fn record(&self, feed: &Feed, origin: Origin) {

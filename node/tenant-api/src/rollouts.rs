@@ -1,11 +1,13 @@
 //! Shows the rollout of a change of one tenant, and waits for its end.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{Rollout, RolloutState};
 use graticule_node_consensus::history::{ChangeState, ChangedDocument, DocumentPath};
+use graticule_node_control::feeds;
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_policy::policy::TenantId;
@@ -33,7 +35,8 @@ pub(super) async fn respond(
         );
         Refusal::new(404, "unknown-change", "Unknown change", detail)
     })?;
-    let rollout = follow(state, history, tenant, rollout, call.options.wait).await;
+    let mut rollout = follow(state, history, tenant, rollout, call.options.wait).await;
+    await_feeds(state, tenant, &mut rollout).await;
     if call.options.require_all {
         check_not_failed(&rollout)?;
     }
@@ -90,6 +93,21 @@ pub(super) async fn follow(
     rollout.unconfirmed_archive =
         unconfirmed_archive(&state.peers, history, rollout.change.unwrap_or(0)).await;
     rollout
+}
+
+/// Waits until the nodes that serve an active change have the lists of the tenant's feeds. Any others do not enforce it.
+pub(super) async fn await_feeds(state: &TenantApiState, tenant: &TenantId, rollout: &mut Rollout) {
+    let (RolloutState::Active, Some(unconfirmed)) = (&rollout.state, &mut rollout.unconfirmed_nodes) else {
+        return;
+    };
+    let names: BTreeSet<_> = {
+        let snapshot = state.shared.snapshot();
+        let served = snapshot.policy.tenant_by_id(tenant).and_then(|at| snapshot.policy.tenant(at));
+        served.into_iter().flat_map(|served| served.feeds()).cloned().collect()
+    };
+    let lacking = feeds::nodes_without(&state.peers, &names, unconfirmed).await;
+    rollout.unenforced = !lacking.is_empty();
+    unconfirmed.extend(lacking);
 }
 
 /// Waits until a change is no longer being rolled out, or for `time`.

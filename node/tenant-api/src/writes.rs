@@ -186,6 +186,9 @@ impl<'w> Write<'w> {
         }
         if !options.dry_run {
             rollout = rollouts::follow(self.state, self.history, tenant, rollout, options.wait).await;
+            if self.edit.target == Target::Tenant {
+                rollouts::await_feeds(self.state, tenant, &mut rollout).await;
+            }
         }
         if !options.dry_run && matches!(call.route, TenantRoute::EraseTexts | TenantRoute::ErasePredecessors)
         {
@@ -193,7 +196,7 @@ impl<'w> Write<'w> {
         } else if rollout.state == RolloutState::Active
             && rollout.unconfirmed_nodes.as_ref().is_some_and(|nodes| !nodes.is_empty())
         {
-            rollout.unenforced = self.may_permit_less(&outcome.draft).await;
+            rollout.unenforced |= self.may_permit_less(&outcome.draft).await;
         }
         rollouts::check_not_failed(&rollout)?;
         let unconfirmed =

@@ -353,18 +353,17 @@ pub fn unknown_client(node: &str, tenant: &str, proxy: IpAddr) -> Finding {
     }
 }
 
-/// Returns the problem of a feed whose last refresh has failed. `age` is that of the list in use, if there is one.
-pub fn feed(name: &str, error: &str, age: Option<Duration>, is_awaited: bool) -> Finding {
+/// Returns the problem of a feed that has no current list, or whose last refresh has failed. `age` is that of the list in
+/// use, if there is one.
+pub fn feed(name: &str, error: &str, age: Option<Duration>, is_awaited: bool, is_critical: bool) -> Finding {
     let consequence = match age {
+        _ if is_awaited => "there is no list, so the node refuses the requests that it might deny".to_owned(),
         Some(age) => format!("the list in use is {} old", format_duration(age)),
-        None if is_awaited => {
-            "there is no list, so the node refuses the requests that it might deny".to_owned()
-        }
         None => "there is no list, so the feed matches no client".to_owned(),
     };
     let summary = format!("the feed {name} is not refreshed");
     Kind::FeedFailing.finding(
-        Severity::critical_if(is_awaited),
+        Severity::critical_if(is_critical),
         name,
         summary,
         format!("{error}; {consequence}"),

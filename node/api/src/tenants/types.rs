@@ -119,7 +119,8 @@ pub struct Rollout {
     /// reading of tenants.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_nodes: Option<Vec<UnconfirmedNode>>,
-    /// Whether the call permits less, and `unconfirmed_nodes` may still permit what it forbids. Its status is then 202.
+    /// Whether `unconfirmed_nodes` may still permit what the call forbids, because it permits less, or because they lack
+    /// the list of one of the tenant's feeds. The status of a change is then 202.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unenforced: bool,
     /// The nodes that were not asked, because they have left in order. One that starts again while it is cut off goes

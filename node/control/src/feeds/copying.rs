@@ -1,10 +1,11 @@
-//! Copies the list of a feed from a peer, for a node that has none.
+//! Copies the list of a feed from a peer, for a node that has none from its URL.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_base::backoff::Backoff;
 use graticule_node_policy::policy::{Feed, FeedName, FeedStage, NetworkList, parse_feed};
 use graticule_node_state::NodeState;
 use rand::Rng;
@@ -12,12 +13,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::Feeds;
-use super::saved::Origin;
+use super::saved::{Origin, url_tag};
 use crate::peer_calls::{Access, CallRouter, PeerCall, Peers};
 
 /// Asks for the networks of a list from an address on. Unlike a position, that stays valid if the list is refreshed.
 struct CopyFeed {
     name: FeedName,
+    /// The list must be from the URL with this tag.
+    url_tag: u64,
     start: IpAddr,
 }
 
@@ -45,28 +48,29 @@ impl PeerCall for CopyFeed {
     }
 
     fn encode(&self) -> String {
-        format!("{}/{}", self.name, self.start)
+        format!("{}/{}/{}", self.name, self.url_tag, self.start)
     }
 
     fn decode(arguments: &str) -> Option<Self> {
-        let (name, start) = arguments.split_once('/')?;
-        Some(Self { name: name.parse().ok()?, start: start.parse().ok()? })
+        let (name, rest) = arguments.split_once('/')?;
+        let (url_tag, start) = rest.split_once('/')?;
+        Some(Self { name: name.parse().ok()?, url_tag: url_tag.parse().ok()?, start: start.parse().ok()? })
     }
 }
 
-pub fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>) {
+pub(super) fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>) {
     router.add(shared, async move |shared, call: CopyFeed| Ok(reply(shared, &call)));
 }
 
 fn reply(shared: &NodeState, call: &CopyFeed) -> FeedCopy {
     let snapshot = shared.snapshot();
     let status = shared.feeds.load().get(&call.name).cloned().unwrap_or_default();
+    let is_asked_for = |feed: &&Feed| feed.name == call.name && url_tag(feed) == call.url_tag;
+    let Some(feed) = snapshot.policy.fleet.feeds.iter().find(is_asked_for) else { return FeedCopy::Missing };
     match snapshot.feeds.get(&call.name).zip(status.fetched_s) {
-        Some((list, fetched_s)) => page(list, call.start, fetched_s),
-        None if status.error.is_some() && snapshot.feeds.stage == FeedStage::Running => {
-            FeedCopy::ServesWithout
-        }
-        None => FeedCopy::Missing,
+        Some((list, fetched_s)) if snapshot.feeds.is_current(feed) => page(list, call.start, fetched_s),
+        _ if status.error.is_some() && snapshot.feeds.stage == FeedStage::Running => FeedCopy::ServesWithout,
+        _ => FeedCopy::Missing,
     }
 }
 
@@ -80,6 +84,7 @@ fn page(list: &NetworkList, start: IpAddr, fetched_s: u64) -> FeedCopy {
 impl Feeds {
     /// Asks a few peers at a time, until the node has a list from them or from the feed's server.
     pub(super) async fn copy_while_missing(&self, feed: &Feed, peers: &Peers) {
+        let mut backoff = Backoff::new(STARTING_INTERVAL, INTERVAL_MAX);
         while self.lacks(feed) {
             let mut is_served_without = false;
             for node in self.candidates(peers) {
@@ -94,12 +99,12 @@ impl Feeds {
                 self.shared.republish();
             }
             let is_starting = self.shared.snapshot().feeds.stage == FeedStage::Starting;
-            sleep(if is_starting { STARTING_INTERVAL } else { INTERVAL }).await;
+            sleep(if is_starting { STARTING_INTERVAL } else { backoff.next_delay() }).await;
         }
     }
 
     fn lacks(&self, feed: &Feed) -> bool {
-        self.shared.snapshot().feeds.get(&feed.name).is_none()
+        !self.shared.snapshot().feeds.is_current(feed)
     }
 
     /// Draws some live peers, and returns those of this region first.
@@ -115,7 +120,8 @@ impl Feeds {
 
     /// Puts the list of a peer in force. Returns what the peer has replied instead of a page, if anything.
     async fn copy(&self, feed: &Feed, peers: &Peers, node: &NodeName) -> Option<FeedCopy> {
-        let mut call = CopyFeed { name: feed.name.clone(), start: Ipv4Addr::UNSPECIFIED.into() };
+        let mut call =
+            CopyFeed { name: feed.name.clone(), url_tag: url_tag(feed), start: Ipv4Addr::UNSPECIFIED.into() };
         let mut pages = Vec::new();
         let mut length = 0;
         let origin = loop {
@@ -126,7 +132,7 @@ impl Feeds {
                 return None;
             }
             pages.push(text);
-            let Some(next) = next else { break Origin::of_copy(fetched_s) };
+            let Some(next) = next else { break Origin::new(feed, fetched_s) };
             call.start = next;
         };
         let saved = self.saved.clone();
@@ -139,8 +145,7 @@ impl Feeds {
         // The node's own fetch may have been faster.
         if self.lacks(feed) {
             tracing::info!(feed = %feed.name, %node, networks = list.count(), "feed copied from a peer");
-            self.publish(feed, Arc::new(list));
-            self.record(feed, origin).await;
+            self.publish(feed, Arc::new(list), origin).await;
         }
         None
     }
@@ -150,7 +155,7 @@ impl Feeds {
 const PAGE_NETWORKS_MAX: usize = 4_096;
 const CANDIDATES_MAX: usize = 4;
 const STARTING_INTERVAL: Duration = Duration::from_millis(500);
-const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

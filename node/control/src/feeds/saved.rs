@@ -19,20 +19,18 @@ pub(super) struct Origin {
 
 impl Origin {
     pub(super) fn new(feed: &Feed, fetched_s: u64) -> Self {
-        Self { url_tag: Digest::of(format!("{}{}", feed.url.authority, feed.url.target)).prefix(), fetched_s }
+        Self { url_tag: url_tag(feed), fetched_s }
     }
 
-    /// Returns the origin of a peer's list. It matches no URL, so that the node's own fetch is due at once.
-    pub(super) fn of_copy(fetched_s: u64) -> Self {
-        Self { url_tag: 0, fetched_s }
+    /// Returns whether the list is from the URL that `feed` has now.
+    pub(super) fn is_of(self, feed: &Feed) -> bool {
+        self.url_tag == url_tag(feed)
     }
 
     /// Returns the time until `feed` is due. It is due at once if its URL has changed, or the clock has been set back.
     pub(super) fn time_left(self, feed: &Feed, now_s: u64) -> Duration {
         match now_s.checked_sub(self.fetched_s) {
-            Some(age_s) if self == Self::new(feed, self.fetched_s) => {
-                feed.refresh.saturating_sub(Duration::from_secs(age_s))
-            }
+            Some(age_s) if self.is_of(feed) => feed.refresh.saturating_sub(Duration::from_secs(age_s)),
             _ => Duration::ZERO,
         }
     }
@@ -41,6 +39,10 @@ impl Origin {
         let (url_tag, fetched_s) = std::str::from_utf8(line).ok()?.strip_prefix(HEADING)?.split_once(' ')?;
         Some(Self { url_tag: u64::from_str_radix(url_tag, 16).ok()?, fetched_s: fetched_s.parse().ok()? })
     }
+}
+
+pub(super) fn url_tag(feed: &Feed) -> u64 {
+    Digest::of(format!("{}{}", feed.url.authority, feed.url.target)).prefix()
 }
 
 impl SavedFeeds {

@@ -238,8 +238,11 @@ mod tests {
             assert_eq!(screened(&lists, "/a"), Err(Reason::RulesUnconfirmed));
             assert_eq!(screened(&lists, "/b"), Ok(None));
         }
-        lists.insert(&policy.fleet.feeds[0], parse_feed(b"198.51.100.0/24").unwrap().into());
-        assert_eq!(screened(&lists, "/a"), Ok(None));
+        let feed = &policy.fleet.feeds[0];
+        for (is_outdated, expected) in [(true, Err(Reason::RulesUnconfirmed)), (false, Ok(None))] {
+            lists.insert(feed, parse_feed(b"198.51.100.0/24").unwrap().into(), is_outdated);
+            assert_eq!((screened(&lists, "/a"), lists.is_current(feed)), (expected, !is_outdated));
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, FeedName, Gate, HostPattern, HostProof, Life,
     ListenerName, Mode, Models, Permission, PlanName, Pool, PoolIndex, PoolName, Portal, Primary,
     RequestLimits, Residency, Route, SimilarPaths, TenantId, TenantMatch, TrafficSplit, WrittenResidency,
 };
@@ -159,6 +159,12 @@ impl Tenant {
     pub const UNCONFIRMED_MIN: Duration = Duration::from_secs(5);
     /// The highest `unconfirmed_max`.
     pub const UNCONFIRMED_MAX: Duration = Duration::from_hours(720);
+
+    /// Returns the feeds that decide which clients it serves, perhaps repeatedly. None does while it is suspended.
+    pub fn feeds(&self) -> impl Iterator<Item = &FeedName> {
+        let gate = if self.suspended { None } else { self.gate.as_deref() };
+        gate.into_iter().flat_map(Gate::feeds)
+    }
 
     /// Creates a tenant without claims and pools, with the same rules for all clients and the defaults
     /// of documents.

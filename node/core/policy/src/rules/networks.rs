@@ -111,6 +111,12 @@ pub(super) fn plainly_covers(outer: &[Arc<NetworkList>], inner: &[Arc<NetworkLis
 }
 
 impl Gate {
+    /// Like `deny_feeds`, with the feeds in `allow`.
+    pub fn feeds(&self) -> impl Iterator<Item = &FeedName> {
+        let all = self.all_tables().flat_map(|tables| &tables.networks);
+        all.flat_map(|networks| networks.table.allow_feeds.iter().chain(&networks.table.deny_feeds))
+    }
+
     /// Returns the feeds in the `deny` of the tenant, its routes and its content rules, perhaps repeatedly.
     pub(crate) fn deny_feeds(&self) -> impl Iterator<Item = &FeedName> {
         self.all_tables().flat_map(|tables| &tables.networks).flat_map(|networks| &networks.table.deny_feeds)
