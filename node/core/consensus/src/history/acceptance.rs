@@ -23,7 +23,7 @@ use super::hazards::{PublishedHazards, diagnostics};
 use super::messages::CONFLICT_TAG;
 use super::outcome::{Outcome, first_error, valid};
 use super::permission::{needs_stages, undone_move};
-use super::shared_hosts::check_shared_hosts;
+use super::shared_hosts::new_shared_host_hazard;
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
 
@@ -99,6 +99,7 @@ pub fn check_change_with(
                 .map_err(|problem| format!("after the rollout in progress: {problem}"))?;
         }
         proposal.check_conflicts(&rolled_out)?;
+        proposal.check_shared_hosts(&rolled_out, &fleet_document)?;
     }
     proposal.check_remaining_signers(fleet)?;
     if change.forced != Some(true)
@@ -359,9 +360,8 @@ impl Proposal<'_> {
     }
 
     fn check_shared_hosts(&self, before: &Outcome<'_>, fleet: &FleetDocument) -> Result<(), ChangeRefusal> {
-        let after = before.clone().with(self.change.documents());
-        let changed = self.tenants().map(|signed| &signed.path);
-        check_shared_hosts(self.index, [before, &after], fleet, changed).map_err(ChangeRefusal::Conflict)
+        let hazard = new_shared_host_hazard(self.index, before, self.change, fleet);
+        hazard.map_or(Ok(()), |hazard| Err(ChangeRefusal::Conflict(hazard.to_string())))
     }
 
     /// Returns whether the change may give requests of the tenant `from` to the tenant `to`.

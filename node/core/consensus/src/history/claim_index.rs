@@ -1,7 +1,7 @@
 //! Remembers which requests the published tenants claim, so that a change is checked without parsing all of them.
 
 use graticule_node_policy::document::{ClaimedRequests, Plans};
-use graticule_node_policy::policy::PlanName;
+use graticule_node_policy::policy::{PlanName, TenantMatch};
 
 use super::catalogue::Catalogue;
 use super::document_path::DocumentPath;
@@ -82,13 +82,10 @@ impl ClaimIndex {
             .map(|tenant| &tenant.path)
     }
 
-    /// Returns the tenants whose requests can arrive on the connections to a host of `claimed`.
-    pub(super) fn sharing_connections(
-        &self,
-        claimed: ClaimedRequests,
-    ) -> impl Iterator<Item = &DocumentPath> {
-        self.tenants.iter().filter_map(move |tenant| {
-            claimed.shares_connections_with(tenant.claimed.as_ref()?).then_some(&tenant.path)
+    /// Returns all claims of hosts, each with its tenant.
+    pub(super) fn claims(&self) -> impl Iterator<Item = (&DocumentPath, &TenantMatch)> {
+        self.tenants.iter().flat_map(|tenant| {
+            tenant.claimed.iter().flat_map(ClaimedRequests::of_hosts).map(move |claim| (&tenant.path, claim))
         })
     }
 

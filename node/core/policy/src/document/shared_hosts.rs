@@ -1,5 +1,7 @@
 //! Finds the tenants whose requests are decrypted outside their regions, because they share a host with wider ones.
 
+use std::collections::BTreeSet;
+
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located};
 
 use super::Documents;
@@ -7,9 +9,17 @@ use super::fleet::FleetDocument;
 use super::plans::Plans;
 use super::resolve::resolve;
 use super::tenant::TenantDocument;
-use crate::policy::{Policy, Receiving, Tenant, TenantMatch};
+use crate::policy::{PlanName, Policy, Receiving, Tenant, TenantMatch};
 
 impl Plans {
+    /// Returns the plans that have other hosts or other residency rules among the `earlier` ones.
+    pub fn received_unlike(&self, earlier: &Self) -> Vec<PlanName> {
+        let differing = self.by_name.iter().filter(|(name, plan)| {
+            earlier.by_name.get(*name).is_some_and(|old| !old.specimen.is_received_like(&plan.specimen))
+        });
+        differing.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns an error if `document` restricts a host that its plan gives to all its tenants, and does not restrict itself.
     pub fn narrowed_host(&self, document: &TenantDocument, fleet: &FleetDocument) -> Option<Diagnostic> {
         let specimen = &self.by_name.get(document.plan()?)?.specimen;
@@ -42,24 +52,27 @@ pub fn shared_host_hazards(policy: &Policy, documents: &Documents) -> Vec<Diagno
     }
     let mut found = Vec::new();
     for (tenant, document) in policy.tenants.iter().zip(&documents.tenants) {
-        let mut claims = document.claims.iter().filter(|claim| claim.value.port.is_none());
-        if let Some((claim, message)) =
-            claims.find_map(|claim| Some((claim, exposure(policy, tenant, &claim.value)?)))
-        {
+        // All are reported, so that a published hazard neither hides a new one nor makes an old one look new.
+        let mut messages = BTreeSet::new();
+        for claim in document.claims.iter().filter(|claim| claim.value.port.is_none()) {
             // The plan is not to blame for the rules of its tenants.
             let location = if claim.location.is_inherited() { document.id.location } else { claim.location };
-            let diagnostics = Diagnostics::new(&document.file);
-            diagnostics.hazard(location, message, HELP);
-            found.extend(diagnostics.into_diagnostics());
+            for message in exposures(policy, tenant, &claim.value) {
+                if messages.insert(message.clone()) {
+                    let diagnostics = Diagnostics::new(&document.file);
+                    diagnostics.hazard(location, message, HELP);
+                    found.extend(diagnostics.into_diagnostics());
+                }
+            }
         }
     }
     found
 }
 
 /// Says whose requests for the host of a tenant's claim are decrypted where they may not be.
-fn exposure(policy: &Policy, tenant: &Tenant, claim: &TenantMatch) -> Option<String> {
+fn exposures(policy: &Policy, tenant: &Tenant, claim: &TenantMatch) -> Vec<String> {
     if claim.is_whole() && Receiving::of(tenant).is_none() {
-        return None;
+        return Vec::new();
     }
     let everywhere = policy.fleet.all_regions();
     let name = claim.host.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -68,21 +81,20 @@ fn exposure(policy: &Policy, tenant: &Tenant, claim: &TenantMatch) -> Option<Str
         Some(receiver) => !receiver.is_received_within(other, everywhere),
         None => Receiving::of(other).is_some(),
     };
+    let mut found = Vec::new();
     if is_exposed(tenant) {
         let host = host_of(claim);
-        return Some(format!("other tenants share {host}, so it is decrypted outside this tenant's regions"));
+        found.push(format!("other tenants share {host}, so it is decrypted outside this tenant's regions"));
     }
     let reached = policy.claims.at(claim.listener).reached_at_host(&name);
-    let behind = reached
-        .into_iter()
-        .skip(1)
-        .filter_map(|index| policy.tenant(index))
-        .find(|other| is_exposed(other))?;
-    Some(format!(
-        "tenant `{}` gets the remaining requests for {}, which is decrypted outside its regions",
-        behind.id,
-        host_of(claim)
-    ))
+    let behind = reached.into_iter().skip(1).filter_map(|index| policy.tenant(index));
+    found.extend(behind.filter(|other| is_exposed(other)).map(|other| {
+        let (id, host) = (&other.id, host_of(claim));
+        format!(
+            "tenant `{id}` gets the remaining requests for {host}, which is decrypted outside its regions"
+        )
+    }));
+    found
 }
 
 fn host_of(claim: &TenantMatch) -> String {

@@ -112,18 +112,9 @@ impl ClaimedRequests {
             || other.has_callback_touched_by(self)
     }
 
-    /// Returns whether connections to one of its hosts can carry requests of `other`.
-    pub fn shares_connections_with(&self, other: &Self) -> bool {
-        let shares = |own: &TenantMatch, others: &TenantMatch| {
-            let is_fallback = || {
-                others
-                    .host
-                    .as_ref()
-                    .is_none_or(|outer| own.host.as_ref().is_some_and(|host| outer.includes(host)))
-            };
-            own.shares_host_with(others) && (own.host == others.host || !own.is_whole() && is_fallback())
-        };
-        self.claims.iter().any(|own| other.claims.iter().any(|others| shares(&own.value, &others.value)))
+    /// Returns the claims other than those of ports.
+    pub fn of_hosts(&self) -> impl Iterator<Item = &TenantMatch> {
+        self.claims.iter().map(|claim| &claim.value).filter(|claim| claim.port.is_none())
     }
 
     fn has_callback_touched_by(&self, other: &Self) -> bool {

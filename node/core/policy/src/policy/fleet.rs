@@ -55,6 +55,13 @@ impl Region {
 }
 
 impl Fleet {
+    /// Returns whether every place in a tenant's rules means the same regions and countries in both.
+    pub fn has_places_of(&self, other: &Self) -> bool {
+        let [own, others] = [self, other]
+            .map(|fleet| fleet.regions.iter().map(|region| (&region.name, region.country, &region.labels)));
+        own.eq(others) && self.sets == other.sets
+    }
+
     /// Returns the region at `index`; `None` if the index belongs to another policy.
     pub fn region(&self, index: RegionIndex) -> Option<&Region> {
         self.regions.get(index.position())

@@ -79,7 +79,7 @@ impl TenantMatch {
     }
 
     /// Returns whether it claims all requests for its host.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         let has_all_paths = self.path_prefix.as_ref().is_none_or(|prefix| prefix.as_path() == "/");
         has_all_paths && self.header.is_none() && self.credential.is_none()
     }

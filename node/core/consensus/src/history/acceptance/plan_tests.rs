@@ -8,6 +8,8 @@ use crate::history::{Revision, examine_change, summary};
 
 const PRO: &str = "pools = 'app'\naccess = 'consumers'\nmatch = [{ host = '{id}.app.example' }]\nresidency = { allow = ['country:DE'], binding = false }\n";
 
+const POOLS: &str = "[pools.app]\neu.backends = ['10.0.0.1:80']\nus.backends = ['10.0.0.2:80']\n";
+
 /// A history with the plans `pro` and `big`, the tenant `a` of `pro`, `b` of `big`, and `acme` without a plan.
 struct History {
     root: Author,
@@ -41,10 +43,7 @@ fn removed(author: &Author, path: &str) -> Revision {
 impl History {
     fn new() -> Self {
         let [root, signup] = [1, 2].map(Author::new);
-        let more = format!(
-            "[pools.app]\neu.backends = ['10.0.0.1:80']\nus.backends = ['10.0.0.2:80']\n{}",
-            signup.listed("plans = ['pro']")
-        );
+        let more = format!("{POOLS}{}", signup.listed("plans = ['pro']"));
         let texts = [
             ("fleet.toml", fleet(1, &more)),
             ("plans/pro.toml", PRO.to_owned()),
@@ -263,4 +262,96 @@ fn shared_host_is_neither_narrowed_nor_widened_by_one_tenant() {
     append(&mut history.catalogue, [immediate(first)]);
     assert_eq!(history.refusal(same, false), "");
     assert_contains(&history.refusal(wider, false), "other tenants share the host `api.example`");
+}
+
+impl History {
+    fn fleet(&self, version: u64, more: &str) -> Revision {
+        self.root.rewrite("fleet.toml", version, |version| fleet(version, &format!("{POOLS}{more}")))
+    }
+
+    /// Returns a new tenant of `pro` with one match, which is allowed in `places`.
+    fn claiming(&self, id: &str, claim: &str, places: &str) -> Revision {
+        added(&self.root, id, &format!("match = [{{ {claim} }}]\nresidency.allow = [{places}]"))
+    }
+
+    /// Returns the removal of a tenant that was added after the founding.
+    fn removal(&self, path: &str) -> Revision {
+        Revision { document: self.root.sign(path, 3, None), fallback: self.root.sign(path, 4, None) }
+    }
+
+    /// Puts changes into force without checking them.
+    fn force(&mut self, revisions: impl IntoIterator<Item = Revision>) {
+        append(&mut self.catalogue, revisions.into_iter().map(immediate));
+    }
+}
+
+const SHARED: &str = "other tenants share the host `api.example`";
+const REMAINING: &str = "tenant `wild` gets the remaining requests for the host `api.example`";
+const FRANCE: &str = "[regions.fr]\ncountry = 'FR'\nlatitude = 48.9\nlongitude = 2.4\n";
+
+fn api_path(id: &str) -> String {
+    format!("host = 'api.example', path_prefix = '/{id}'")
+}
+
+#[test]
+fn plan_cannot_widen_a_host_that_its_tenants_share_with_others() {
+    let mut history = History::new();
+    let inheriting = added(&history.root, "c", &format!("match = [{{ {} }}]", api_path("c")));
+    history.force([inheriting, history.claiming("d", &api_path("d"), GERMANY)]);
+    assert_contains(&history.refusal(history.plan("'country:DE'", BOTH), false), SHARED);
+    assert_eq!(history.refusal(history.plan("app.example", "web.example"), false), "");
+}
+
+#[test]
+fn sets_and_regions_cannot_widen_a_shared_host_for_one_of_many_tenants() {
+    let mut history = History::new();
+    let near = |countries: &str| format!("[sets]\nNEAR = [{countries}]\n");
+    let unchanged = near("'DE', 'FR'");
+    history.force([history.fleet(2, &unchanged)]);
+    for id in (0..20).map(|number| format!("t{number}")) {
+        history.force([history.claiming(&id, &api_path(&id), GERMANY)]);
+    }
+    history.force([history.claiming("z", &api_path("z"), "'set:NEAR'")]);
+    for widening in [near("'DE', 'US'"), format!("{unchanged}{FRANCE}")] {
+        assert_contains(&history.refusal(history.fleet(4, &widening), false), SHARED);
+    }
+    assert_eq!(history.refusal(history.fleet(4, &format!("{}{FRANCE}", near("'DE'"))), false), "");
+}
+
+#[test]
+fn published_hazard_blocks_neither_other_changes_nor_its_repair() {
+    let mut history = History::new();
+    history.force([
+        history.claiming("c", &api_path("c"), GERMANY),
+        history.claiming("d", &api_path("d"), BOTH),
+        history.claiming("wild", "host = '*.example'", "'country:US'"),
+    ]);
+    for revision in [
+        history.fleet(2, FRANCE),
+        history.plan("'country:DE'", BOTH),
+        added(&history.root, "e", ""),
+        history.removal("tenants/d.toml"),
+    ] {
+        assert_eq!(history.refusal(revision, false), "");
+    }
+}
+
+#[test]
+fn restricted_wildcard_never_gets_the_remaining_requests_of_a_wider_host() {
+    let mut history = History::new();
+    history.force([history.claiming("c", &api_path("c"), BOTH)]);
+    let wildcard = history.claiming("wild", "host = '*.example'", GERMANY);
+    assert_contains(&history.refusal(wildcard.clone(), false), REMAINING);
+    history.force([history.claiming("d", "host = 'api.example'", BOTH)]);
+    assert_eq!(history.refusal(wildcard.clone(), false), "");
+    history.force([wildcard]);
+    assert_contains(&history.refusal(history.removal("tenants/d.toml"), false), REMAINING);
+}
+
+#[test]
+fn shared_host_must_fit_a_tenant_that_is_being_rolled_out() {
+    let mut history = History::new();
+    let rolling = history.claiming("c", &api_path("c"), GERMANY);
+    append(&mut history.catalogue, [published(vec![rolling])]);
+    assert_contains(&history.refusal(history.claiming("d", &api_path("d"), BOTH), false), SHARED);
 }
