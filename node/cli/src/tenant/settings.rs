@@ -11,7 +11,7 @@ pub(crate) struct Settings {
     /// The plan
     #[arg(long)]
     plan: Option<String>,
-    /// The places where its requests may be served, such as `set:EU`, `eu-central` or `any`; `fallback` and `receive` stay
+    /// The places where its requests may be served, such as `set:EU`, `eu-central` or `any`; they replace `allow` and `fallback`
     #[arg(long, value_name = "PLACE", value_delimiter = ',')]
     allow: Vec<String>,
     /// Its own hosts, besides those of its plan
@@ -30,6 +30,9 @@ impl Settings {
         }
         if !self.allow.is_empty() {
             set(&mut document, &["residency", "allow"], self.allow.clone().into());
+            if let Some(Value::Object(residency)) = document.get_mut("residency") {
+                residency.remove("fallback");
+            }
         }
         if !self.host.is_empty() {
             set(&mut document, &["match"], json!([{ "hosts": self.host }]));
@@ -54,7 +57,14 @@ impl Settings {
         for key in unset {
             set(&mut patch, &parts(key)?, Value::Null);
         }
-        self.added_to(patch)
+        let mut patch = self.added_to(patch)?;
+        // An earlier fallback would go on serving the tenant in other places than those named.
+        if !self.allow.is_empty()
+            && let Some(Value::Object(residency)) = patch.get_mut("residency")
+        {
+            residency.entry("fallback").or_insert(Value::Null);
+        }
+        Ok(patch)
     }
 }
 
@@ -101,11 +111,22 @@ mod tests {
         };
         let expected = json!({
             "plan": "pro",
-            "residency": { "allow": ["set:EU"], "deny": null },
+            "residency": { "allow": ["set:EU"], "deny": null, "fallback": null },
             "budgets": { "rate": { "rate": "50/s", "burst": 5 } },
             "consumers": { "a.b": { "scopes": ["x"] } },
         });
         assert_eq!(Value::Object(settings.patch(&["residency.deny".to_owned()]).unwrap()), expected);
+    }
+
+    #[test]
+    fn allow_replaces_the_fallback_unless_one_is_assigned() {
+        let mut settings = Settings { allow: vec!["country:DE".to_owned()], ..Settings::default() };
+        let file =
+            from_toml("residency = { allow = ['set:EU'], fallback = [['any']], receive = 'any' }").unwrap();
+        let expected = json!({ "allow": ["country:DE"], "receive": "any" });
+        assert_eq!(settings.added_to(file).unwrap()["residency"], expected);
+        settings.keys.push("residency.fallback=[['country:CH']]".to_owned());
+        assert_eq!(settings.patch(&[]).unwrap()["residency"]["fallback"], json!([["country:CH"]]));
     }
 
     #[test]
