@@ -288,6 +288,22 @@ fn only_an_engine_that_is_down_opens_the_firewall_and_edges_avoid_its_node() {
 }
 
 #[test]
+fn engine_in_a_forbidden_place_does_not_open_the_firewall() {
+    run_test(LIMIT, async {
+        let waf = format!("waf = {{ {PATIENT}, on_failure = 'allow' }}");
+        let mut fleet = Fleet::prepare(plan(&[("acme", &waf)])).await;
+        let (engine, _) = start(&mut fleet, "region = 'us-east'").await;
+        assert_eq!(outcome(fleet.edge("eu-central"), get("/passwd")).await, "waf-unavailable");
+        assert!(engine.seen.borrow().iter().all(|copy| !copy.starts_with("GET /passwd")));
+        eventually("a problem", SOON, async || {
+            let shown = run(["status", "--admin", &fleet.node(SERVING).admin.to_string()]).await.stdout;
+            if shown.contains("residency does not permit") { Ok(()) } else { Err(shown) }
+        })
+        .await;
+    });
+}
+
+#[test]
 fn flood_neither_starves_another_tenant_nor_opens_the_firewall() {
     run_test(LIMIT, async {
         let waf = format!("waf = {{ {PATIENT}, on_failure = 'allow' }}");

@@ -84,7 +84,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         state.peers.region.as_str(),
     ));
     findings.extend(name_servers::findings(state));
-    findings.extend(firewall(state));
+    findings.extend(firewall(state, &snapshot));
     findings.extend(state.webhooks.reports.findings(now_s));
     findings.extend(state.portal.finding());
     let evidence = state.shared.accounting.evidence.get();
@@ -153,18 +153,23 @@ fn clock(state: &AdminState) -> Option<Finding> {
     )
 }
 
-fn firewall(state: &AdminState) -> Option<Finding> {
+fn firewall(state: &AdminState, snapshot: &Snapshot) -> Option<Finding> {
     let firewall = &state.shared.firewall;
     let engines = firewall.engines();
     let faults =
         engines.iter().filter_map(|engine| Some(format!("{}: {}", engine.address, engine.health.fault()?)));
-    let tenants = firewall.affected.load().all.iter().map(ToString::to_string).collect();
-    local::firewall(
-        state.peers.node.as_str(),
-        state.peers.region.as_str(),
-        &faults.collect::<Vec<_>>(),
-        tenants,
-    )
+    let mut faults: Vec<_> = faults.collect();
+    let mut tenants = firewall.affected.load().all.clone();
+    if tenants.is_empty() {
+        tenants = graticule_node_waf::task::tenants_forbidding_engines(firewall, snapshot);
+        if !tenants.is_empty() {
+            let cause =
+                "residency does not permit the engines' place; run them in this region, and set `waf.region`";
+            faults.insert(0, cause.to_owned());
+        }
+    }
+    let tenants = tenants.iter().map(ToString::to_string).collect();
+    local::firewall(state.peers.node.as_str(), state.peers.region.as_str(), &faults, tenants)
 }
 
 fn certificates(state: &AdminState) -> Vec<Certificate> {

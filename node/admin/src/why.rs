@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Candidate, MovedTraffic, Problem, Why, WhyQuery, WhyStage};
+use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallError, CallRefusal, CallRouter, PeerCall};
@@ -109,8 +110,15 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let whereabouts = snapshot.whereabouts(query.ip);
     let mut gate = why_gate::explain(gate, &state.shared.issuers, &snapshot.feeds, whereabouts, &request)
         .map_err(problems::bad_query)?;
-    gate.check_engines(&decided, state.shared.firewall.outage());
-    gate.check_skipped_rules(&state.shared.firewall);
+    let firewall = &state.shared.firewall;
+    let is_permitted = firewall.location().permits(
+        &snapshot.policy.fleet,
+        document,
+        &request.path.path,
+        decided.rationale.client,
+    );
+    gate.check_engines(&decided, firewall.outage().or((!is_permitted).then_some(WafResult::Unavailable)));
+    gate.check_skipped_rules(firewall);
     let question = ModelQuestion {
         snapshot: &snapshot,
         tenant: document,

@@ -10,7 +10,6 @@ use graticule_gossip_core::NodeName;
 use graticule_node_config::config::NamedListener;
 use graticule_node_http::headers::{ClientAddressRule, HTTPS_PORT, NodeHeaders, RecentHosts};
 use graticule_node_policy::policy::{ListenerName, TenantId};
-use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_routing::termination::{self, Termination};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::InFlight;
@@ -91,8 +90,6 @@ pub struct GatewaySettings {
     /// The value of `Alt-Svc` for the hosts that this node serves over HTTP/3; `None` if it serves none.
     pub alt_svc: Option<String>,
     pub listeners: Vec<NamedListener>,
-    /// Where the engines of the firewall are.
-    pub engine_location: CollectorLocation,
 }
 
 impl GatewaySettings {

@@ -42,7 +42,7 @@ pub enum WafResult {
     Streamed,
     /// The tenant has used up its share of the engines or of the memory for bodies.
     Overloaded,
-    /// An engine has failed on this request, or is too slow. A client may have caused that.
+    /// An engine has failed on this request or is too slow, which a client may have caused, or residency forbids its place.
     Unavailable,
     /// All engines are down, or the node has none.
     EngineDown,

@@ -2,6 +2,7 @@
 
 use graticule_geo::Country;
 use graticule_gossip_core::RegionName;
+use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path;
 use graticule_node_policy::policy::{
     AddressMask, ClientCountry, Fleet, Life, Permission, Residency, Tenant, TenantId, UnknownLocation,
@@ -63,11 +64,23 @@ impl CollectorLocation {
 
     /// Returns whether the collector may get what sums up a tenant's requests of all paths and clients.
     pub fn permits_all(&self, fleet: &Fleet, tenant: &Tenant) -> bool {
-        let all_rules = tenant.routes.iter().map(|route| &route.residency).chain([&tenant.residency]);
-        let mut with_home =
-            all_rules.filter(|rules| !rules.by_client.is_empty() && rules.unknown != UnknownLocation::Refuse);
         // Clients that may be served nowhere are recorded nowhere.
-        let mut permissions = tenant.permissions().filter(|permission| !permission.all.is_empty());
+        self.permits_served(fleet, tenant, |regions| !regions.is_empty())
+    }
+
+    /// Like [`permits_all`](Self::permits_all), for the paths and clients that `region` may serve.
+    pub fn permits_all_in(&self, fleet: &Fleet, tenant: &Tenant, region: RegionIndex) -> bool {
+        self.permits_served(fleet, tenant, |regions| regions.contains(region))
+    }
+
+    /// `counts` selects the rules by the regions in which they serve.
+    fn permits_served(&self, fleet: &Fleet, tenant: &Tenant, counts: impl Fn(RegionSet) -> bool) -> bool {
+        let all_rules = tenant.routes.iter().map(|route| &route.residency).chain([&tenant.residency]);
+        let mut with_home = all_rules.filter(|rules| {
+            !rules.by_client.is_empty()
+                && matches!(rules.unknown, UnknownLocation::Home(home) if counts(RegionSet::from_iter([home])))
+        });
+        let mut permissions = tenant.permissions().filter(|permission| counts(permission.all));
         permissions.all(|permission| self.is_within(fleet, permission))
             && with_home.all(|rules| self.permits_client(fleet, rules, ClientCountry::Unknown))
     }

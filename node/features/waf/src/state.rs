@@ -11,6 +11,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use graticule_node_base::waf_outcome::{WafOutcome, WafResult};
 use graticule_node_policy::policy::{Life, Policy, TenantId, Waf};
+use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Net, World};
 use graticule_node_shared::Moment;
@@ -27,6 +28,7 @@ pub struct Firewall {
     state: Mutex<State>,
     /// Reaches the engines, which the network for documents refuses.
     net: OnceLock<Arc<dyn Net>>,
+    location: OnceLock<CollectorLocation>,
     pub health_changed: Notify,
     /// Empty while an engine is usable.
     pub affected: ArcSwap<AffectedTenants>,
@@ -71,11 +73,18 @@ impl Firewall {
     pub fn configure(
         &self,
         net: Arc<dyn Net>,
+        location: CollectorLocation,
         queue: EngineQueue<oneshot::Sender<SocketAddr>>,
         tally: Tally,
     ) {
         self.net.get_or_init(|| net);
+        self.location.get_or_init(|| location);
         *self.state() = State { queue, tally, ..State::default() };
+    }
+
+    /// Returns where the engines are. They get only the requests whose residency rules permit that place.
+    pub fn location(&self) -> &CollectorLocation {
+        self.location.get().unwrap_or(&CollectorLocation::Local)
     }
 
     /// Waits for the tenant's turn, and has an engine inspect `message`. If that engine is down, another one does.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_config::config::NodeConfig;
-use graticule_node_policy::policy::{RuleRange, TenantId};
+use graticule_node_policy::policy::{RuleRange, Tenant, TenantId};
+use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background};
 use graticule_node_runtime::world::{Net, World};
@@ -17,7 +18,25 @@ pub fn configure(firewall: &Firewall, net: Arc<dyn Net>, config: &NodeConfig, wo
     let requests_max = config.waf.requests_max.map_or(workers, usize::from);
     let queue =
         EngineQueue::new(config.waf.engines.iter().copied(), requests_max, config.waf.queue_max.into());
-    firewall.configure(net, queue, Tally::new(config.metrics.tenants_max as usize));
+    let location = match &config.waf.region {
+        Some(region) => CollectorLocation::Region(region.clone()),
+        None if config.waf.remote_engine().is_some() => CollectorLocation::Unknown,
+        None => CollectorLocation::Local,
+    };
+    firewall.configure(net, location, queue, Tally::new(config.metrics.tenants_max as usize));
+}
+
+/// Returns the tenants with a firewall whose rules keep some requests of this region from its engines. Takes a while with
+/// many tenants.
+pub fn tenants_forbidding_engines(firewall: &Firewall, snapshot: &Snapshot) -> Vec<TenantId> {
+    let (location, fleet) = (firewall.location(), &snapshot.policy.fleet);
+    if *location == CollectorLocation::Local {
+        return Vec::new();
+    }
+    let forbidding = snapshot.policy.tenants.iter().filter(|tenant| {
+        needs_engine(snapshot, tenant) && !location.permits_all_in(fleet, tenant, snapshot.here.region)
+    });
+    forbidding.map(|tenant| tenant.id.clone()).collect()
 }
 
 /// Keeps [`Firewall::affected`] current for the `newest` snapshot, which changes with `published`. Never ends.
@@ -88,18 +107,18 @@ fn unknown_rules(snapshot: &Snapshot, known: &BTreeSet<u32>) -> BTreeSet<(Tenant
 
 fn affected(snapshot: &Snapshot) -> AffectedTenants {
     let mut affected = AffectedTenants::default();
-    for tenant in &snapshot.policy.tenants {
-        if let Some(gate) = &tenant.gate
-            && gate.all_routes().any(|route| route.waf.is_some())
-            && tenant.served_in().contains(snapshot.here.region)
-        {
-            affected.all.push(tenant.id.clone());
-            if gate.always_needs_waf_engine() {
-                affected.unserved.push(tenant.id.clone());
-            }
+    for tenant in snapshot.policy.tenants.iter().filter(|tenant| needs_engine(snapshot, tenant)) {
+        affected.all.push(tenant.id.clone());
+        if tenant.gate.as_ref().is_some_and(|gate| gate.always_needs_waf_engine()) {
+            affected.unserved.push(tenant.id.clone());
         }
     }
     affected
+}
+
+fn needs_engine(snapshot: &Snapshot, tenant: &Tenant) -> bool {
+    tenant.gate.as_ref().is_some_and(|gate| gate.all_routes().any(|route| route.waf.is_some()))
+        && tenant.served_in().contains(snapshot.here.region)
 }
 
 /// A plan can give the same unknown rule to all tenants.

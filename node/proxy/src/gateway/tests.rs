@@ -86,7 +86,6 @@ impl TestNode {
             certificates: None,
             alt_svc: None,
             listeners: Vec::new(),
-            engine_location: CollectorLocation::Local,
             client_address: ClientAddressRule {
                 header: ClientAddressHeader::XForwardedFor,
                 trusted: Vec::new(),

@@ -72,7 +72,7 @@ pub(super) async fn inspect(
         return refusal(waf, earlier.borrow().result).map_or(Ok(()), Err);
     }
     let GuardedRequest { gateway, snapshot, record, body, .. } = *guarded;
-    let engines = &gateway.settings.engine_location;
+    let engines = gateway.shared.firewall.location();
     let is_permitted =
         engines.permits(&snapshot.policy.fleet, tenant, request.target.path(), record.client_country());
     let scorer = TenantScorer {
@@ -132,11 +132,12 @@ fn copy_head(
 
 impl Examination<'_> {
     async fn run(&mut self) -> Result<Rest, WafResult> {
-        if !self.is_permitted {
-            return Err(WafResult::EngineDown);
-        }
         if let Some(result) = self.guarded.gateway.shared.firewall.outage() {
             return Err(result);
+        }
+        // This does not pass like an outage, so `on_failure = "allow"` would turn the firewall off for good.
+        if !self.is_permitted {
+            return Err(WafResult::Unavailable);
         }
         let result = self.examine().await;
         // Detection also shows what the remedy, `body = false`, would find.

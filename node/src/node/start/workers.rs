@@ -10,7 +10,6 @@ use graticule_node_link::tunnel::Congestion;
 use graticule_node_policy::policy::ListenerName;
 use graticule_node_proxy::gateway::{GatewaySettings, Recorders};
 use graticule_node_proxy::ingress::{GroupMember, Http3Config, IngressLimits};
-use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_state::Phase;
 use graticule_node_tls::certificates::ListenerCertificates;
@@ -210,11 +209,6 @@ pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
         certificates: None,
         alt_svc: None,
         listeners: config.ingress.listeners.clone(),
-        engine_location: match &config.waf.region {
-            Some(region) => CollectorLocation::Region(region.clone()),
-            None if config.waf.remote_engine().is_some() => CollectorLocation::Unknown,
-            None => CollectorLocation::Local,
-        },
         worker,
         name: config.name.clone(),
         ready_path: config.ingress.ready_path.clone(),
