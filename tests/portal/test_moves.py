@@ -62,6 +62,7 @@ class Moves(PortalCase):
         tenant = self.sign_up(plan="open", residency=GERMANY)
         restricted = self.sign_up(plan="open", residency={"allow": ["any"]})
         self.use(tenant)
+        self.upload(tenant)
         self.american.kill()
         try:
             eventually("the dry run warns", lambda: "no node responds" in self.warnings(tenant, USA))
@@ -70,6 +71,8 @@ class Moves(PortalCase):
             eventually("both calls are logged", lambda: len(self.get(f"{tenant}/calls", self.german)["calls"]) == 2)
             self.change("PATCH", restricted, {"residency": USA})
             self.change("PATCH", f"{tenant}?force", {"residency": USA})
+            eventually("the key is lost", lambda: self.get(f"{tenant}/certificate", self.german)["state"] == "key-lost")
+            eventually("it is a problem", lambda: "uploaded-key-lost" in self.german.get("/v1/problems"))
         finally:
             self.american.start()
             self.fleet.until_ready()

@@ -167,7 +167,9 @@ pub fn lost_keys(mut tenants: Vec<String>) -> Option<Finding> {
         return None;
     }
     let summary = format!("no node has the uploaded key of {}", listed(&tenants));
-    let cause = "the nodes that had it are gone, or a change of the documents has deleted it".to_owned();
+    let cause =
+        "its nodes are gone, or a change of the documents has deleted it; upload the certificate again"
+            .to_owned();
     tenants.truncate(NAMES_MAX);
     Some(Finding { tenants, ..Kind::KeyLost.finding(Severity::Warning, "uploads", summary, cause) })
 }

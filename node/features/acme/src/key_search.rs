@@ -20,10 +20,11 @@ struct SoughtKey {
 /// Runs until the future is dropped.
 pub(super) async fn run(uploads: &Arc<Uploads>, mesh: &Mesh) {
     let started = Instant::now();
+    let mut moved = BTreeSet::new();
     loop {
-        let batches = sought_keys(uploads).await.unwrap_or_default();
+        let batches = sought_keys(uploads, moved).await.unwrap_or_default();
         let pause = INTERVAL_PER_BATCH * batches.len().max(1) as u32;
-        let mut missing = Vec::new();
+        let mut missing: Vec<Vec<SoughtKey>> = Vec::new();
         if batches.iter().flatten().any(|key| key.regions.is_empty()) {
             for link in peers(mesh) {
                 Box::pin(find_written_off(uploads, &link)).await;
@@ -36,6 +37,8 @@ pub(super) async fn run(uploads: &Arc<Uploads>, mesh: &Mesh) {
             }
             missing.push(batch);
         }
+        let unseen = missing.iter().flatten().filter(|key| key.absence == KeyAbsence::Moved);
+        moved = unseen.map(|key| key.id.clone()).collect();
         let now = started.elapsed();
         let noting = uploads.with(move |state, _| {
             state
@@ -46,17 +49,24 @@ pub(super) async fn run(uploads: &Arc<Uploads>, mesh: &Mesh) {
     }
 }
 
-/// Returns them in batches that fit into a call.
-async fn sought_keys(uploads: &Arc<Uploads>) -> Option<Vec<Vec<SoughtKey>>> {
+/// Returns them in batches that fit into a call. `moved` are those that no search has found since their tenants moved.
+async fn sought_keys(uploads: &Arc<Uploads>, mut moved: BTreeSet<UploadId>) -> Option<Vec<Vec<SoughtKey>>> {
     let own = Arc::clone(uploads);
     let listing = uploads.with(move |state, _| {
+        moved.extend(state.store.take_moved());
         let store = &state.store;
         let sought =
             store.all().filter(|upload| upload.lacks_key() && !own.awaits(store.policy(), &upload.tenant));
         let mut keys = sought.map(|upload| {
-            let is_inside = upload.regions.contains(store.region());
-            let absence = if is_inside { KeyAbsence::Lacking } else { KeyAbsence::Unreachable };
-            SoughtKey { id: upload.id(), regions: upload.regions.clone(), absence }
+            let id = upload.id();
+            let absence = if moved.contains(&id) {
+                KeyAbsence::Moved
+            } else if upload.regions.contains(store.region()) {
+                KeyAbsence::Lacking
+            } else {
+                KeyAbsence::Unreachable
+            };
+            SoughtKey { id, regions: upload.regions.clone(), absence }
         });
         let batches = std::iter::repeat_with(|| keys.by_ref().take(BATCH_KEYS_MAX).collect::<Vec<_>>());
         batches.take_while(|batch| !batch.is_empty()).collect()
@@ -95,7 +105,7 @@ async fn ask(link: &Link, keys: &mut Vec<SoughtKey>) {
         None => BTreeSet::new(),
     };
     keys.retain(|key| !is_asked(key) || lacking.contains(&key.id));
-    for key in keys.iter_mut().filter(|key| is_asked(key)) {
+    for key in keys.iter_mut().filter(|key| is_asked(key) && key.absence == KeyAbsence::Unreachable) {
         key.absence = KeyAbsence::Lacking;
     }
 }

@@ -19,6 +19,8 @@ pub enum KeyAbsence {
     Unreachable,
     /// All that have answered lack it.
     Lacking,
+    /// Its tenant has moved, which has deleted it in the old regions, and no node of the new ones has shown it since.
+    Moved,
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +42,7 @@ impl LostKeys {
             let wait = match absence {
                 KeyAbsence::Unreachable => UNREACHABLE_TIME_MAX,
                 KeyAbsence::Lacking => LACKING_TIME_MAX,
+                KeyAbsence::Moved => MOVED_TIME_MAX,
             };
             let is_lost = before.contains(&id) || now >= since + wait;
             self.0.insert(id, MissingKey { absence, since, is_lost });
@@ -58,10 +61,12 @@ impl LostKeys {
 
 const UNREACHABLE_TIME_MAX: Duration = Duration::from_mins(10);
 const LACKING_TIME_MAX: Duration = Duration::from_secs(30);
+/// This leaves time for a second search.
+const MOVED_TIME_MAX: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {
-    use super::KeyAbsence::{Lacking, Unreachable};
+    use super::KeyAbsence::{Lacking, Moved, Unreachable};
     use super::*;
 
     #[test]
@@ -77,6 +82,9 @@ mod tests {
             (560, None, false),
             (570, Some(Unreachable), false),
             (1_170, Some(Unreachable), true),
+            (1_180, None, false),
+            (1_190, Some(Moved), false),
+            (1_193, Some(Moved), true),
         ] {
             let was_lost = keys.contains(&id);
             let missing = Vec::from_iter(absence.map(|absence| (id.clone(), absence)));

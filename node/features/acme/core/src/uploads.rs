@@ -96,6 +96,8 @@ pub struct UploadStore {
     absence_s_max: u64,
     absent_since: BTreeMap<String, u64>,
     changed: BTreeSet<String>,
+    /// The uploads whose keys only a move can have brought to their present regions.
+    moved: BTreeSet<UploadId>,
 }
 
 impl Upload {
@@ -170,6 +172,7 @@ impl UploadStore {
             absence_s_max,
             absent_since: BTreeMap::new(),
             changed: BTreeSet::new(),
+            moved: BTreeSet::new(),
         };
         store.settle_all(now);
         store
@@ -204,6 +207,14 @@ impl UploadStore {
     /// Returns the tenants whose uploads have changed since the last call.
     pub fn take_changed(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.changed)
+    }
+
+    /// Returns the uploads whose moves have ended since the last call. A forced move may have left their keys behind.
+    pub fn take_moved(&mut self) -> BTreeSet<UploadId> {
+        let all = std::mem::take(&mut self.moved).into_iter();
+        let (ended, moving) = all.partition(|id| self.moves.get(&id.tenant).is_none());
+        self.moved = moving;
+        ended
     }
 
     /// Applies the documents in force, and returns whether they are new.
@@ -385,6 +396,13 @@ impl UploadStore {
                 .is_none_or(|upload| upload.key.is_some() != before.0 || upload.regions != before.1)
             {
                 self.changed.insert(tenant.clone());
+            }
+            if let Some(upload) = &settled
+                && upload.lacks_key()
+                && !upload.regions.is_empty()
+                && upload.regions.is_disjoint(&before.1)
+            {
+                self.moved.insert(upload.id());
             }
             self.entries.extend(settled.map(|upload| (tenant, upload)));
         }

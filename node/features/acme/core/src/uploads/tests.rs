@@ -78,6 +78,7 @@ fn move_carries_the_key_to_its_new_region_and_to_no_other() {
     other.follow_with(&before, &moves, NOW);
     new.follow_with(&after, &moves, NOW);
     assert!(!new.get("shop").unwrap().regions.is_empty(), "the key does not count as lost");
+    assert!(new.take_moved().is_empty(), "the key may still arrive");
     assert!(copy(&old, &mut new) && !copy(&old, &mut other));
 
     for store in [&mut old, &mut new, &mut other] {
@@ -85,6 +86,8 @@ fn move_carries_the_key_to_its_new_region_and_to_no_other() {
         assert_eq!(store.get("shop").unwrap().regions, Regions::from(["us".parse().unwrap()]));
     }
     assert_eq!([&old, &new, &other].map(has_key), [false, true, false]);
+    assert_eq!(old.take_moved(), [old.get("shop").unwrap().id()].into());
+    assert!(old.take_moved().is_empty());
 }
 
 #[test]
