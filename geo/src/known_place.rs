@@ -15,7 +15,7 @@ pub struct KnownPlace {
 }
 
 impl KnownPlace {
-    /// Returns the places that the URL of a provider names. `aws_region` is the region of its signatures.
+    /// Returns the places that the URL of a provider or a bucket names. `aws_region` is the region of its signatures.
     pub fn in_url(host: &str, path: &str, aws_region: Option<&str>) -> Vec<&'static Self> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let mut names = vec![("host", host.as_str())];
@@ -40,6 +40,11 @@ impl KnownPlace {
 
     pub fn name(&self) -> &'static str {
         self.name
+    }
+
+    /// Returns the countries that its rows name.
+    pub fn countries(&self) -> impl Iterator<Item = Country> {
+        self.rows.iter().flatten().flatten().copied()
     }
 
     /// Returns whether the name of a model selects this place.
@@ -93,7 +98,7 @@ static TABLE: LazyLock<Vec<KnownPlace>> = LazyLock::new(|| parse(TEXT));
 const TEXT: &str = include_str!("../data/known-places.txt");
 
 /// The domains whose hosts have the name of a region as a label.
-const CLOUD_DOMAINS: [(&str, &str); 8] = [
+const CLOUD_DOMAINS: [(&str, &str); 9] = [
     (".amazonaws.com", "aws"),
     (".amazonaws.com.cn", "aws"),
     (".amazonaws.eu", "aws"),
@@ -102,6 +107,7 @@ const CLOUD_DOMAINS: [(&str, &str); 8] = [
     (".api.cognitive.microsoft.com", "azure"),
     (".inference.ml.azure.com", "azure"),
     (".models.ai.azure.com", "azure"),
+    (".your-objectstorage.com", "hetzner"),
 ];
 /// What follows `global` or `datazone` in the names of Azure's types of deployments.
 const TYPE_ENDINGS: [&str; 6] = ["", "standard", "std", "batch", "provisioned", "provisionedmanaged"];

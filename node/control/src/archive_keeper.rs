@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use graticule_geo::Country;
 use graticule_node_archive::{
     Archive, ArchiveError, DataClass, Outdated, Permission, SaveReason, Scope, TenantLife,
 };
+use graticule_node_base::RegionIndex;
+use graticule_node_policy::policy::{Fleet, Receiving, Tenant};
+use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_state::NodeState;
@@ -29,7 +33,8 @@ pub struct ArchiveKeeper {
 
 /// Returns what the node's present documents say.
 pub fn permission(shared: &NodeState, tenant: &TenantLife, class: DataClass) -> Permission {
-    match is_permitted(&shared.snapshot(), tenant, class) {
+    let Some(archive) = shared.archive() else { return Permission::Unknown };
+    match is_permitted(&shared.snapshot(), archive.countries(), tenant, class) {
         Some(true) => Permission::Permitted,
         Some(false) => Permission::Forbidden,
         None if shared.erased_lives().covers(tenant.id.as_str(), &tenant.life) => Permission::Erased,
@@ -59,6 +64,13 @@ impl ArchiveKeeper {
         self.archive.keep_saved(RESIDENCY, async move |_, reason| {
             if reason == SaveReason::Stop { Ok(()) } else { keeper.sweep(&mut complete_at).await }
         });
+        if !self.archive.countries().is_empty() {
+            let (shared, background) = (Arc::clone(&self.peers.shared), Arc::clone(&background));
+            self.archive.keep_saved(COUNTRY, async move |archive, _| {
+                let (snapshot, countries) = (shared.snapshot(), archive.countries().clone());
+                background.run(move || check_countries(&snapshot, &countries)).await.unwrap_or(Ok(()))
+            });
+        }
         supervise("archive rules", self, async move |keeper| keeper.follow_rules(&background).await)
     }
 
@@ -79,7 +91,7 @@ impl ArchiveKeeper {
             let old = std::mem::replace(&mut known, Arc::clone(&new));
             let keeper = Arc::clone(self);
             let comparing = background.run(move || {
-                let mut tenants = newly_restricted(&old, &new);
+                let mut tenants = newly_restricted(&old, &new, keeper.archive.countries());
                 if !tenants.is_empty() {
                     keeper.archive.forget_keys(&tenants);
                     keeper.restricted().append(&mut tenants);
@@ -146,13 +158,54 @@ impl ArchiveKeeper {
     }
 }
 
-fn is_permitted(snapshot: &Snapshot, tenant: &TenantLife, class: DataClass) -> Option<bool> {
+/// `bucket` has the countries that the bucket is known to be in.
+fn is_permitted(
+    snapshot: &Snapshot,
+    bucket: &BTreeSet<Country>,
+    tenant: &TenantLife,
+    class: DataClass,
+) -> Option<bool> {
     let tenant = snapshot.policy.tenant(snapshot.policy.tenant_in_life(&tenant.id, &tenant.life)?)?;
-    Some(class.is_permitted(tenant, snapshot.here.region))
+    let (fleet, here) = (&snapshot.policy.fleet, snapshot.here.region);
+    Some(class.is_permitted(tenant, here) && forbidden_country(fleet, here, bucket, tenant, class).is_none())
+}
+
+/// Fails if the bucket's country keeps some data of this region out of the archive.
+fn check_countries(snapshot: &Snapshot, bucket: &BTreeSet<Country>) -> Result<(), ArchiveError> {
+    let (fleet, here) = (&snapshot.policy.fleet, snapshot.here.region);
+    for tenant in &snapshot.policy.tenants {
+        let mut kept = DataClass::ALL.into_iter().filter(|class| class.is_permitted(tenant, here));
+        if let Some(country) = kept.find_map(|class| forbidden_country(fleet, here, bucket, tenant, class)) {
+            return Err(ArchiveError::Abroad { country, tenant: tenant.id.clone() });
+        }
+    }
+    Ok(())
+}
+
+/// Returns a country of the `bucket` that must not get what `region` has of a tenant. Outside the region's own country, the
+/// rules for collectors apply.
+fn forbidden_country(
+    fleet: &Fleet,
+    region: RegionIndex,
+    bucket: &BTreeSet<Country>,
+    tenant: &Tenant,
+    class: DataClass,
+) -> Option<Country> {
+    let is_bound = match class {
+        DataClass::Anywhere => false,
+        DataClass::Serving | DataClass::PartlyServing => true,
+        DataClass::Receiving => Receiving::of(tenant).is_some(),
+    };
+    let own = fleet.region(region)?.country;
+    bucket.iter().copied().find(|country| {
+        is_bound
+            && *country != own
+            && !CollectorLocation::Country(*country).permits_all_in(fleet, tenant, region)
+    })
 }
 
 /// Returns the tenants that forbid a class of data here, and did not before.
-fn newly_restricted(old: &Snapshot, new: &Snapshot) -> BTreeSet<TenantLife> {
+fn newly_restricted(old: &Snapshot, new: &Snapshot, bucket: &BTreeSet<Country>) -> BTreeSet<TenantLife> {
     // Both lists are sorted by id.
     let mut earlier = old.policy.tenants.iter().peekable();
     let changed = new.policy.tenants.iter().filter(|&tenant| {
@@ -160,16 +213,50 @@ fn newly_restricted(old: &Snapshot, new: &Snapshot) -> BTreeSet<TenantLife> {
         !earlier.peek().is_some_and(|&known| Arc::ptr_eq(known, tenant))
     });
     let is_restricted = |tenant: &TenantLife| {
-        let forbids =
-            |snapshot: &Snapshot, class: DataClass| is_permitted(snapshot, tenant, class) == Some(false);
+        let forbids = |snapshot: &Snapshot, class: DataClass| {
+            is_permitted(snapshot, bucket, tenant, class) == Some(false)
+        };
         DataClass::ALL.into_iter().any(|class| forbids(new, class) && !forbids(old, class))
     };
     changed.map(|tenant| TenantLife::of(tenant)).filter(is_restricted).collect()
 }
 
 const PROBE: &str = "probe";
+const COUNTRY: &str = "country";
 const RESIDENCY: &str = "residency";
 const ERASURE: &str = "erasure";
 const COMPARISON_PAUSE: Duration = Duration::from_millis(100);
 const CONFIRMATION_TIME_MAX: Duration = Duration::from_secs(10);
 const COMPLETE_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::document::testing::{loaded, tenant};
+    use graticule_node_routing::decide::testing::snapshot;
+
+    use super::*;
+
+    #[test]
+    fn bucket_abroad_gets_only_what_the_tenant_permits_in_its_country() {
+        let all = DataClass::ALL.as_slice();
+        for (rules, country, expected) in [
+            ("allow = ['de']", "DE", all),
+            ("allow = ['set:EU']", "FR", all),
+            ("allow = ['any']", "US", all),
+            ("allow = ['set:EU']", "US", &[DataClass::Anywhere]),
+            ("allow = ['set:EU']\nreceive = 'any'", "US", &[DataClass::Anywhere, DataClass::Receiving]),
+        ] {
+            let in_germany = snapshot(loaded(&[tenant("shop", rules)]).policy, 1);
+            let bucket = BTreeSet::from([country.parse::<Country>().unwrap()]);
+            let shop = TenantLife::of(&in_germany.policy.tenants[0]);
+            let mut permitted = all.to_vec();
+            permitted.retain(|class| is_permitted(&in_germany, &bucket, &shop, *class) == Some(true));
+            assert_eq!(permitted, expected, "{rules} in {country}");
+            assert_eq!(
+                check_countries(&in_germany, &bucket).is_ok(),
+                expected == all,
+                "{rules} in {country}"
+            );
+        }
+    }
+}

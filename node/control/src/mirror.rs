@@ -183,7 +183,12 @@ async fn reconcile<S: MirroredStore>(store: &Arc<S>, folder: Folder<'_>) -> Resu
     // Even while the archive is down, the index must learn which files this node has had.
     let began = Instant::now();
     let documents = mirror.shared.snapshot().policy.digest;
-    let planning = with_index(store, move |index, files| index.plan(files, documents, S::MIRRORS_DELETIONS));
+    let archive = folder.archive.clone();
+    let is_accepted =
+        move |id: &FileId| id.tenant.as_ref().is_none_or(|tenant| archive.may_keep(tenant, S::CLASS));
+    let planning = with_index(store, move |index, files| {
+        index.plan(files, documents, S::MIRRORS_DELETIONS, is_accepted)
+    });
     let actions = planning.await?;
     lock(&mirror.schedule).planning_time = began.elapsed();
     listed?;

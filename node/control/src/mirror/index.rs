@@ -60,12 +60,14 @@ impl Index {
         self.is_listed = true;
     }
 
-    /// Returns what to do next: this node's changes first, and then what it lacks.
+    /// Returns what to do next: this node's changes first, and then what it lacks. Files that the archive does not
+    /// accept are left out, because they would crowd out the others in every round.
     pub(super) fn plan(
         &mut self,
         files: &dyn MirroredFiles,
         documents: Digest,
         mirrors_deletions: bool,
+        is_accepted: impl Fn(&FileId) -> bool,
     ) -> Vec<(FileId, Action)> {
         let has_new_documents = self.documents.replace(documents) != Some(documents);
         let held = BTreeMap::from_iter(files.digests());
@@ -79,7 +81,7 @@ impl Index {
                 file.stage = Stage::Unread;
             }
             match (held.get(id), file.stage) {
-                (Some(digest), _) if file.archived != Some(*digest) => {
+                (Some(digest), _) if file.archived != Some(*digest) && is_accepted(id) => {
                     // A write that fails may still have changed the archive.
                     file.archived = None;
                     actions.push((id.clone(), Action::Merge));

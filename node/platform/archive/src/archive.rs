@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture};
+use graticule_geo::Country;
 use graticule_node_config::config::ArchiveConfig;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
@@ -100,6 +101,16 @@ impl Archive {
     /// Returns `archive.url`, which is for operators only.
     pub fn location(&self) -> &str {
         &self.0.location
+    }
+
+    /// Returns the countries that the bucket is known to be in.
+    pub fn countries(&self) -> &BTreeSet<Country> {
+        &self.0.vault.storage.countries
+    }
+
+    /// Returns `false` if the tenant is erased, or forbids the region or the bucket's country.
+    pub fn may_keep(&self, tenant: &TenantLife, class: DataClass) -> bool {
+        self.0.vault.may_keep(tenant, class)
     }
 
     pub fn save_interval(&self) -> Duration {

@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::{io, iter};
 
+use graticule_geo::Country;
+use graticule_node_policy::policy::TenantId;
 use graticule_node_tls::http_client::HttpError;
 use http::StatusCode;
 
@@ -31,6 +33,8 @@ pub enum ArchiveError {
     Foreign(Owner),
     #[error("the archive keeps old versions of objects, which no erasure reaches")]
     Versioned,
+    #[error("the archive is in a country that residency rules forbid")]
+    Abroad { country: Country, tenant: TenantId },
     #[error("nothing is deleted from the archive until the node knows that its documents are current")]
     Unconfirmed(#[source] Cause),
     #[error("the node cannot process data for the archive")]
@@ -89,6 +93,10 @@ impl ArchiveError {
                     "the archive is that of `{region}` in mesh `{mesh}`; give each region its own `archive.url`"
                 )
             }
+            Self::Abroad { country, tenant } => format!(
+                "the bucket is in {country}, which tenants such as `{tenant}` forbid, so their keys, names and totals are \
+                 not archived; point `[archive]` to a bucket in the region's country"
+            ),
             Self::Versioned => format!("{self}; turn versioning off, and delete them"),
         }
     }

@@ -1,5 +1,6 @@
 //! Stores bytes under names, in a bucket, a directory or memory, with limits on sizes and times.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use graticule_geo::Country;
 use graticule_node_config::config::{ArchiveConfig, ArchiveLocation};
 use graticule_node_runtime::world::{Disk, World};
 use object_store::aws::AmazonS3;
@@ -50,6 +52,8 @@ pub(crate) struct Storage {
     backend: Backend,
     /// Empty, or ends with a slash.
     prefix: String,
+    /// Where the bucket is; empty if that is unknown.
+    pub(crate) countries: BTreeSet<Country>,
     pub(crate) traffic: Traffic,
     /// Whether the last write has created a version.
     pub(crate) is_versioned: AtomicBool,
@@ -72,7 +76,8 @@ impl Storage {
     pub(crate) fn open(world: &World, config: &ArchiveConfig) -> Result<Self, OpenError> {
         Ok(match &config.location {
             ArchiveLocation::S3 { bucket, prefix } => {
-                Self::new(Backend::S3(s3::open(world, config, bucket)?), prefix)
+                let (client, countries) = s3::open(world, config, bucket)?;
+                Self { countries, ..Self::new(Backend::S3(client), prefix) }
             }
             ArchiveLocation::Directory(root) => {
                 let disk = Arc::clone(&world.disk);
@@ -89,6 +94,7 @@ impl Storage {
         Self {
             backend,
             prefix: prefix.to_owned(),
+            countries: BTreeSet::new(),
             traffic: Traffic::default(),
             is_versioned: AtomicBool::new(false),
             is_unavailable: AtomicBool::new(false),

@@ -1,10 +1,12 @@
 //! Runs the S3 client of `object_store` over the node's own HTTP client, and explains what servers refuse.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use graticule_geo::{Country, KnownPlace};
 use graticule_node_config::config::ArchiveConfig;
 use graticule_node_http::url::HttpUrl;
 use graticule_node_runtime::task;
@@ -37,8 +39,12 @@ struct CredentialsFile {
     path: PathBuf,
 }
 
-/// Sends no request.
-pub(crate) fn open(world: &World, config: &ArchiveConfig, bucket: &str) -> Result<AmazonS3, OpenError> {
+/// Returns the client, and the countries that the bucket is known to be in. Sends no request.
+pub(crate) fn open(
+    world: &World,
+    config: &ArchiveConfig,
+    bucket: &str,
+) -> Result<(AmazonS3, BTreeSet<Country>), OpenError> {
     let invalid =
         |cause: Cause| OpenError { key: "archive.url", subject: config.location.to_string(), cause };
     let authorities =
@@ -68,7 +74,20 @@ pub(crate) fn open(world: &World, config: &ArchiveConfig, bucket: &str) -> Resul
         files::credentials(&*world.disk, &path)?;
         builder = builder.with_credentials(Arc::new(CredentialsFile { disk: Arc::clone(&world.disk), path }));
     }
-    builder.build().map_err(|error| invalid(error.into()))
+    let countries = countries(&builder);
+    Ok((builder.build().map_err(|error| invalid(error.into()))?, countries))
+}
+
+/// Only the host counts at other services than AWS, because many of them sign with `us-east-1` wherever they are.
+fn countries(builder: &AmazonS3Builder) -> BTreeSet<Country> {
+    let setting = |key: AmazonS3ConfigKey| builder.get_config_value(&key);
+    let region = setting(AmazonS3ConfigKey::Region).unwrap_or_else(|| DEFAULT_REGION.to_owned());
+    let endpoint = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint));
+    let url = endpoint.as_deref().and_then(HttpUrl::parse);
+    let host = url.as_ref().map_or("", HttpUrl::server_name);
+    let is_aws = endpoint.is_none() || host.ends_with(".amazonaws.com");
+    let places = KnownPlace::in_url(host, "", is_aws.then_some(region.as_str()));
+    places.into_iter().flat_map(KnownPlace::countries).collect()
 }
 
 #[async_trait]
@@ -215,6 +234,8 @@ fn refusal(status: StatusCode, body: &[u8], is_listing: bool) -> Option<RequestE
     })
 }
 
+/// The library uses this if neither the settings nor the environment name a region.
+const DEFAULT_REGION: &str = "us-east-1";
 const CONNECTIONS_MAX: usize = 64;
 const RETRIES_MAX: usize = 2;
 const INSPECTED_BYTES_MAX: usize = 1_024;
@@ -222,6 +243,28 @@ const INSPECTED_BYTES_MAX: usize = 1_024;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn country_is_that_of_the_aws_region_or_of_another_services_host() {
+        for (endpoint, region, expected) in [
+            (None, Some("eu-west-2"), "GB"),
+            (None, None, "US"),
+            (None, Some("mars-north-1"), ""),
+            (Some("https://s3.eu-central-1.amazonaws.com"), Some("eu-central-1"), "DE"),
+            (Some("https://hel1.your-objectstorage.com"), None, "FI"),
+            (Some("https://s3.storage.example"), Some("us-east-1"), ""),
+        ] {
+            let mut builder = AmazonS3Builder::new();
+            if let Some(endpoint) = endpoint {
+                builder = builder.with_endpoint(endpoint);
+            }
+            if let Some(region) = region {
+                builder = builder.with_region(region);
+            }
+            let found: String = countries(&builder).iter().map(ToString::to_string).collect();
+            assert_eq!(found, expected, "{endpoint:?}, {region:?}");
+        }
+    }
 
     #[test]
     fn only_no_such_key_is_an_absence_and_other_refusals_name_their_cause() {
