@@ -78,6 +78,7 @@ class Moves(PortalCase):
             self.fleet.until_ready()
             self.fleet.until_connected()
         self.until_total(tenant, 2, self.american)
+        self.change("DELETE", f"{tenant}/certificate")
 
     def test_move_to_dead_backends_is_rolled_back_and_keeps_the_key(self) -> None:
         tenant = self.sign_up(plan="broken", residency=GERMANY | SEALED)
