@@ -106,6 +106,24 @@ class Changes(Clocked):
         self.assertEqual(self.auditor.audit(self.shop.id).findings, {("outdated-rules", self.german.name)})
         self.assertEqual(self.auditor.audit(idle.id).findings, set(), "the requests before an orderly stop are confirmed")
 
+    def test_slow_clock_does_not_hide_requests_in_the_month_before(self) -> None:
+        midnight = month_after(self.month)
+        self.restart_at(midnight - timedelta(minutes=10))
+        self.german.stop()
+        self.set_clock_error(self.american, timedelta(minutes=11))
+        self.american.until("it has signed the hour", lambda: self.signed_until(self.american) > midnight.timestamp())
+        self.leave_germany(self.shop)
+        with self.partition():
+            self.german.start()
+            eventually("it serves by the old rules", lambda: self.shop.visit(self.german, "/late") == 200)
+            for node in self.fleet:
+                node.stop()
+            self.set_clock(midnight + timedelta(hours=1))
+            for node in self.fleet:
+                node.start()
+        self.until_applied(self.shop)
+        self.assertIn(("outdated-rules", self.german.name), self.auditor.audit(self.shop.id).findings)
+
     def test_paused_machine_does_not_hide_late_requests_behind_its_clock(self) -> None:
         pause = timedelta(minutes=30)
         with self.partition():

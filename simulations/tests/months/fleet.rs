@@ -113,6 +113,9 @@ impl Fleet {
     pub(super) async fn pass_midnight(&mut self, midnight_s: u64) {
         self.idle(midnight_s - 600 - self.time.now_s()).await;
         self.run(1_200).await;
+        if self.cut_off.is_some() {
+            self.truth.unconfirmed_s.push(midnight_s);
+        }
         self.heal().await;
         for at in 0..self.machines.len() {
             self.request(at);
@@ -153,7 +156,7 @@ impl Fleet {
     pub(super) async fn publish(&mut self, regions: &'static [&'static str]) {
         self.truth.rules.push((self.time.now_s(), regions));
         if self.cut_off.is_some() {
-            self.truth.unseen_changes_s.push(self.time.now_s());
+            self.truth.unconfirmed_s.push(self.time.now_s());
         }
         self.published = documents(self.truth.rules.len(), regions);
         self.tick().await;

@@ -10,8 +10,8 @@ use graticule_node_evidence_core::{Audit, FindingKind, Period, Verdict};
 pub(super) struct Truth {
     /// When the tenant has permitted which regions, oldest first.
     pub(super) rules: Vec<(u64, &'static [&'static str])>,
-    /// When the rules changed while a machine was cut off.
-    pub(super) unseen_changes_s: Vec<u64>,
+    /// When the rules changed or a month began while a machine was cut off.
+    pub(super) unconfirmed_s: Vec<u64>,
     pub(super) requests: Vec<Request>,
     pub(super) faults: Vec<(Fault, Range<u64>)>,
 }
@@ -68,7 +68,7 @@ impl Truth {
         if faults().all(|(fault, _)| *fault == Fault::Crash) {
             // Nothing confirms the clock of a machine that is cut off, even if it is right.
             let is_unconfirmed =
-                self.unseen_changes_s.iter().any(|time_s| (month.from..month.to).contains(time_s))
+                self.unconfirmed_s.iter().any(|time_s| (month.from..month.to).contains(time_s))
                     && audit.findings.iter().any(|finding| finding.kind == FindingKind::OutdatedRules);
             let expected = match (violations.is_empty(), has(Fault::Crash) || is_unconfirmed) {
                 (false, _) => Verdict::Violated,

@@ -25,8 +25,8 @@ class Record:
     signer: Signer
     # The tenant's rows, if the record is in the period.
     rows: list[Json] = field(default_factory=list)
-    # The nodes that it has seen, if it is in the period.
-    peers: set[str] = field(default_factory=set)
+    # The list that `seen` names, if the record is not after the period.
+    sightings: list[Json] = field(default_factory=list)
     ceiling: float = math.inf
     step: float = 0
     may_lag: bool = False
@@ -43,6 +43,10 @@ class Record:
     @property
     def is_misdated(self) -> bool:
         return self.is_ahead or self.end > self.ceiling
+
+    @property
+    def shows_contacts(self) -> bool:
+        return self.release not in ("0.4.0", "0.5.0")
 
     @property
     def lead(self) -> float:

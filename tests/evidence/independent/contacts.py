@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from .chains import Chain
+from .chains import Chain, Record
 
 DETECTION_S = 90
 
 
 class Contact(NamedTuple):
     chain: Chain
-    peer: str
+    peer: Chain
     since: int
     until: int
 
@@ -18,22 +18,28 @@ class Contact(NamedTuple):
 class Contacts:
     def __init__(self, chains: list[Chain]) -> None:
         self.chains = chains
+        self.runs = {(record.node, record.run): chain for chain in chains for record in chain.records}
         self.contacts = [contact for chain in chains for contact in self.of(chain) if contact.since < contact.until]
 
     def of(self, chain: Chain) -> Iterator[Contact]:
-        since: dict[str, int] = {}
-        for record, after in zip(chain.in_period, [*chain.in_period[1:], None], strict=False):
-            for peer in record.peers:
+        since: dict[Chain, int] = {}
+        records = [record for record in chain.records if record.start < chain.period.end]
+        for record, after in zip(records, [*records[1:], None], strict=False):
+            for peer in self.peers(record):
                 since.setdefault(peer, record.start)
                 if after is None or not after.continues(record):
                     yield Contact(chain, peer, since.pop(peer), record.end)
-                elif peer not in after.peers:
-                    yield Contact(chain, peer, since.pop(peer), self.last_seen(record.node, peer, record.end))
+                elif peer not in self.peers(after):
+                    yield Contact(chain, peer, since.pop(peer), self.last_seen(chain, peer, record.end))
 
-    def last_seen(self, node: str, peer: str, noticed: int) -> int:
-        records = (record for chain in self.chains for record in chain.in_period if record.node == peer)
-        stops = (record.end for record in records if record.ending == "stop" and node in record.peers and record.end <= noticed)
-        return max([noticed - DETECTION_S, *stops])
+    def peers(self, record: Record) -> set[Chain]:
+        """Returns the parts that a record has seen."""
+        later = ([run for run in self.runs if run[0] == one["node"] and run[1] >= one["run"]] for one in record.sightings)
+        return {self.runs[min(runs)] for runs in later if runs}
+
+    def last_seen(self, chain: Chain, peer: Chain, noticed: int) -> int:
+        stops = (record for record in peer.records if record.ending == "stop" and record.end <= noticed + 1)
+        return max([noticed - DETECTION_S, *(record.end for record in stops if chain in self.peers(record))])
 
     def confirmed_ms(self, instants: dict[Chain, float]) -> dict[Chain, float]:
         """Returns until when the events of each part certainly preceded one of the instants."""
@@ -41,8 +47,7 @@ class Contacts:
         while True:
             before = dict(confirmed)
             for contact in self.contacts:
-                peer_ms = max((ms for chain, ms in before.items() if chain.first.node == contact.peer), default=0)
-                if contact.since * 1000 < peer_ms:
-                    confirmed[contact.chain] = max(confirmed[contact.chain], min(contact.until * 1000, peer_ms))
+                if contact.since * 1000 < before[contact.peer]:
+                    confirmed[contact.chain] = max(confirmed[contact.chain], min(contact.until * 1000, before[contact.peer]))
             if confirmed == before:
                 return confirmed

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Self
 
-from .chains import Chain, Period, Record
+from .chains import Chain, Record
 from .contacts import Contacts
 from .rules import Judgement, judge_by_newer, keeps_rules, name_of
 from .signatures import Json
@@ -133,36 +133,29 @@ class Timeline:
         if not count.time or count.name == "applied" or count.last_ms < count.first_ms or self.judge(count):
             return False
         before = None
-        for other, published_ms in self.published_ms.items():
+        for other in self.published_ms:
             is_compared = other.rules != count.revision.rules and self.worst_by(count, other)
-            if is_compared and other.rules != before and self.judge_event(count, other):
-                has_bound = published_ms + GRACE_MS < min(self.ends_of_binding(count, other), default=math.inf)
-                if has_bound and not self.is_confirmed(count, other):
-                    return True
+            if is_compared and other.rules != before and self.judge_event(count, other) and not self.is_confirmed(count, other):
+                return True
             before = other.rules if is_compared else None
         return False
 
     def is_confirmed(self, count: Count, newer: Revision) -> bool:
-        published_ms = self.published_ms[newer]
-        adopters = {
-            chain: shown_ms[newer]
-            for chain, shown_ms in self.shown_ms.items()
-            if newer in shown_ms and (shown_ms[newer] == published_ms or shown_ms[newer] > min(shown_ms.values()))
-        }
-        if count.last_ms >= published_ms + GRACE_MS:
-            earlier = (chain for chain, time_ms in adopters.items() if time_ms <= count.last_ms)
-            return any(chain is count.chain or chain.first.node in count.record.peers for chain in earlier)
-        confirmed = (self.contacts.confirmed_ms({chain: time_ms + GRACE_MS}) for chain, time_ms in adopters.items())
-        return all(count.ends_by(until_ms[count.chain]) for until_ms in confirmed)
+        confirmed = [self.contacts.confirmed_ms({chain: time_ms + GRACE_MS}) for chain, time_ms in self.adopters(newer).items()]
+        unbound_ms = {chain: min(until_ms[chain] for until_ms in confirmed) for chain in self.chains}
+        rollback = next(self.rollbacks(count, newer), None)
+        ends = [*(self.adopters(rollback).items() if rollback else ()), *((count.chain, ms) for ms in self.closings(count, newer))]
+        before_row_ms = self.contacts.confirmed_ms({count.chain: count.first_ms})
+        has_ended = any(time_ms <= max(unbound_ms[chain], before_row_ms[chain]) for chain, time_ms in ends)
+        return count.ends_by(unbound_ms[count.chain]) or has_ended
 
-    def may_be_later(self, period: Period) -> bool:
-        """Returns whether requests may have occurred after the period."""
-        lasts = [(chain, chain.in_period[-1]) for chain in self.chains if chain.in_period]
-        running = [chain for chain, last in lasts if last.end >= period.end and last.ending == "continued"]
-        confirmed_ms = self.contacts.confirmed_ms(dict.fromkeys(running, period.end * 1000))
-        requests = (count for count in self.counts if count.time and count.name not in ("applied", "key"))
-        doubted = (count for count in requests if confirmed_ms[count.chain] < period.end * 1000)
-        return bool(running) and not all(count.ends_by(confirmed_ms[count.chain]) for count in doubted)
+    def adopters(self, revision: Revision) -> dict[Chain, float]:
+        published_ms = self.published_ms[revision]
+        return {
+            chain: shown_ms[revision]
+            for chain, shown_ms in self.shown_ms.items()
+            if revision in shown_ms and (shown_ms[revision] == published_ms or shown_ms[revision] > min(shown_ms.values()))
+        }
 
     def judge(self, count: Count) -> Judgement:
         own, judgement = count.revision, Judgement.PERMITTED
@@ -225,16 +218,24 @@ class Timeline:
         return Judgement.FORBIDDEN if is_certain else Judgement.UNDECIDED
 
     def ends_of_binding(self, count: Count, newer: Revision) -> Iterator[float]:
+        for other in self.rollbacks(count, newer):
+            yield self.published_ms[other] - (0 if other.documents else 3_600_000)
+        yield from self.closings(count, newer)
+
+    def rollbacks(self, count: Count, newer: Revision) -> Iterator[Revision]:
         newer_ms = self.published_ms[newer]
         for other, published_ms in self.published_ms.items():
             is_before_reset = published_ms < newer_ms and published_ms <= self.reset_ms <= newer_ms
             if is_before_reset or self.is_renumbered(count.chain, other, newer_ms):
                 continue
             if self.replaces(other, newer) and self.judge_event(count, other) < self.judge_event(count, newer):
-                yield published_ms - (0 if other.documents else 3_600_000)
+                yield other
+
+    def closings(self, count: Count, newer: Revision) -> Iterator[float]:
+        """Yields the times at which the node of an open connection had the newer rules."""
         if count.name == "continued":
-            shown_ms = self.shown_ms[count.chain]
+            newer_ms, shown_ms = self.published_ms[newer], self.shown_ms[count.chain]
             start_ms = max((time for time in shown_ms.values() if time <= newer_ms), default=0)
             for other, time in shown_ms.items():
                 if time >= start_ms and (other.rules == newer.rules or self.replaces(other, newer)):
-                    yield time
+                    yield max(time, newer_ms)

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
+from .borders import may_cross_borders
 from .chains import Chain, Period, Record
 from .proofs import is_included, vrf_output
 from .rules import Judgement
@@ -83,6 +84,10 @@ class Verification:
         for chain in self.chains:
             require(not chain.is_forked(), "fork")
             self.gaps.update(chain.gaps())
+            seen = {digest(one): one for one in chain.part["seen"]}
+            for record in chain.records:
+                if record.start < self.period.end:
+                    record.sightings = seen[record.seen] if record in chain.in_period else seen.get(record.seen, [])
             for record in chain.in_period:
                 self.check_record(chain.part, record)
         self.gap("missing-node", self.report["missing"])
@@ -95,7 +100,8 @@ class Verification:
         self.gap("unknown-tenant", not life and tenant and subject["life"] != "first" and not has_existed)
         judgements = set(timeline.judgements())
         self.gap("outdated-rules", Judgement.UNDECIDED in judgements or self.may_omit_changes(timeline))
-        self.gap("outdated-rules", any(map(timeline.is_unconfirmed, timeline.counts)) or timeline.may_be_later(self.period))
+        self.gap("outdated-rules", any(map(timeline.is_unconfirmed, timeline.counts)))
+        self.gap("outdated-rules", may_cross_borders(timeline, self.period))
         return Verdict("violated" if Judgement.FORBIDDEN in judgements else "incomplete" if self.gaps else "consistent", self.gaps)
 
     def gap(self, kind: str, condition: object) -> None:
@@ -117,9 +123,7 @@ class Verification:
         return any(chain not in known and chain.first.has_timing and chain.first.start < start for chain in self.chains)
 
     def check_record(self, part: Json, record: Record) -> None:
-        seen = {digest(one): one for one in part["seen"]}[record.seen]
-        record.peers = {one["node"] for one in seen}
-        self.gap("missing-node", not record.is_misdated and not all(self.is_accounted_for(one, record) for one in seen))
+        self.gap("missing-node", not record.is_misdated and not all(self.is_accounted_for(one, record) for one in record.sightings))
         self.gap("lost-counts", record.lossy)
         self.gap("clock", record.is_misdated or record.end - record.start > 7200)
         self.gap("clock", record.ending != "crash" and record.signed - record.end > 172800)

@@ -137,9 +137,8 @@ impl PartBuilder {
         if record.chain != self.key.public() {
             return;
         }
-        let mut proof = None;
-        if record.is_in(self.period) {
-            proof = Some(self.prove(&record, &leaves));
+        let proof = record.is_in(self.period).then(|| self.prove(&record, &leaves));
+        if record.start < self.period.to {
             self.seen.insert(record.seen, seen);
         }
         self.certificates.insert(record.certificates, certificates);

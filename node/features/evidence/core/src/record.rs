@@ -108,6 +108,12 @@ impl Record {
         self.timing.is_some()
     }
 
+    /// Returns whether its node ends a record when it loses or meets a peer, and reports the peers of the record before
+    /// a period.
+    pub(crate) fn shows_contacts(&self) -> bool {
+        !matches!(self.release.as_str(), "0.4.0" | "0.5.0")
+    }
+
     /// Returns how often the time of the chain was set back. Within an epoch, times never decrease.
     pub fn epoch(&self) -> u64 {
         self.timing.map_or(0, |timing| timing.epoch)

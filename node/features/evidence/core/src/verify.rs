@@ -7,6 +7,7 @@ use crate::report::{Checkpoint, Report};
 use crate::stamp::GRACE_S;
 
 mod authenticity;
+mod borders;
 mod checkpoints;
 mod clocks;
 mod contacts;

@@ -44,7 +44,7 @@ pub(super) struct AuthenticRecord<'r> {
     pub(super) region: String,
     pub(super) was_certified: bool,
     pub(super) dating: Dating,
-    /// Empty outside the period.
+    /// Empty after the period, and before it if the report lacks the list.
     pub(super) seen: &'r [Sighting],
     /// `None` outside the period.
     pub(super) contents: Option<Contents<'r>>,
@@ -230,6 +230,8 @@ impl<'a> Authenticator<'a> {
             let position = shared.position(record, self.tenant).ok_or(Fault::Position)?;
             let proof = proof.as_ref().ok_or(Fault::Neighbours)?;
             authentic.contents = Some(shared.contents(record, proof, position)?);
+        } else if record.start < self.period.to {
+            authentic.seen = shared.seen.get(&record.seen).copied().unwrap_or_default();
         }
         Ok(authentic)
     }

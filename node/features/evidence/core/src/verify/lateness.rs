@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::authenticity::{AuthenticChain, AuthenticRecord};
-use super::contacts::Contacts;
+use super::contacts::{ChainTime, Contacts};
 use super::timeline::{FirstUse, Timeline};
 use crate::activity::{Row, RowKind};
 use crate::event::{Clients, Event, KeyChange, Rule};
@@ -41,7 +41,7 @@ pub(super) struct Occurrence<'a> {
 
 pub(super) struct Judge<'a, 't> {
     timeline: &'t Timeline<'a>,
-    contacts: &'t Contacts<'a>,
+    contacts: &'t Contacts,
     budget: &'t mut Budget,
     /// By the newer rules and the region.
     judgements: BTreeMap<(&'a Rules, &'a str, RowKind), Judgement>,
@@ -84,11 +84,7 @@ pub(super) fn occurrences<'a>(index: usize, chain: &'a AuthenticChain<'a>) -> Ve
 }
 
 impl<'a, 't> Judge<'a, 't> {
-    pub(super) fn new(
-        timeline: &'t Timeline<'a>,
-        contacts: &'t Contacts<'a>,
-        budget: &'t mut Budget,
-    ) -> Self {
+    pub(super) fn new(timeline: &'t Timeline<'a>, contacts: &'t Contacts, budget: &'t mut Budget) -> Self {
         Self { timeline, contacts, budget, judgements: BTreeMap::new(), confirmed_ms: BTreeMap::new() }
     }
 
@@ -101,13 +97,11 @@ impl<'a, 't> Judge<'a, 't> {
         found.rev().max_by_key(|lateness| lateness.judgement)
     }
 
-    /// Returns whether a row that is not late may be so after all, because only the clock of its node speaks for it.
+    /// Returns whether a row that is not late may be so after all, because only an unconfirmed clock speaks for it.
     pub(super) fn is_unconfirmed(&mut self, occurrence: &Occurrence<'a>) -> bool {
         occurrence.row.time.is_some()
             && occurrence.time.first_ms <= occurrence.time.last_ms
-            && self.successors(occurrence).into_iter().any(|(newer, _)| {
-                !self.is_confirmed(occurrence, newer) && !self.binding_ms(occurrence, newer).is_empty()
-            })
+            && self.successors(occurrence).into_iter().any(|(newer, _)| !self.is_confirmed(occurrence, newer))
     }
 
     /// Returns the publications with other rules that are or may be newer than those of the row, each with the gravest
@@ -137,34 +131,40 @@ impl<'a, 't> Judge<'a, 't> {
         found
     }
 
-    /// Returns whether the nodes with newer rules confirm the time of a row.
+    /// Returns whether a row is outside the time in which `newer` forbids it, whatever the clocks of cut-off nodes
+    /// showed. Contacts have to prove that the row preceded that time or followed it, or that the rules never bound.
     fn is_confirmed(&mut self, occurrence: &Occurrence<'a>, newer: &'t FirstUse<'a>) -> bool {
-        let (timeline, contacts) = (self.timeline, self.contacts);
-        if self.judgement(occurrence, newer.rules) == Judgement::Permitted {
+        let by_rules = self.judgement(occurrence, newer.rules);
+        if by_rules == Judgement::Permitted || occurrence.ends_by(self.unbound_ms(newer, occurrence.chain)) {
             return true;
         }
-        if occurrence.time.last_ms >= deadline_ms(newer.time_ms) {
-            // The row claims to follow a rollback, as it also would by a clock that is ahead.
-            let Occurrence { authentic, chain, time, .. } = *occurrence;
-            let is_in_contact = |other: usize| {
-                other == chain || authentic.seen.iter().any(|peer| peer.node == contacts.nodes[other])
-            };
-            let adopters = timeline.adopters(newer, self.budget);
-            return self.budget.spend((adopters.len() * authentic.seen.len()) as u64)
-                && adopters
-                    .into_iter()
-                    .any(|(other, since_ms)| since_ms <= time.last_ms && is_in_contact(other));
+        // Each of these instants ends the binding.
+        let mut ends: Vec<ChainTime> = match self.rollback(occurrence, newer, by_rules) {
+            Some(rollback) => self.timeline.adopters(rollback, self.budget),
+            None => Vec::new(),
+        };
+        ends.extend(self.closed_ms(occurrence, newer).map(|time_ms| (occurrence.chain, time_ms)));
+        if ends.is_empty() {
+            return false;
         }
+        let before_row_ms =
+            self.contacts.before_any_ms(&[(occurrence.chain, occurrence.time.first_ms)], self.budget);
+        ends.into_iter()
+            .any(|(chain, time_ms)| time_ms <= self.unbound_ms(newer, chain).max(before_row_ms[chain]))
+    }
+
+    /// Returns the time of a chain until which `newer` was certainly not binding.
+    fn unbound_ms(&mut self, newer: &'t FirstUse<'a>, chain: usize) -> u64 {
+        let (timeline, contacts) = (self.timeline, self.contacts);
         let confirmed_ms = self.confirmed_ms.entry(newer).or_insert_with(|| {
             // The first node by the stated times need not have been the first.
-            let mut by_all_ms = vec![u64::MAX; contacts.nodes.len()];
-            for (chain, since_ms) in timeline.adopters(newer, self.budget) {
-                let by_one_ms = contacts.confirmed_ms(&[(chain, deadline_ms(since_ms))], self.budget);
-                by_all_ms = by_all_ms.into_iter().zip(by_one_ms).map(|(all, one)| all.min(one)).collect();
-            }
-            by_all_ms
+            let adopters = timeline.adopters(newer, self.budget).into_iter();
+            contacts.before_all_ms(
+                adopters.map(|(adopter, since_ms)| (adopter, deadline_ms(since_ms))),
+                self.budget,
+            )
         });
-        occurrence.ends_by(confirmed_ms[occurrence.chain])
+        confirmed_ms[chain]
     }
 
     /// Returns whether the row is a key that earlier rules permitted, and that the node deleted soon after it had found it.
@@ -214,17 +214,29 @@ impl<'a, 't> Judge<'a, 't> {
         if by_rules == Judgement::Permitted {
             return from_ms..from_ms;
         }
-        let mut until_ms = self.lifted_ms(occurrence, newer, by_rules);
-        if *occurrence.event == Event::Continued {
-            // A node that has the newer rules ends the connections that they forbid.
-            let applied_ms = self.timeline.applied_ms(occurrence.chain, newer, self.budget);
-            until_ms = until_ms.min(applied_ms.unwrap_or(u64::MAX));
-        }
-        from_ms..until_ms
+        let lifted_ms = self.rollback(occurrence, newer, by_rules).map_or(u64::MAX, |rollback| {
+            // Version 1 dates a revision by the end of a record, and it may have been published at its start.
+            let margin_ms = if rollback.revision.documents.is_some() { 0 } else { RECORD_MS };
+            rollback.time_ms.saturating_sub(margin_ms)
+        });
+        from_ms..lifted_ms.min(self.closed_ms(occurrence, newer).unwrap_or(u64::MAX))
     }
 
-    /// Returns when `newer` was replaced by rules that judge the row more mildly.
-    fn lifted_ms(&mut self, occurrence: &Occurrence<'a>, newer: &FirstUse<'a>, judgement: Judgement) -> u64 {
+    /// Returns when the node of an open connection got `newer`. It then ends the connections that those rules forbid.
+    fn closed_ms(&mut self, occurrence: &Occurrence<'a>, newer: &FirstUse<'a>) -> Option<u64> {
+        if *occurrence.event != Event::Continued {
+            return None;
+        }
+        self.timeline.applied_ms(occurrence.chain, newer, self.budget)
+    }
+
+    /// Returns the first publication that has replaced `newer` by rules that judge the row more mildly.
+    fn rollback(
+        &mut self,
+        occurrence: &Occurrence<'a>,
+        newer: &FirstUse<'a>,
+        judgement: Judgement,
+    ) -> Option<&'t FirstUse<'a>> {
         let timeline = self.timeline;
         for series in &timeline.series {
             if !self.budget.spend(LOOKUP_STEPS) {
@@ -245,12 +257,10 @@ impl<'a, 't> Judge<'a, 't> {
             if let Some(successor) = earlier.or(later.first())
                 && self.judgement(occurrence, successor.rules) < judgement
             {
-                // Version 1 dates a revision by the end of a record, and it may have been published at its start.
-                let margin_ms = if successor.revision.documents.is_some() { 0 } else { RECORD_MS };
-                return successor.time_ms.saturating_sub(margin_ms);
+                return Some(successor);
             }
         }
-        u64::MAX
+        None
     }
 
     fn judgement(&mut self, occurrence: &Occurrence<'a>, newer: &'a Rules) -> Judgement {

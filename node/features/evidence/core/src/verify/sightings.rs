@@ -19,7 +19,8 @@ pub(super) fn unaccounted<'r>(
     }
     let mut unaccounted = BTreeMap::<&Sighting, Period>::new();
     // A misdated record is a gap already, and would put the blame on other nodes.
-    let witnesses = chains.iter().flat_map(|chain| &chain.records).filter(|own| !own.is_misdated());
+    let witnesses = chains.iter().flat_map(|chain| &chain.records);
+    let witnesses = witnesses.filter(|own| own.contents.is_some() && !own.is_misdated());
     for AuthenticRecord { record, seen, .. } in witnesses {
         let span = Period { from: record.start, to: record.end };
         for sighting in *seen {

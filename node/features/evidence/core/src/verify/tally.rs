@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::authenticity::{AuthenticChain, AuthenticRecord, Contents};
+use super::borders::Borders;
 use super::contacts::Contacts;
 use super::lateness::{self, Judge, Lateness, Occurrence};
 use super::timeline::Timeline;
@@ -12,9 +13,8 @@ use crate::audit::{
 };
 use crate::event::{Event, Rule};
 use crate::period::{Period, Time};
-use crate::record::Ending;
 use crate::rules::{Budget, Effort, Judgement, Receive, Rules, sum};
-use crate::stamp::{GRACE_S, millis};
+use crate::stamp::GRACE_S;
 
 /// All rows of a report's period.
 #[derive(Default)]
@@ -97,14 +97,17 @@ impl<'a> Tally<'a> {
         }
         let mut budget = Budget::default();
         if budget.spend(tally.steps()) {
-            let contacts = Contacts::of(chains, &mut budget);
+            let contacts = Contacts::of(chains, period, &mut budget);
             let occurrences =
                 chains.iter().enumerate().flat_map(|(at, chain)| lateness::occurrences(at, chain));
             let occurrences: Vec<_> = occurrences.collect();
             tally.judge(&occurrences, Judge::new(timeline, &contacts, &mut budget), period);
-            let running = running_at_end(chains, period);
-            if !running.is_empty() {
-                tally.check_period(&occurrences, &contacts.confirmed_ms(&running, &mut budget), period);
+            let mut borders = Borders { chains, contacts: &contacts, period, budget: &mut budget };
+            for record in borders.strays(&occurrences) {
+                tally.note_unconfirmed(&record.node, period.clip(record.start, record.end));
+            }
+            for record in borders.after_hidden(timeline) {
+                tally.note_unconfirmed(&record.node, period.clip(period.from, record.end));
             }
             tally.excuse_refusals();
             tally.changes = timeline.changes(chains, period, &mut budget);
@@ -134,26 +137,14 @@ impl<'a> Tally<'a> {
                     Some(Breach::OwnRules) => Breach::OwnRules,
                 });
             } else if judge.is_unconfirmed(occurrence) {
-                self.note_unconfirmed(occurrence, period);
+                let record = occurrence.authentic.record;
+                self.note_unconfirmed(&record.node, period.clip(record.start, record.end));
             }
         }
     }
 
-    /// Finds the requests that may belong to a later period, whose rules the report does not show.
-    fn check_period(&mut self, occurrences: &[Occurrence<'a>], confirmed_ms: &[u64], period: Period) {
-        for occurrence in occurrences {
-            let (row, until_ms) = (occurrence.row, confirmed_ms[occurrence.chain]);
-            let is_request = row.time.is_some() && !is_statement(row) && !matches!(row.event, Event::Key(_));
-            if is_request && until_ms < millis(period.to) && !occurrence.ends_by(until_ms) {
-                self.note_unconfirmed(occurrence, period);
-            }
-        }
-    }
-
-    fn note_unconfirmed(&mut self, occurrence: &Occurrence<'a>, period: Period) {
-        let record = occurrence.authentic.record;
-        let own = period.clip(record.start, record.end);
-        self.unconfirmed.entry(&record.node).and_modify(|all| *all = all.hull(own)).or_insert(own);
+    fn note_unconfirmed(&mut self, node: &'a str, stated: Period) {
+        self.unconfirmed.entry(node).and_modify(|all| *all = all.hull(stated)).or_insert(stated);
     }
 
     /// Anybody can send a request to any node. Reading it there is no violation if nothing else became of it.
@@ -223,8 +214,8 @@ impl<'a> Tally<'a> {
 
     pub(super) fn findings(&self, period: Period) -> Vec<Finding> {
         let unconfirmed = self.unconfirmed.iter().map(|(node, stated)| {
-            let text = "The node was cut off, so nothing but its own clock says when it handled the tenant's data. By the \
-                        right time, other rules may have applied.";
+            let text = "The node was cut off from others, so nothing but its own clock says when it handled any of the \
+                        tenant's data. By the right time, other rules may have applied.";
             Finding::new(FindingKind::OutdatedRules, Some(*node), *stated, text.to_owned())
         });
         self.totals
@@ -335,15 +326,6 @@ impl<'a> Tally<'a> {
 /// Returns whether a row is about the node's rules, and not about the tenant's data.
 fn is_statement(row: &Row) -> bool {
     matches!(row.event, Event::Applied(_))
-}
-
-/// Returns the chains whose nodes were running at the end of a period, each with that time.
-fn running_at_end(chains: &[AuthenticChain<'_>], period: Period) -> Vec<(usize, u64)> {
-    let is_running = |chain: &AuthenticChain<'_>| {
-        let last = chain.records.iter().rfind(|own| own.contents.is_some());
-        last.is_some_and(|own| own.record.end >= period.to && own.record.ending == Ending::Continued)
-    };
-    (0..chains.len()).filter(|at| is_running(&chains[*at])).map(|at| (at, millis(period.to))).collect()
 }
 
 /// Returns whether a node has refused all that it must not read, given its totals for one rule.

@@ -12,6 +12,7 @@ mod clocks;
 mod contacts;
 mod forgeries;
 mod inputs;
+mod intervals;
 mod page;
 mod pitfalls;
 mod privacy;

@@ -18,7 +18,7 @@ fn stamped(rules: &Rules, stamp: &Stamp, event: Event) -> Activity {
     activity
 }
 
-fn row(residency: &str, version: u64, time_s: u64, event: Event) -> Activity {
+pub(super) fn row(residency: &str, version: u64, time_s: u64, event: Event) -> Activity {
     stamped(&rules(residency), &stamp(version, time_s, time_s), event)
 }
 
