@@ -35,7 +35,8 @@ class Row:
         return not {"any", f"region:{region}", f"country:{country}", *sets, *(f"label:{label}" for label in labels)}.isdisjoint(places)
 
     def admits(self, permission: Json, country: str, labels: list[str], region: str = "") -> bool:
-        return self.is_in(allowed(permission), country, labels, region) and not self.is_in(permission["deny"], country, labels, region)
+        is_allowed = all(self.is_in(places, country, labels, region) for places in required(permission))
+        return is_allowed and not self.is_in(permission["deny"], country, labels, region)
 
     def permits_region(self, name: str) -> bool:
         region = self.rules["regions"].get(name)
@@ -48,7 +49,7 @@ class Row:
         if self.is_confined and set(countries) != {self.home_country}:
             return False
         if not countries:
-            return any("any" in allowed(one) and not one["deny"] for one in self.permissions)
+            return any(all("any" in places for places in required(one)) and not one["deny"] for one in self.permissions)
         return any(all(self.admits(one, country, provider["labels"]) for country in countries) for one in self.permissions)
 
     def permits_country(self, country: str) -> bool:
@@ -65,10 +66,15 @@ def allowed(permission: Json) -> list[str]:
     return permission["allow"] + [place for tier in permission["fallback"] for place in tier]
 
 
+def required(permission: Json) -> list[list[str]]:
+    """Returns the lists of which each has to have a place of an admitted location."""
+    return [allowed(permission), *permission.get("within", [])]
+
+
 def predates_default(rules: Json) -> bool:
     def is_restricted(table: Json) -> bool:
         permissions = [one["permission"] for one in (table, *table["clients"])]
-        has_limit = any(one["deny"] or (allowed(one) and "any" not in allowed(one)) for one in permissions)
+        has_limit = any(one["deny"] or one.get("within") or (allowed(one) and "any" not in allowed(one)) for one in permissions)
         return has_limit or bool(table["clients"] and table["home"])
 
     return any(table["receive"] == "any" and is_restricted(table) for table in rules["tables"])
@@ -178,7 +184,7 @@ def all_clients(table: Json) -> list[Json]:
 
 def labels_in(rules: Json) -> set[str]:
     permissions = (one["permission"] for table in rules["tables"] for one in (table, *table["clients"]))
-    return {place for one in permissions for place in allowed(one) + one["deny"] if place.startswith("label:")}
+    return {place for one in permissions for places in (*required(one), one["deny"]) for place in places if place.startswith("label:")}
 
 
 def name_of(event: Json) -> str:

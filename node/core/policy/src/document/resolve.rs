@@ -117,7 +117,7 @@ impl Resolver<'_> {
             .iter()
             .chain(named.iter().flat_map(|named| named.pools.iter()))
             .any(|(_, pool)| pool.session_header.is_some() || pool.affinity_cookie.is_some());
-        let (residency, routes) = self.rules(document);
+        let (residency, routes, written_residency) = self.rules(document);
         let portal =
             document.portal.as_ref().map(|written| portal(&written.portal, &residency, &routes, networks));
         TenantSettings {
@@ -131,7 +131,7 @@ impl Resolver<'_> {
             routes: routes.into(),
             residency,
             portal,
-            written_residency: WrittenResidency(Some(Arc::<TenantBody>::clone(&document.body))),
+            written_residency,
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),
             pools,
             shared_pool: document.shared_pool().cloned(),
@@ -167,22 +167,23 @@ impl Resolver<'_> {
         }
     }
 
-    /// Returns the general rules, and the routes, longest prefix first.
-    fn rules(&self, document: &TenantDocument) -> (Residency, Vec<Route>) {
+    /// Returns the general rules, the routes with the longest prefix first, and both as they are written.
+    fn rules(&self, document: &TenantDocument) -> (Residency, Vec<Route>, WrittenResidency) {
         let route = |RouteRules { path_prefix, rules }: &RouteRules| Route {
             path_prefix: path_prefix.value.clone(),
             residency: self.checked_residency(rules),
         };
         let mut routes: Vec<Route> = document.routes.iter().map(route).collect();
         let mut general = self.checked_residency(&document.residency);
+        let mut written = WrittenResidency(Some(Arc::<TenantBody>::clone(&document.body)));
         if let Some(plan) = &document.bound
             && Weakening::find(document, plan, &[], self.fleet).is_some()
         {
-            (general, routes) = Weakening::removed(document, plan, self.fleet);
+            (general, routes, written) = Weakening::removed(document, plan, self.fleet);
         }
         let length = |route: &Route| route.path_prefix.as_str().len();
         routes.sort_by(|a, b| length(b).cmp(&length(a)).then_with(|| a.path_prefix.cmp(&b.path_prefix)));
-        (general, routes)
+        (general, routes, written)
     }
 
     /// Reports routes of the plan that permit regions which the tenant's own rules do not. Routes replace the general

@@ -10,7 +10,7 @@ use graticule_node_http::headers::Headers;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 
-use super::{FleetDocument, LoadedDocuments, check_fleet, load, load_with_files};
+use super::{DocumentCache, FleetDocument, LoadedDocuments, check_fleet, load, load_cached, load_with_files};
 use crate::policy::{ApiKeyDigest, Digest, Gate};
 
 /// Regions of five countries; two of them in `set:EU`, one labelled.
@@ -58,6 +58,17 @@ pub fn fleet() -> Arc<FleetDocument> {
 /// Loads the tenants' documents in the test fleet.
 pub fn loaded(tenants: &[Source]) -> LoadedDocuments {
     load(&fleet_source(), tenants).unwrap_or_else(|found| panic!("{}", shown(&found)))
+}
+
+/// Loads a plan with the keys `plan`, and its tenant `a` with the keys `own`, as a node with copied files does.
+pub fn copied_with_plan(plan: &str, own: &str) -> LoadedDocuments {
+    let base = "match = [{ host = '{id}.example' }]\npools.de.backends = ['10.0.0.1:80']";
+    let sources = [
+        Source::new("plans/pro.toml", format!("{base}\n{plan}")),
+        Source::new("tenants/a.toml", format!("version = 1\nid = 'a'\nplan = 'pro'\n{own}")),
+    ];
+    let loaded = load_cached(&fleet_source(), &sources, &mut DocumentCache::new(true));
+    loaded.unwrap_or_else(|found| panic!("{}", shown(&found)))
 }
 
 /// Returns the errors of the tenants' documents in the test fleet.

@@ -14,7 +14,7 @@ impl WrittenTables for TenantBody {
     }
 }
 
-fn table(rules: &Rules) -> WrittenTable {
+pub(super) fn table(rules: &Rules) -> WrittenTable {
     let home = rules.home.as_ref().filter(|_| rules.unknown == UnknownClientRule::Home);
     WrittenTable {
         permission: permission(&rules.other_clients),
@@ -32,7 +32,7 @@ fn permission(rules: &PermissionRules) -> WrittenPermission {
         PermittedPlaces::Anywhere => None,
         PermittedPlaces::Places(named) => Some(places(named)),
     });
-    WrittenPermission { tiers: tiers.collect(), deny: places(&rules.deny) }
+    WrittenPermission { tiers: tiers.collect(), deny: places(&rules.deny), within: Vec::new() }
 }
 
 fn places(named: &[Located<Place>]) -> Vec<Place> {

@@ -1,5 +1,6 @@
 //! A tenant's residency rules with their places unresolved, for whoever evaluates them independently.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -33,6 +34,29 @@ pub struct WrittenPermission {
     /// `allow`, and then the tiers of `fallback`. `None` stands for `any`.
     pub tiers: Vec<Option<Vec<Place>>>,
     pub deny: Vec<Place>,
+    /// What a plan allows that confines the tenant. A permitted location is also in some place of each list.
+    pub within: Vec<Vec<Place>>,
+}
+
+/// The tables of a tenant that its plan confines, by their routes.
+impl WrittenTables for BTreeMap<Option<PathPrefix>, WrittenTable> {
+    fn table(&self, route: Option<&PathPrefix>) -> Option<WrittenTable> {
+        self.get(&route.cloned()).cloned()
+    }
+}
+
+impl WrittenPermission {
+    /// Returns it without all that `bound` forbids.
+    pub(crate) fn confined_to(mut self, bound: &Self) -> Self {
+        let tiers: Option<Vec<Vec<Place>>> = bound.tiers.iter().cloned().collect();
+        self.within.extend(tiers.map(|tiers| tiers.concat()));
+        for place in &bound.deny {
+            if !self.deny.contains(place) {
+                self.deny.push(place.clone());
+            }
+        }
+        self
+    }
 }
 
 impl WrittenResidency {

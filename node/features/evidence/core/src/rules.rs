@@ -85,6 +85,9 @@ struct Permission {
     allow: Vec<String>,
     deny: Vec<String>,
     fallback: Vec<Vec<String>>,
+    /// What a plan allows that confines the tenant. A permitted location is also in some place of each list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    within: Vec<Vec<String>>,
 }
 
 impl Rules {
@@ -150,6 +153,7 @@ impl Rules {
         let is_new = |table: &Table| {
             matches!(table.receive, Receive::Exception | Receive::Encrypted)
                 || table.places().any(|place| place.starts_with("region:"))
+                || table.permissions().any(|permission| !permission.within.is_empty())
         };
         self.text().tables.iter().any(is_new)
     }
@@ -196,6 +200,7 @@ impl Table {
     fn is_restricted_but_open(&self) -> bool {
         let restricts = |permission: &Permission| {
             !permission.deny.is_empty()
+                || !permission.within.is_empty()
                 || (permission.allowed().next().is_some() && permission.allowed().all(|place| place != ANY))
         };
         let has_home = !self.clients.is_empty() && !self.home.is_empty();
@@ -207,8 +212,7 @@ impl Table {
     }
 
     fn places(&self) -> impl Iterator<Item = &String> {
-        let of_permissions =
-            self.permissions().flat_map(|permission| permission.allowed().chain(&permission.deny));
+        let of_permissions = self.permissions().flat_map(Permission::places);
         of_permissions.chain(self.clients.iter().flat_map(|rule| &rule.when))
     }
 }
@@ -221,7 +225,17 @@ impl Permission {
             allow: tiers.next().unwrap_or_default(),
             deny: names(&written.deny),
             fallback: tiers.collect(),
+            within: written.within.iter().map(|places| names(places)).collect(),
         }
+    }
+
+    fn places(&self) -> impl Iterator<Item = &String> {
+        self.allowed().chain(&self.deny).chain(self.within.iter().flatten())
+    }
+
+    /// Returns whether it allows one of the places for which `is_in` holds, and so does each list of `within`.
+    fn allows(&self, is_in: impl Fn(&String) -> bool) -> bool {
+        self.allowed().any(&is_in) && self.within.iter().all(|places| places.iter().any(&is_in))
     }
 
     /// Returns the places of all tiers.

@@ -2,7 +2,8 @@
 //!
 //! Countries are compared as well as regions, so that a region which is added later changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use graticule_geo::{Country, CountrySet, Place};
 use graticule_node_base::RegionSet;
@@ -13,7 +14,10 @@ use super::Resolver;
 use crate::document::fleet::FleetDocument;
 use crate::document::placeholder::SPECIMEN_ID;
 use crate::document::tenant::{PermissionRules, PermittedPlaces, Rules, TenantDocument};
-use crate::policy::{Permission, Receive, Residency, Route};
+use crate::document::written_residency;
+use crate::policy::{
+    Permission, Receive, Residency, Route, UnknownLocation, WrittenPermission, WrittenResidency, WrittenTable,
+};
 use crate::prefix_match::{PrefixMatch, depth, unpadded};
 
 /// The first thing that a tenant's rules permit, and those of its plan do not. The plan's `specimen` has its rules.
@@ -47,23 +51,32 @@ impl Weakening {
         diagnostics.into_diagnostics().pop()
     }
 
-    /// Returns the general rules and the routes that permit only what both the tenant and its plan do.
+    /// Returns the general rules and the routes that permit only what both the tenant and its plan do, and their
+    /// written form.
     pub(super) fn removed(
         document: &TenantDocument,
         specimen: &TenantDocument,
         fleet: &FleetDocument,
-    ) -> (Residency, Vec<Route>) {
+    ) -> (Residency, Vec<Route>, WrittenResidency) {
         let [own, of_plan] = Tables::with_plan(document, specimen, fleet);
-        let common = |path: &str| {
-            let rules = own.for_path(path).residency.clone();
-            of_plan.for_spellings(path).fold(rules, |rules, bound| rules.within(&bound.residency))
+        let mut written = BTreeMap::<Option<PathPrefix>, WrittenTable>::new();
+        let mut common = |prefix: Option<&PathPrefix>| {
+            let path = prefix.map_or("", PathPrefix::as_str);
+            let table = own.for_path(path);
+            let bounds: Vec<_> = of_plan.for_spellings(path).collect();
+            let rules =
+                bounds.iter().fold(table.residency.clone(), |rules, bound| rules.within(&bound.residency));
+            written.insert(prefix.cloned(), table.written_within(&bounds, &rules, fleet));
+            rules
         };
         let prefixes: BTreeSet<_> =
             own.routes.iter().chain(&of_plan.routes).map(|(prefix, _)| prefix).collect();
+        let general = common(None);
         let routes = prefixes
             .into_iter()
-            .map(|prefix| Route { path_prefix: prefix.clone(), residency: common(prefix.as_str()) });
-        (common(""), routes.collect())
+            .map(|prefix| Route { path_prefix: prefix.clone(), residency: common(Some(prefix)) })
+            .collect();
+        (general, routes, WrittenResidency(Some(Arc::new(written))))
     }
 
     /// Compares all paths and clients. What one of the versions `held` permits is no weakening.
@@ -115,6 +128,7 @@ struct Tables {
 struct Table {
     location: Location,
     residency: Residency,
+    written: WrittenTable,
     /// For each client rule.
     countries_by_client: Vec<Countries>,
     /// For all other clients.
@@ -153,6 +167,7 @@ impl Tables {
             Table {
                 location: rules.location,
                 residency: resolver.residency(rules),
+                written: written_residency::table(rules),
                 countries_by_client: rules.by_client.iter().map(|rule| countries(&rule.permission)).collect(),
                 countries: countries(&rules.other_clients),
             }
@@ -218,6 +233,30 @@ impl Table {
         let excess =
             if receive == Receive::Any { "`receive = \"any\"`" } else { "cleartext in other regions" };
         bounds.iter().all(|bound| bound.residency.receive > receive).then(|| excess.to_owned())
+    }
+
+    /// Returns the written form of `common`, which it and all `bounds` permit. That has one client rule for each country.
+    fn written_within(&self, bounds: &[&Self], common: &Residency, fleet: &FleetDocument) -> WrittenTable {
+        let permission = |client: Option<Country>| {
+            let own = self.written_for(client).clone();
+            bounds.iter().fold(own, |own, bound| own.confined_to(bound.written_for(client)))
+        };
+        let countries = common.by_client.iter().flat_map(|(countries, _)| countries.iter());
+        let home = match common.unknown {
+            UnknownLocation::Home(home) if !common.by_client.is_empty() => fleet.fleet().region(home),
+            _ => None,
+        };
+        WrittenTable {
+            permission: permission(None),
+            by_client: countries
+                .map(|country| (vec![Place::Country(country)], permission(Some(country))))
+                .collect(),
+            home: home.map(|region| region.name.clone()),
+        }
+    }
+
+    fn written_for(&self, client: Option<Country>) -> &WrittenPermission {
+        self.rule_for(client).map_or(&self.written.permission, |at| &self.written.by_client[at].1)
     }
 
     /// Returns the position of the rule for a country; `None` stands for those that no rule names.

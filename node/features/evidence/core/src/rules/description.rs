@@ -70,7 +70,8 @@ fn requests(table: &Table, clients: Clients) -> String {
 fn places(permission: &Permission) -> String {
     let tiers = std::iter::once(&permission.allow).chain(&permission.fallback);
     let tiers: Vec<String> = tiers.filter(|tier| !tier.is_empty()).map(|tier| names(tier)).collect();
-    let allowed = tiers.join(", or else ");
+    let bounds = permission.within.iter().map(|places| format!("limited by the plan to {}", names(places)));
+    let allowed = std::iter::once(tiers.join(", or else ")).chain(bounds).collect::<Vec<_>>().join(", ");
     if permission.deny.is_empty() {
         allowed
     } else {

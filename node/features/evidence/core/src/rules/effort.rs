@@ -110,7 +110,7 @@ impl RulesText {
         let of_table = |table: &Table| {
             let denied = sum(table.permission.deny.iter().map(of_place));
             let of_permission = |permission: &Permission| {
-                sum(permission.allowed().chain(&permission.deny).map(of_place).chain([denied, 1]))
+                sum(permission.places().map(of_place).chain([denied, permission.within.len() as u64 + 1]))
             };
             sum(table.permissions().map(of_permission))
         };

@@ -122,7 +122,7 @@ impl<'r> Scope<'r> {
         }
         self.permissions().any(|permission| {
             if countries.is_empty() {
-                permission.allowed().any(|place| place == ANY) && self.denied(permission).next().is_none()
+                permission.allows(|place| place == ANY) && self.denied(permission).next().is_none()
             } else {
                 countries
                     .iter()
@@ -167,8 +167,7 @@ impl<'r> Scope<'r> {
     }
 
     fn admits(self, permission: &'r Permission, location: Location<'_>) -> bool {
-        permission.allowed().any(|place| self.text.is_in(place, location))
-            && !self.denies(permission, location)
+        permission.allows(|place| self.text.is_in(place, location)) && !self.denies(permission, location)
     }
 
     fn denies(self, permission: &'r Permission, location: Location<'_>) -> bool {

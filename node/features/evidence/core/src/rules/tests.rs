@@ -1,7 +1,7 @@
 //! Tests the evaluation of rules, also against the policy that nodes route by.
 
 use graticule_geo::Country;
-use graticule_node_policy::document::testing::{PROVIDERS, load_models, loaded, tenant};
+use graticule_node_policy::document::testing::{PROVIDERS, copied_with_plan, load_models, loaded, tenant};
 use graticule_node_policy::policy::Permission as Resolved;
 
 use super::*;
@@ -45,8 +45,12 @@ fn resolved(residency: &Residency) -> impl Iterator<Item = (Rule, &Resolved)> {
 
 #[test]
 fn regions_and_collectors_are_those_that_the_policy_permits() {
-    for table in TABLES {
-        let policy = loaded(&[tenant("a", table)]).policy;
+    let alone = TABLES.map(|table| (table.to_owned(), loaded(&[tenant("a", table)]).policy));
+    let confined = [BY_CLIENT, "allow = ['set:EU', 'country:US']\ndeny = ['label:sovereign']"].map(|plan| {
+        let own = "residency.allow = ['country:DE', 'country:FR', 'country:GB', 'country:US', 'country:JP']";
+        (plan.to_owned(), copied_with_plan(&format!("[residency]\n{plan}"), own).policy)
+    });
+    for (table, policy) in alone.into_iter().chain(confined) {
         let rules = Rules::of(&policy, &policy.tenants[0]);
         for (rule, permission) in resolved(&policy.tenants[0].residency) {
             for region in &policy.fleet.regions {
@@ -146,6 +150,22 @@ fn routes_have_their_own_tables_and_keys_belong_where_all_of_them_receive() {
     };
     assert_eq!([key(KeyChange::Arrived, false), key(KeyChange::Held, false)], ["de fr"; 2]);
     assert_eq!([key(KeyChange::Deleted, false), key(KeyChange::Held, true)], ["ch de fr gb us"; 2]);
+}
+
+#[test]
+fn tenant_beyond_its_plan_is_judged_by_what_both_permit() {
+    let plan = "residency = { allow = ['country:DE', 'country:GB'] }
+        route = [{ path_prefix = '/pay', residency.allow = ['country:DE'] }]";
+    let own = "residency.allow = ['country:GB', 'country:US']
+        route = [{ path_prefix = '/pay', residency.allow = ['any'] }]";
+    let policy = copied_with_plan(plan, own).policy;
+    let rules: Rules = serde_json::from_slice(&canonical(&Rules::of(&policy, &policy.tenants[0]))).unwrap();
+    let served = [0, 1].map(|table| permitting(&rules, table, Clients::Other, &Event::Served));
+    assert_eq!(served, ["gb", "de"]);
+    let calls = [&["DE"][..], &["US"][..], &[][..]].map(|countries| provider(countries, &[]));
+    assert_eq!(calls.map(|call| permitting(&rules, 1, Clients::Other, &call)), ["de", "", ""]);
+    assert!(rules.describe()[0].ends_with("limited by the plan to the country DE or the country GB)."));
+    assert!(rules.is_version_3() && !rules.predate_default());
 }
 
 #[test]
