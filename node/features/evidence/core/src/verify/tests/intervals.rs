@@ -124,14 +124,16 @@ fn slow_clock_cannot_hide_the_earlier_owner_of_an_id() {
 #[test]
 fn own_change_excuses_a_node_only_if_a_peer_confirms_its_time() {
     let open = (29, row(ANY, 1, time_s(29), Event::Continued));
-    for us in [
-        [served_at(29), rules_at(35, ANY, 3)],
-        [served_at(45), rules_at(35, ANY, 3)],
-        [open, rules_at(30, EU, 2)],
-    ] {
+    for us in [[served_at(29), rules_at(35, ANY, 3)], [open, rules_at(30, EU, 2)]] {
         assert_doubted(&audit_of_absence(&[(28, 60, Stop, ALONE)], &[], &us), &["us-1"]);
         assert_consistent(&audit_of_absence(&[(28, 60, Stop, BOTH)], &[], &us));
     }
+    // A request after the node's own rollback follows it by any clock.
+    assert_consistent(&audit_of_absence(
+        &[(28, 60, Stop, ALONE)],
+        &[],
+        &[rules_at(35, ANY, 3), served_at(45)],
+    ));
 }
 
 #[test]
