@@ -8,7 +8,8 @@ from .timeline import GRACE_MS, Count, Timeline
 
 def may_cross_borders(timeline: Timeline, period: Period) -> bool:
     requests = [count for count in timeline.counts if count.time and count.name not in ("applied", "key")]
-    return may_hide_records(timeline, period) or may_be_earlier(requests, timeline, period) or may_be_later(requests, timeline, period)
+    has_strays = may_be_earlier(requests, timeline, period) or may_be_later(requests, timeline, period)
+    return has_strays or may_hide_records(timeline, period)
 
 
 def may_hide_records(timeline: Timeline, period: Period) -> bool:
@@ -16,8 +17,10 @@ def may_hide_records(timeline: Timeline, period: Period) -> bool:
     for chain in timeline.chains:
         first = next((record for record in chain.records if record.end > period.start or record.start >= period.start), None)
         if first and first.sequence > 0 and first.shows_contacts:
-            hidden_until[chain] = next((record.end for record in chain.records if record.sequence == first.sequence - 1), first.start)
-    changes = [revision for before, revision in pairwise([None, *timeline.published_ms]) if not before or before.rules != revision.rules]
+            ends = (record.end for record in chain.records if record.sequence == first.sequence - 1)
+            hidden_until[chain] = next(ends, first.start)
+    neighbours = pairwise([None, *timeline.published_ms])
+    changes = [revision for before, revision in neighbours if not before or before.rules != revision.rules]
     for revision in changes:
         for adopter, time_ms in timeline.adopters(revision).items():
             confirmed_ms = timeline.contacts.confirmed_ms({adopter: max(time_ms, period.start * 1000) + GRACE_MS})

@@ -184,7 +184,8 @@ def all_clients(table: Json) -> list[Json]:
 
 def labels_in(rules: Json) -> set[str]:
     permissions = (one["permission"] for table in rules["tables"] for one in (table, *table["clients"]))
-    return {place for one in permissions for places in (*required(one), one["deny"]) for place in places if place.startswith("label:")}
+    lists = (places for one in permissions for places in (*required(one), one["deny"]))
+    return {place for places in lists for place in places if place.startswith("label:")}
 
 
 def name_of(event: Json) -> str:
