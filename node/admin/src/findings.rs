@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::{Budget, Finding};
 use graticule_node_control::own_certificates::OwnCertificates;
@@ -12,7 +12,7 @@ use graticule_node_diagnosis::{
     SkewedClock, SpilledTenant, Violation, degraded_region, dialled_region, shifted_chain, violated_residency,
 };
 use graticule_node_evidence::Incident;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Feed, FeedStage, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 use graticule_node_tls::certificates::Certificates;
@@ -59,12 +59,9 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     );
     findings.extend(local::unsafe_documents(&state.shared.hazards.load()));
     findings.extend(local::withheld_files(&state.shared.withheld_files.load()));
-    findings.extend(state.shared.feeds.load().iter().filter_map(|(name, status)| {
-        let age =
-            status.fetched_s.map(|fetched_s| std::time::Duration::from_secs(now_s.saturating_sub(fetched_s)));
-        let is_awaited = snapshot.feeds.awaits(name) && snapshot.policy.deny_feeds.contains(name);
-        Some(local::feed(name.as_str(), status.error.as_ref()?, age, is_awaited))
-    }));
+    findings.extend(
+        snapshot.policy.fleet.feeds.iter().filter_map(|declared| feed(state, &snapshot, declared, now_s)),
+    );
     findings.extend(state.shared.untrusted_proxy.recent(state.clock.now()).map(|refusal| {
         local::unknown_client(state.peers.node.as_str(), refusal.tenant.as_str(), refusal.proxy)
     }));
@@ -84,7 +81,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         state.peers.region.as_str(),
     ));
     findings.extend(name_servers::findings(state));
-    findings.extend(firewall(state));
+    findings.extend(firewall(state, &snapshot));
     findings.extend(state.webhooks.reports.findings(now_s));
     findings.extend(state.portal.finding());
     let evidence = state.shared.accounting.evidence.get();
@@ -101,6 +98,20 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(archive(state));
     findings.extend(clock(state));
     findings
+}
+
+/// A running node also reports a download that a change waits for. With copied files, no command does.
+fn feed(state: &AdminState, snapshot: &Snapshot, declared: &Feed, now_s: u64) -> Option<Finding> {
+    let name = &declared.name;
+    let status = state.shared.feeds.load().get(name)?.clone();
+    let is_lacking = !snapshot.feeds.is_current(declared);
+    let is_pending = is_lacking && snapshot.feeds.stage != FeedStage::Starting;
+    let error =
+        status.error.as_deref().or(is_pending.then_some("the first download from its URL has not ended"))?;
+    let age = status.fetched_s.map(|fetched_s| Duration::from_secs(now_s.saturating_sub(fetched_s)));
+    let lacks_denylist = is_lacking && snapshot.policy.deny_feeds.contains(name);
+    let is_awaited = lacks_denylist && snapshot.feeds.awaits(name);
+    Some(local::feed(name.as_str(), error, age, is_awaited, lacks_denylist && status.error.is_some()))
 }
 
 fn degraded_regions(snapshot: &Snapshot) -> impl Iterator<Item = Finding> {
@@ -153,18 +164,23 @@ fn clock(state: &AdminState) -> Option<Finding> {
     )
 }
 
-fn firewall(state: &AdminState) -> Option<Finding> {
+fn firewall(state: &AdminState, snapshot: &Snapshot) -> Option<Finding> {
     let firewall = &state.shared.firewall;
     let engines = firewall.engines();
     let faults =
         engines.iter().filter_map(|engine| Some(format!("{}: {}", engine.address, engine.health.fault()?)));
-    let tenants = firewall.affected.load().all.iter().map(ToString::to_string).collect();
-    local::firewall(
-        state.peers.node.as_str(),
-        state.peers.region.as_str(),
-        &faults.collect::<Vec<_>>(),
-        tenants,
-    )
+    let mut faults: Vec<_> = faults.collect();
+    let mut tenants = firewall.affected.load().all.clone();
+    if tenants.is_empty() {
+        tenants = graticule_node_waf::task::tenants_forbidding_engines(firewall, snapshot);
+        if !tenants.is_empty() {
+            let cause =
+                "residency does not permit the engines' place; run them in this region, and set `waf.region`";
+            faults.insert(0, cause.to_owned());
+        }
+    }
+    let tenants = tenants.iter().map(ToString::to_string).collect();
+    local::firewall(state.peers.node.as_str(), state.peers.region.as_str(), &faults, tenants)
 }
 
 fn certificates(state: &AdminState) -> Vec<Certificate> {

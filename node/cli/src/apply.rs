@@ -11,6 +11,7 @@ use graticule_node_policy::document::changes::{only_restricts_access, widens_or_
 use graticule_node_reader::diagnostics::Diagnostic;
 
 use super::client::block_on;
+use super::confirmation::{Enforcement, feeds_of};
 use super::export_base::ExportBase;
 use super::managed::Adoption;
 use super::managed_files::ManagedFiles;
@@ -99,8 +100,7 @@ struct Comparison {
 struct Urgency {
     /// Whether it changes all nodes at once.
     is_immediate: bool,
-    /// Whether a node without it may permit what the documents forbid.
-    permits_less: bool,
+    enforcement: Enforcement,
 }
 
 /// Prints what would change.
@@ -152,7 +152,7 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
             &selection.differences,
         )?);
     }
-    let Urgency { is_immediate, permits_less } = comparison.review(&key, options)?;
+    let Urgency { is_immediate, enforcement } = comparison.review(&key, options)?;
     let revocations = if is_immediate { None } else { comparison.sign_revocations(&key, options)? };
     let Comparison { published, selection, .. } = &comparison;
     let publication = Publication {
@@ -162,7 +162,7 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
         batches: publication::batches(published, published.revisions(&key, &selection.differences)?)?,
     };
     let result = block_on(comparison.publish(admin, revocations, publication))?;
-    options.publish.confirmation.after(admin.at(), result.map(|()| permits_less))
+    options.publish.confirmation.after(admin.at(), result.map(|()| enforcement))
 }
 
 impl PlanOptions {
@@ -245,14 +245,17 @@ impl Comparison {
                 listed(&rolling)
             ));
         }
+        published.check_resumes_nothing(&selection.differences, |path, text| {
+            options.overwrite || base.as_ref().is_some_and(|base| base.knows(path, Some(text)))
+        })?;
         let corrected = published.keep_revocations(&mut selection.differences);
         if !corrected.is_empty() && !options.overwrite {
             published.check_revokes_nothing(&selection.differences, &corrected)?;
         }
         for path in corrected.keys() {
             print_error(format_args!(
-                "warning: {path} has a key that was revoked, or lacks the `expires` of one; the fleet keeps its revocations, \
-                 so copy them from `graticule history export`"
+                "warning: {path} has a key or password that was revoked, or lacks the `expires` of a key; the fleet keeps \
+                 its revocations, so copy them from `graticule history export`"
             ));
         }
         let has_revoked_keys = !corrected.is_empty();
@@ -338,14 +341,20 @@ impl Comparison {
             removals::check(&removed, limits)?;
         }
         let is_settled = self.selection.changed().iter().all(|path| self.published.is_settled(path));
+        // A command that changes nothing may repeat a revocation, or one that has failed for lack of a feed.
+        let feeds = if plan.documents == 0 {
+            feeds_of(self.draft.texts.keys(), &[], &after.policy)
+        } else {
+            feeds_of(&self.changed, &before.policy.fleet.feeds, &after.policy)
+        };
+        let permits_less = plan.documents == 0 || widens_or_opens(&after, &before);
         Ok(Urgency {
             is_immediate: options.now || is_settled && only_restricts_access(&before, &after),
-            // A command that changes nothing may repeat a revocation.
-            permits_less: plan.documents == 0 || widens_or_opens(&after, &before),
+            enforcement: Enforcement { permits_less, feeds },
         })
     }
 
-    /// Signs the removal of API keys as a change of its own, which applies at once, and which no failed rollout undoes.
+    /// Signs the removal of keys and users as a change of its own, which applies at once, and which no failed rollout undoes.
     fn sign_revocations(
         &mut self,
         key: &SigningKey,
@@ -369,7 +378,9 @@ impl Comparison {
         publication: Publication,
     ) -> Result<(), Failure> {
         if let Some(revocations) = revocations {
-            print_error("revoking the removed API keys on all nodes, before the rest is rolled out");
+            print_error(
+                "revoking the removed API keys and users on all nodes, before the rest is rolled out",
+            );
             revocations.publish(admin, &self.published.history).await?;
         }
         let differences = self.selection.differences.iter();

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics};
 use graticule_node_reader::source::Source;
 
 use crate::policy::{Policy, TenantId};
@@ -24,7 +24,7 @@ mod file_names;
 mod fleet;
 mod formats;
 mod life_text;
-mod listed_keys;
+mod listed_credentials;
 mod lives;
 mod parsed_documents;
 mod placeholder;
@@ -46,7 +46,7 @@ pub use file_names::misnamed;
 pub use fleet::FleetDocument;
 pub use formats::DocumentFormat;
 pub use life_text::{with_life, without_life, written_life};
-pub use listed_keys::{key_in_line, listed_keys};
+pub use listed_credentials::{CONTROLLER_KEY, ListedCredential, is_from_controller, listed_credentials};
 pub use lives::{Lives, LivesError, Publishing};
 pub use parsed_documents::DocumentCache;
 pub use plan_limits::exceeded_plan_limits;
@@ -124,7 +124,10 @@ pub fn load_sources(
             conflicts::conflicts(&reading.claimants()).into_iter().map(|found| found.diagnostic).collect()
         }
     };
-    let diagnostics = reading.into_diagnostics(between_tenants);
+    let with_invalid_plan = reading.files_with_invalid_plan();
+    let mut diagnostics = reading.into_diagnostics(between_tenants);
+    // The errors of the plan itself are the cause.
+    diagnostics.retain(|found| found.cause != Cause::UnknownBase || !with_invalid_plan.contains(&found.file));
     match loaded {
         Some((policy, documents)) if !diagnostics.iter().any(Diagnostic::is_error) => {
             Ok(LoadedDocuments { policy, documents, warnings: diagnostics })
