@@ -74,6 +74,8 @@ pub struct Announcement {
     pub orders_certificates: bool,
     /// Whether its operator has configured tokens for its admin API.
     pub has_tokens: bool,
+    /// Whether it exchanges reports about the buckets of rate limits.
+    pub shares_buckets: bool,
 }
 
 impl Announcement {
@@ -92,6 +94,7 @@ impl Announcement {
             document_format: 0,
             orders_certificates: false,
             has_tokens: false,
+            shares_buckets: false,
         }
     }
 }

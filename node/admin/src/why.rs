@@ -148,17 +148,10 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     {
         gate.stages.extend(why_pool::stages(document, region, &split));
     }
-    let limiters = snapshot.budgets.of(tenant).iter();
-    let leases = state.shared.leases.status();
     let rule = document.rule_name(&request.content());
-    let limiters = limiters.filter(|limiter| {
-        limiter.budget.covers_rule(rule)
-            && limiter.budget.covers_path(&request.path.path, &request.path.alternatives)
+    let budgets = budget_states::describe_selected(state, &snapshot, tenant, |budget| {
+        budget.covers_rule(rule) && budget.covers_path(&request.path.path, &request.path.alternatives)
     });
-    let quotas = budget_states::describe_quotas(state, &snapshot, tenant, |quota| {
-        quota.covers_rule(rule) && quota.covers_path(&request.path.path, &request.path.alternatives)
-    });
-    let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect();
     let tunnels = Arc::clone(&state.peers.tunnels.borrow());
     let names = RegionNames { snapshot: &snapshot, own: &state.peers.region };
     let refused_backends = refused_backends(&snapshot, tenant);

@@ -25,9 +25,9 @@ pub struct Budget {
     pub limit: String,
     /// Whether requests beyond the limit are only counted.
     pub shadow: bool,
-    /// `local`, `idle`, `exact`, `approximate` or `no-lease`.
+    /// `local`, `idle`, `shared`, `exact`, `approximate` or `no-lease`.
     pub enforcement: String,
-    /// The node's part of the rate, from 0 to 1, if the budget is fleet-wide and not idle.
+    /// The part of a tenant's rate that the node may spend, from 0 to 1, unless it is idle. Only a strict one is divided.
     pub share: Option<f64>,
     /// Requests or tokens per second that the budget counts.
     pub demand_per_s: f64,
@@ -35,14 +35,15 @@ pub struct Budget {
     pub used_per_s: f64,
     /// Requests beyond the budget since the node started.
     pub exceeded: u64,
-    /// Requests in flight, if the budget limits them.
+    /// Requests in flight at the node, if the budget limits them.
     pub in_flight: Option<u32>,
-    /// The node that grants leases, if the budget is fleet-wide and this node reaches one.
+    /// The node that grants leases, if the budget is strict and this node reaches one.
     #[schemars(with = "Option<String>")]
     pub steward: Option<NodeName>,
     /// Why even a strict budget may be exceeded, if that is so.
     pub problem: Option<String>,
-    /// What is left of a quota that the node has used lately, as far as it knows; the least of any consumer.
+    /// What is left as far as the node knows; the least of any client. Missing for a strict rate, and for a quota that the
+    /// node has not used lately.
     #[serde(default)]
     pub remaining: Option<u64>,
     /// `tokens` or `cost`; missing if it counts requests. Integers of cost are billionths.
@@ -142,13 +143,13 @@ impl Budget {
         format!("{}/{}", self.tenant, self.name)
     }
 
-    /// Returns the limit in words, with what is left of a quota, and marked if it rejects nothing.
+    /// Returns the limit in words, with what is left, and marked if it rejects nothing.
     pub fn limit_shown(&self) -> String {
         let left = self.remaining_shown().map(|remaining| format!(", {remaining} left")).unwrap_or_default();
         format!("{}{left}{}", self.limit, if self.shadow { " (shadow)" } else { "" })
     }
 
-    /// Returns what is left of a quota; of cost as a decimal number.
+    /// Returns what is left; of cost as a decimal number.
     pub fn remaining_shown(&self) -> Option<String> {
         const BILLION: u64 = 1_000_000_000;
         let remaining = self.remaining?;
@@ -185,7 +186,9 @@ impl Budget {
 
     fn add(&mut self, other: &Self) {
         let severity = |state: &Self| {
-            ["exact", "approximate", "no-lease"].iter().position(|known| *known == state.enforcement)
+            ["shared", "exact", "approximate", "no-lease"]
+                .iter()
+                .position(|known| *known == state.enforcement)
         };
         if severity(other) > severity(self) {
             self.enforcement.clone_from(&other.enforcement);
@@ -194,8 +197,8 @@ impl Budget {
         self.exceeded = self.exceeded.saturating_add(other.exceeded);
         self.used_per_s += other.used_per_s;
         self.in_flight = self.in_flight.map(|sum| sum.saturating_add(other.in_flight.unwrap_or(0)));
-        // Without a history, each node knows only its own share.
-        let has_shares = self.steward.is_none() && other.steward.is_none();
+        // Without a history, each node knows only its own share of a quota.
+        let has_shares = self.is_quota() && self.steward.is_none() && other.steward.is_none();
         let both = self.remaining.into_iter().chain(other.remaining);
         self.remaining =
             both.reduce(|one, other| if has_shares { one.saturating_add(other) } else { one.min(other) });

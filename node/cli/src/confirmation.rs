@@ -117,7 +117,7 @@ pub(super) fn feeds_of<'p>(
         match path.kind() {
             DocumentKind::Fleet => feeds.extend(declared.clone().map(|feed| feed.name.clone())),
             DocumentKind::Tenant(id) => {
-                tenants.extend(after.tenant_by_id(&id).and_then(|at| after.tenant(at)))
+                tenants.extend(after.tenant_by_id(&id).and_then(|at| after.tenant(at)));
             }
             DocumentKind::Plan(name) => {
                 tenants.extend(after.tenants.iter().filter(|tenant| tenant.plan.as_ref() == Some(&name)));

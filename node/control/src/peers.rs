@@ -14,7 +14,7 @@ use graticule_gossip::Inbound;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_link::tunnel::{self, TunnelPurpose};
 use graticule_node_mesh::mesh::SMALL_FLEET_NODES_MAX;
-use graticule_node_runtime::task;
+use graticule_node_runtime::task::{self, Background};
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
 use graticule_node_tls::identity::refusal::PeerRefusal;
@@ -27,6 +27,7 @@ use crate::history::HistoryHandle;
 use crate::members::MemberStore;
 use crate::peer_calls::{CallRouter, Signature};
 
+mod buckets;
 mod clocks;
 mod cordons;
 mod detours;
@@ -51,6 +52,7 @@ mod targets;
 mod tracking;
 mod traffic;
 
+pub use buckets::share_buckets;
 pub use feature_calls::CallHandler;
 pub use gossip::send_gossip;
 pub(crate) use history::copy_records;
@@ -122,6 +124,7 @@ pub struct Mesh {
     announcements: history::Announcements,
     clocks: clocks::Clocks,
     handlers: RefCell<Vec<Rc<dyn CallHandler>>>,
+    buckets: buckets::BucketExchange,
     pub(crate) quotas: quotas::QuotaBooks,
 }
 
@@ -150,6 +153,8 @@ pub struct MeshParts {
     pub cordons: Arc<CordonStore>,
     /// The history of the fleet's documents, if this node takes part in it.
     pub history: Option<HistoryHandle>,
+    /// The thread that goes through all buckets of rate limits.
+    pub background: Arc<Background>,
 }
 
 impl Mesh {
@@ -168,6 +173,7 @@ impl Mesh {
             admin,
             cordons,
             history,
+            background,
         } = parts;
         let links = Links::new(shared.snapshot().here.node.clone());
         Rc::new(Self {
@@ -191,6 +197,7 @@ impl Mesh {
             on_demand: on_demand::OnDemandTunnels::default(),
             announcements: history::Announcements::default(),
             handlers: RefCell::default(),
+            buckets: buckets::BucketExchange::new(background),
             quotas: quotas::QuotaBooks::default(),
         })
     }

@@ -165,7 +165,7 @@ impl Metrics {
         graticule_node_waf::metrics::write(&self.sources.shared.firewall, &snapshot.policy, tenants, page);
         moved_traffic::write(snapshot, tenants, &self.sources.shared.counters, page);
         plans::write(&snapshot.policy, tenants, page);
-        budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
+        budgets::write(snapshot, tenants, &self.sources.shared.leases, self.sources.clock.now(), page);
         let now_s = self.sources.shared.time.now_s(&*self.sources.clock);
         quotas::write(snapshot, tenants, &self.sources.shared.quotas, now_s, page);
     }

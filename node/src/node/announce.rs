@@ -27,6 +27,7 @@ pub(super) fn announcement(
         policy_digest: snapshot.policy.digest.to_string(),
         draining: false,
         document_format: DocumentFormat::CURRENT.0,
+        shares_buckets: true,
         ..Announcement::new(own.node.clone(), own.region.clone(), generation, mesh)
     }
 }

@@ -111,8 +111,9 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let exporter = export(&mut setup, &metrics, &responses)?;
     let services = Services::new(&setup, &fleet, responses, tenant_publisher, Arc::clone(&metrics.webhooks));
     let admin = admin_state(&setup, &fleet, metrics, &services);
+    let calls = admin::call_router(&admin);
     let mesh = Mesh::new(
-        mesh::parts(&setup.resources, &fleet, inbound, gossip.contacts(), admin::call_router(&admin)),
+        mesh::parts(&setup.resources, &fleet, inbound, gossip.contacts(), calls, Arc::clone(&pool_thread)),
         mesh::settings(&setup.resources.config, seeds),
     );
     let history = start_history(&mut setup, &mesh, channels);

@@ -1,6 +1,7 @@
 //! Keeps the buckets of slow budgets in the data directory from a stop to the next start. No failure here
 //! prevents either of them.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -39,8 +40,11 @@ impl BucketFile {
         let now = self.clock.now();
         match saved {
             Some(saved) => saved.restore(policy, now),
-            // Clients cannot know the machine's uptime to the microsecond.
-            None => Budgets::new(policy, now.as_micros()),
+            None => {
+                // Clients cannot know the machine's uptime to the microsecond.
+                let seed = BuildHasherDefault::<DefaultHasher>::new().hash_one((now, &self.node));
+                Budgets::new(policy, seed)
+            }
         }
     }
 
@@ -78,15 +82,14 @@ impl BucketFile {
     async fn write_in_background(&self, snapshot: &Snapshot) -> io::Result<()> {
         let file = self.clone();
         let budgets = Arc::clone(&snapshot.budgets);
-        let policy = Arc::clone(&snapshot.policy);
         let here = snapshot.here.region;
-        timeout(SAVE_TIMEOUT, self.store.run(move |_| file.write(&budgets, &policy, here))).await?
+        timeout(SAVE_TIMEOUT, self.store.run(move |_| file.write(&budgets, here))).await?
     }
 
-    fn write(&self, budgets: &Budgets, policy: &Policy, here: RegionIndex) -> io::Result<()> {
+    fn write(&self, budgets: &Budgets, here: RegionIndex) -> io::Result<()> {
         let wall = self.wall();
-        let Some(saved) = SavedBuckets::of(budgets, policy, here, self.clock.now()) else { return Ok(()) };
-        self.store.replace("", &saved.encode(&self.node, wall))
+        let encoded = SavedBuckets::encode(budgets, &self.node, here, self.clock.now(), wall);
+        encoded.map_or(Ok(()), |bytes| self.store.replace("", &bytes))
     }
 
     fn wall(&self) -> Duration {

@@ -28,6 +28,7 @@ impl Announcement {
         let mut format = vec![self.document_format.to_string()];
         format.extend(self.orders_certificates.then(|| ACME.to_owned()));
         format.extend(self.has_tokens.then(|| TOKENS.to_owned()));
+        format.extend(self.shares_buckets.then(|| BUCKETS.to_owned()));
         vec![
             (REGION, self.region.to_string()),
             (MESH, format!("{} {}", self.mesh.base, self.mesh.workers)),
@@ -82,6 +83,7 @@ impl Announcement {
             document_format,
             orders_certificates: lookup(FORMAT).is_some_and(|value| value.split(' ').nth(1) == Some(ACME)),
             has_tokens: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == TOKENS)),
+            shares_buckets: lookup(FORMAT).is_some_and(|value| value.split(' ').any(|word| word == BUCKETS)),
         })
     }
 }
@@ -144,6 +146,7 @@ const FORMAT: &str = "format";
 const ACME: &str = "acme";
 /// A further word of `format`, after `acme`.
 const TOKENS: &str = "tokens";
+const BUCKETS: &str = "buckets";
 const YES: &str = "yes";
 const NO: &str = "no";
 

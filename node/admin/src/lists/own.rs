@@ -275,10 +275,10 @@ fn budgets_in_use(state: &AdminState) -> Vec<api::Budget> {
 /// Returns the budgets of one tenant, or of all. Other nodes know all budgets, so they get only those in use.
 fn budgets(state: &AdminState, key: &ListKey) -> Vec<api::Budget> {
     let snapshot = state.shared.snapshot();
-    let leases = state.shared.leases.status();
+    let (leases, now) = (state.shared.leases.status(), state.clock.now());
     let listed = snapshot.budgets.all().iter().filter(|limiter| match &key.filter.tenant {
         Some(tenant) => limiter.key.tenant() == tenant,
-        None => key.audience == Audience::Own || budget_states::is_notable(limiter),
+        None => key.audience == Audience::Own || budget_states::is_notable(limiter, now),
     });
     let tenants = (0..).map(TenantIndex).zip(&snapshot.policy.tenants).filter(|(_, tenant)| {
         !snapshot.budgets.quotas.is_empty()
@@ -288,7 +288,7 @@ fn budgets(state: &AdminState, key: &ListKey) -> Vec<api::Budget> {
     let quotas =
         tenants.flat_map(|(index, _)| budget_states::describe_quotas(state, &snapshot, index, |_| true));
     let quotas = quotas.filter(|quota| is_whole || quota.remaining.is_some() || quota.exceeded > 0);
-    listed.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect()
+    listed.map(|limiter| budget_states::describe(limiter, &leases, now)).chain(quotas).collect()
 }
 
 pub(super) fn by_key<T: Serialize>(

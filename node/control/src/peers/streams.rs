@@ -82,6 +82,7 @@ impl Mesh {
         match timeout(READ_TIMEOUT, tunnel::kind(&mut stream)).await?? {
             StreamKind::Gossip => self.take_gossip(link, stream).await,
             StreamKind::History => self.take_notice(link, stream).await,
+            StreamKind::Buckets => self.take_reports(link, stream).await,
             kind => Err(format!("unexpected kind {kind:?} of a unidirectional stream").into()),
         }
     }
@@ -124,6 +125,7 @@ impl Mesh {
         let kind = timeout(READ_TIMEOUT, tunnel::kind(&mut receiver)).await??;
         match kind {
             StreamKind::History => self.answer_history(sender, receiver).await,
+            StreamKind::Buckets => self.answer_with_levels(link, sender).await,
             StreamKind::Lease => {
                 timeout(CALL_TIMEOUT, self.answer_ask(&link.peer.node, sender, receiver)).await?
             }

@@ -98,10 +98,13 @@ pub enum StreamKind {
     Cordons = 13,
     /// The digest of a roster, and the other roster if it differs, without frames; bidirectional.
     Roster = 16,
+    /// Reports about the buckets of rate limits, without these frames: what the opener has spent if the stream is
+    /// unidirectional, else the levels at the accepting node. Opening the stream is the request for those.
+    Buckets = 17,
 }
 
 impl StreamKind {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Request,
         Self::Gossip,
         Self::History,
@@ -116,6 +119,7 @@ impl StreamKind {
         Self::Seal,
         Self::Cordons,
         Self::Roster,
+        Self::Buckets,
     ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.

@@ -159,7 +159,7 @@ impl Budgets {
 }
 
 #[cfg(test)]
-mod simulation;
+mod fleet_tests;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

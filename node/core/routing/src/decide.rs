@@ -18,6 +18,7 @@ use graticule_node_shared::{Moment, PeerId};
 use http::Method;
 
 use crate::pool::{Availability, SessionPlace};
+use crate::residency;
 use crate::spill::RegionalPool;
 
 mod decision;

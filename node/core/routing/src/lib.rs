@@ -13,6 +13,7 @@ pub mod pool;
 pub mod providers;
 pub mod quota;
 pub mod request_counters;
+mod residency;
 pub mod retry;
 pub mod review;
 pub mod slots;

@@ -47,7 +47,8 @@ pub(crate) fn permits_relayed(rules: &Residency, carried: ClientCountry, here: R
 
 /// Returns the regions that may record a request wherever it is served. A fallback region is not among them.
 pub(crate) fn recording_regions(rules: &Residency, client: ClientCountry) -> RegionSet {
-    let preferred = |permission: Cow<'_, Permission>| permission.tiers.iter().copied().find(|tier| !tier.is_empty());
+    let preferred =
+        |permission: Cow<'_, Permission>| permission.tiers.iter().copied().find(|tier| !tier.is_empty());
     carried_permission(rules, client).and_then(preferred).unwrap_or(RegionSet::EMPTY)
 }
 

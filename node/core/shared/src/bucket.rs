@@ -92,7 +92,9 @@ impl Bucket {
         let missing = u32::try_from(until_full.div_ceil(interval)).unwrap_or(u32::MAX);
         BucketLevel {
             tokens: terms.quota.burst.saturating_sub(missing),
-            next_token: Duration::from_nanos(until_full.checked_sub(1).map_or(0, |nanos| nanos % interval + 1)),
+            next_token: Duration::from_nanos(
+                until_full.checked_sub(1).map_or(0, |nanos| nanos % interval + 1),
+            ),
         }
     }
 
@@ -276,7 +278,8 @@ mod tests {
     #[test]
     fn unreported_spending_adds_up_and_asks_for_one_report() {
         let bucket = Bucket::default();
-        let noted = [Spending::of(5), Spending::REFUSAL, Spending::of(-9)].map(|spending| bucket.note(spending));
+        let noted =
+            [Spending::of(5), Spending::REFUSAL, Spending::of(-9)].map(|spending| bucket.note(spending));
         assert_eq!(noted, [true, false, false]);
         assert_eq!(bucket.take_unreported(), Spending { tokens: -4, refused: 1 });
         assert!(bucket.note(Spending::REFUSAL));

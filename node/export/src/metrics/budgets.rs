@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::budget::{Enforcement, Limiter};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_shared::Moment;
 use graticule_node_state::LeaseControl;
 use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
 
@@ -14,13 +15,14 @@ pub(super) fn write(
     snapshot: &Snapshot,
     tenants: &TenantSeries,
     leases: &LeaseControl,
+    now: Moment,
     page: &mut Exposition,
 ) {
     let all = snapshot.budgets.all();
     if all.is_empty() {
         return;
     }
-    write_enforcement(all, page);
+    write_enforcement(all, now, page);
     let labelled = (0..)
         .zip(&snapshot.policy.tenants)
         .filter(|(_, tenant)| tenants.label(&tenant.id) == tenant.id.as_str());
@@ -28,14 +30,14 @@ pub(super) fn write(
     let limiters: Vec<_> = limiters.map(AsRef::as_ref).collect();
     write_requests(&limiters, tenants, page);
     write_tokens(&limiters, tenants, page);
-    write_shares(&limiters, page);
+    write_shares(&limiters, now, page);
     write_leases(leases, page);
 }
 
-fn write_enforcement(all: &[Arc<Limiter>], page: &mut Exposition) {
+fn write_enforcement(all: &[Arc<Limiter>], now: Moment, page: &mut Exposition) {
     let enforced = all.iter().filter(|limiter| !limiter.budget.shadow);
-    let count =
-        |how| enforced.clone().filter(|limiter| limiter.meter.reading().enforcement == how).count() as u64;
+    let found: Vec<_> = enforced.map(|limiter| limiter.reading(now).enforcement).collect();
+    let count = |how| found.iter().filter(|enforcement| **enforcement == how).count() as u64;
     let help = "Budgets that reject requests, by how this node enforces them.";
     page.family("graticule_budgets", Kind::Gauge, help);
     page.samples("enforcement", Enforcement::ALL.map(|how| (how.label(), count(how))));
@@ -71,13 +73,13 @@ fn write_tokens(limiters: &[&Limiter], tenants: &TenantSeries, page: &mut Exposi
     }
 }
 
-fn write_shares(limiters: &[&Limiter], page: &mut Exposition) {
-    let help = "This node's part of a fleet-wide budget, from 0 to 1.";
+fn write_shares(limiters: &[&Limiter], now: Moment, page: &mut Exposition) {
+    let help =
+        "The part of a tenant's rate that this node may spend, from 0 to 1; below 1 only if it is strict.";
     page.family("graticule_budget_share", Kind::Gauge, help);
-    for Limiter { key, budget, meter, .. } in limiters {
-        let reading = meter.reading();
-        if reading.enforcement != Enforcement::Local {
-            page.sample(&[("tenant", key.tenant()), ("budget", &budget.name)], reading.share.into());
+    for limiter in limiters {
+        if let Some(share) = limiter.reading(now).share {
+            page.sample(&[("tenant", limiter.key.tenant()), ("budget", &limiter.budget.name)], share.into());
         }
     }
 }
@@ -109,7 +111,6 @@ mod tests {
     use graticule_node_link::testing::{policy, tenant};
     use graticule_node_routing::budget::Budgets;
     use graticule_node_routing::request_counters::RequestCounters;
-    use graticule_node_shared::Moment;
     use graticule_node_state::LeaseStatus;
     use graticule_node_state::testing::snapshot;
 
@@ -129,7 +130,7 @@ mod tests {
         let totals = Role::ALL.map(|role| counters.totals(acme, role));
         tenants.collect([("acme".parse().unwrap(), totals)].into_iter(), Moment::default());
         leases.publish(status);
-        write(&snapshot, &tenants, &leases, &mut page);
+        write(&snapshot, &tenants, &leases, Moment::default(), &mut page);
         page.text()
     }
 
@@ -140,7 +141,11 @@ mod tests {
 
     #[test]
     fn shadow_budget_counts_requests_and_is_not_enforced() {
-        let text = text("[budgets.trial]\nin_flight_max = 1\nshadow = true\n", 10, LeaseStatus::default());
+        let text = text(
+            "[budgets.trial]\nin_flight_max = 1\nlocal = true\nshadow = true\n",
+            10,
+            LeaseStatus::default(),
+        );
         assert!(text.contains("graticule_budgets{enforcement=\"local\"} 0\n"), "{text}");
         assert!(text.contains("{tenant=\"acme\",budget=\"trial\",result=\"exceeded\"} 0\n"), "{text}");
         assert!(!text.contains("graticule_budget_share{"), "a local budget has no share: {text}");
@@ -148,7 +153,7 @@ mod tests {
 
     #[test]
     fn tenant_without_a_label_has_no_series_and_is_still_counted() {
-        let text = text("[budgets.exports]\nin_flight_max = 4\n", 0, LeaseStatus::default());
+        let text = text("[budgets.exports]\nin_flight_max = 4\nlocal = true\n", 0, LeaseStatus::default());
         assert!(
             text.contains("graticule_budgets{enforcement=\"local\"} 1\n") && !text.contains("tenant="),
             "{text}"

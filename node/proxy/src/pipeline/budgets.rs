@@ -244,6 +244,7 @@ fn budget_request<'r>(
         alternatives: &facts.alternatives,
         client: record.slot().client(),
         address: facts.client,
+        country: record.client_country(),
         consumer: record.consumer.as_ref(),
         subject,
         now: gateway.world.clock.now(),

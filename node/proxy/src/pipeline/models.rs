@@ -235,6 +235,7 @@ impl ModelStage<'_> {
             rule: None,
             client: self.record.slot().client(),
             address: self.address,
+            country: self.record.client_country(),
             consumer: self.record.consumer.as_ref(),
             subject: headers.get(SUBJECT.name()).and_then(|subject| str::from_utf8(subject).ok()),
             now: self.gateway.world.clock.now(),

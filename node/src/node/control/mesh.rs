@@ -11,7 +11,7 @@ use graticule_node_control::leases;
 use graticule_node_control::peer_calls::{CallRouter, RemoteCall};
 use graticule_node_control::peers::{self, Mesh, MeshParts, MeshSettings, Seed, Tracking};
 use graticule_node_control::quotas::{self, QuotaSetup};
-use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::task::{self, Background, Task};
 use tokio::sync::mpsc;
 
 use super::FleetState;
@@ -86,6 +86,7 @@ pub(super) fn parts(
     gossip_in: mpsc::Sender<Inbound>,
     gossip_contacts: mpsc::Sender<SocketAddr>,
     admin: CallRouter,
+    background: Arc<Background>,
 ) -> MeshParts {
     MeshParts {
         world: resources.world.clone(),
@@ -100,6 +101,7 @@ pub(super) fn parts(
         admin,
         cordons: Arc::clone(&resources.cordons),
         history: fleet.history.clone(),
+        background,
     }
 }
 
@@ -123,7 +125,7 @@ pub(super) fn start(
     tracking: Rc<Tracking>,
     mesh: Rc<Mesh>,
     MeshQueues { gossip, calls }: MeshQueues,
-) -> [Task; 6] {
+) -> [Task; 7] {
     let Resources { world, config, shared, .. } = resources;
     let cores = worker::workers(config) as f64;
     let in_flight_max = config.requests_in_flight_max;
@@ -140,6 +142,7 @@ pub(super) fn start(
             "leases",
             leases::run(Rc::clone(&mesh), Arc::clone(&world.clock), resources.generations.current),
         ),
+        task::spawn("buckets", peers::share_buckets(Rc::clone(&mesh))),
         task::spawn("quotas", quotas::run(Rc::clone(&mesh), quota_setup)),
         task::spawn("remote admin calls", peers::send_calls(mesh, calls)),
         task::spawn("load", load),

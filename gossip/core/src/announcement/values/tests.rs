@@ -32,6 +32,7 @@ fn announcement() -> impl Strategy<Value = Announcement> {
                 document_format: fleet_version as u32,
                 orders_certificates: fleet_version % 2 == 1,
                 has_tokens: fleet_version % 3 == 1,
+                shares_buckets: fleet_version % 5 == 1,
             }
         },
     )

@@ -70,6 +70,7 @@ fn mesh() -> Rc<Mesh> {
         gossip_contacts: tokio::sync::mpsc::channel(1).0,
         admin: CallRouter::new(peers, AdminTokens::new(Vec::new())),
         history: None,
+        background: Arc::new(task::Background::start("test", threads).unwrap()),
     };
     let dial = [("nat-1".parse().unwrap(), LOOPBACK)].into();
     Mesh::new(

@@ -162,9 +162,9 @@ impl ClientTable {
         let sets = self.overflow.get_or_init(|| (0..SETS).map(|_| Default::default()).collect());
         let hash = self.hasher.hash_one(key);
         let [first, others @ ..] = &sets[hash as usize % SETS];
-        let slot = others.iter().fold(first, |one, other| {
-            std::cmp::min_by_key(one, other, |slot| slot.bucket.full_at())
-        });
+        let slot = others
+            .iter()
+            .fold(first, |one, other| std::cmp::min_by_key(one, other, |slot| slot.bucket.full_at()));
         slot.bucket.reset();
         slot.hash.store(hash, Ordering::Release);
         &slot.bucket

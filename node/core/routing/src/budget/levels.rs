@@ -62,11 +62,13 @@ impl Budgets {
         let full_in_min = if to == Destination::Disk { SAVED_REFILL_TIME_MIN } else { SENT_REFILL_TIME_MIN };
         let level = |client: ClientId, full_at: Moment| {
             let full_in = full_at.since(now);
-            (full_in > full_in_min).then(|| Level { client: client.0, full_in_micros: full_in.as_micros() as u64 })
+            (full_in > full_in_min)
+                .then(|| Level { client: client.0, full_in_micros: full_in.as_micros() as u64 })
         };
         let mut found = BTreeMap::new();
         for (tenant, limiters) in self.tenants.iter().zip(&self.by_tenant) {
-            for limiter in limiters.iter().filter(|limiter| to == Destination::Disk || !limiter.budget.local) {
+            for limiter in limiters.iter().filter(|limiter| to == Destination::Disk || !limiter.budget.local)
+            {
                 let Some(buckets) = limiter.buckets() else { continue };
                 let of_tenant = level(ClientId::TENANT, buckets.of_tenant.full_at());
                 let has_clients = limiter.budget.limit.per_client().is_some();

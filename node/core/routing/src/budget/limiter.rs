@@ -82,7 +82,12 @@ pub(super) struct NodeWide {
 pub(super) enum Change {
     /// The counters, or the number of requests in flight.
     Meter(Arc<Limiter>),
-    Bucket { limiter: Arc<Limiter>, client: ClientId, audience: Audience, at: Moment },
+    Bucket {
+        limiter: Arc<Limiter>,
+        client: ClientId,
+        audience: Audience,
+        at: Moment,
+    },
 }
 
 /// The regions whose nodes may hear of a bucket.

@@ -46,8 +46,8 @@ struct Average {
 pub struct Reading {
     /// How the budget is enforced.
     pub enforcement: Enforcement,
-    /// The part of a tenant's rate that the node may spend, from 0 to 1.
-    pub share: f32,
+    /// The part of the rate that the node may spend, from 0 to 1, if that is one for the whole tenant and all nodes.
+    pub share: Option<f32>,
     /// Requests or tokens per second that the budget counts.
     pub demand: f32,
     /// Those that are within the budget.

@@ -114,7 +114,8 @@ impl Reporter {
     /// Returns the reports with which a stream to a peer begins. They have all requests in flight.
     pub fn opening(&self, follows_gap: bool, now: Moment) -> Vec<Report> {
         let counts = self.in_flight.iter().filter(|(_, count)| count.reported > 0);
-        let counts = counts.map(|(key, count)| BudgetReport { in_flight: Some(count.reported), ..empty_report(key) });
+        let counts =
+            counts.map(|(key, count)| BudgetReport { in_flight: Some(count.reported), ..empty_report(key) });
         let first = Report { follows_gap, ..Self::sign_of_life(now) };
         [first].into_iter().chain(Report::split(now.as_micros(), counts)).collect()
     }
@@ -139,11 +140,13 @@ impl Reporter {
         };
         count.rise = match count.rise {
             _ if current == count.reported => None,
-            Some((since, least)) if count.reported == before && least > before => Some((since, least.min(current))),
+            Some((since, least)) if count.reported == before && least > before => {
+                Some((since, least.min(current)))
+            }
             _ => Some((now, current)),
         };
-        let report =
-            (count.reported != before).then(|| BudgetReport { in_flight: Some(count.reported), ..empty_report(&key) });
+        let report = (count.reported != before)
+            .then(|| BudgetReport { in_flight: Some(count.reported), ..empty_report(&key) });
         if count.rise.is_some() {
             self.rising.insert(key);
         } else if current == 0 {
@@ -167,7 +170,8 @@ impl Batch {
 
     /// Returns the reports for the nodes of a region; usually one or none.
     pub fn reports_for(&self, region: RegionIndex) -> Vec<Report> {
-        let permitted = self.budgets.iter().filter(|(_, regions)| regions.is_none_or(|it| it.contains(region)));
+        let permitted =
+            self.budgets.iter().filter(|(_, regions)| regions.is_none_or(|it| it.contains(region)));
         Report::split(self.since.as_micros(), permitted.map(|(report, _)| report.clone()))
     }
 }

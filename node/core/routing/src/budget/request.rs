@@ -77,7 +77,9 @@ impl<'a> BudgetRequest<'a> {
             BudgetLimit::PerConsumer(_) => consumer.map(Client::Consumer),
             BudgetLimit::PerSubject(_) => consumer.map(|consumer| Client::Subject(consumer, self.subject)),
             BudgetLimit::PerValue(_) => budget.value.as_ref()?.of(&self.content).map(Client::Value),
-            BudgetLimit::Fleet { .. } | BudgetLimit::InFlight(_) | BudgetLimit::Calendar { .. } => return None,
+            BudgetLimit::Fleet { .. } | BudgetLimit::InFlight(_) | BudgetLimit::Calendar { .. } => {
+                return None;
+            }
         };
         Some(named.unwrap_or(Client::Address))
     }

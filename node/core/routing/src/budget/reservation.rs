@@ -41,7 +41,8 @@ impl Budgets {
             .collect();
         self.check_all(tenant, &limiters, request, |limiter| count(limiter, false, estimate))?;
         let audience = self.audience(tenant, request);
-        let mut reservation = Reservation { buckets: Vec::new(), audience, estimate, reserved_at: request.now };
+        let mut reservation =
+            Reservation { buckets: Vec::new(), audience, estimate, reserved_at: request.now };
         for limiter in limiters {
             let Some(buckets) = limiter.buckets() else { continue };
             let account = request.account(limiter, buckets);

@@ -52,12 +52,19 @@ impl SavedBuckets {
 
     /// Returns the encoding of the buckets that are worth saving and may be stored in region `here`, or `None` if there are
     /// none. `budgets` must not admit requests any more. `wall` is the Unix time at `now`.
-    pub fn encode(budgets: &Budgets, node: &str, here: RegionIndex, now: Moment, wall: Duration) -> Option<Vec<u8>> {
+    pub fn encode(
+        budgets: &Budgets,
+        node: &str,
+        here: RegionIndex,
+        now: Moment,
+        wall: Duration,
+    ) -> Option<Vec<u8>> {
         let levels = budgets.levels(Destination::Disk, here, now);
         if levels.is_empty() {
             return None;
         }
-        let header: [u64; HEADER_WORDS] = [MAGIC, VERSION, hash_of_name(node), micros(wall), budgets.node.seed];
+        let header: [u64; HEADER_WORDS] =
+            [MAGIC, VERSION, hash_of_name(node), micros(wall), budgets.node.seed];
         let mut bytes: Vec<u8> = header.into_iter().flat_map(u64::to_be_bytes).collect();
         minicbor::encode(levels, &mut bytes).ok()?;
         bytes.extend(checksum(&bytes));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::time::Duration;
 
+use graticule_node_policy::policy::BudgetLimit;
 use graticule_node_shared::{Breaker, BreakerGuard, Bucket, BucketLevel, Moment, Spending, Terms};
 
 use super::clients::{BucketKey, ClientId};
@@ -102,7 +103,8 @@ impl Account<'_> {
         }
         let Self { limiter, client, now, .. } = self;
         let is_crowded = || {
-            limiter.usage.queued.load(Relaxed) >= QUEUED_PER_TENANT_MAX || limiter.node.changes.len() >= QUEUED_MAX
+            limiter.usage.queued.load(Relaxed) >= QUEUED_PER_TENANT_MAX
+                || limiter.node.changes.len() >= QUEUED_MAX
         };
         if client != ClientId::TENANT && is_crowded() {
             bucket.take_unreported();
@@ -141,7 +143,9 @@ impl Limiter {
             None if is_crowded || self.node.misses_peers() => Enforcement::Approximate,
             None => Enforcement::Shared,
         };
-        Reading { enforcement, share: self.leased().map_or(1.0, |leased| leased.share()), demand, usage }
+        let has_share = matches!(self.budget.limit, BudgetLimit::Fleet { .. }) && !self.budget.local;
+        let share = has_share.then(|| self.leased().map_or(1.0, |leased| leased.share()));
+        Reading { enforcement, share, demand, usage }
     }
 
     /// Returns how many more requests or tokens the tenant can have at once, or the client that has the least left. For a

@@ -1,34 +1,15 @@
 //! Tests of the admission of requests to budgets.
 
-use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
-use graticule_node_http::path;
-use graticule_node_policy::document::testing::policy_with_budgets;
+use graticule_node_policy::document::testing::{CONSUMERS, Example, policy_with_budgets};
 use graticule_node_policy::policy::Content;
-use graticule_node_shared::Moment;
 use http::Method;
 
+use super::testing::{Call, budgets};
 use super::*;
 
-fn budgets(written: &str) -> Budgets {
-    Budgets::new(&policy_with_budgets(written), 1)
-}
-
 fn admit<'b>(budgets: &'b Budgets, target: &str, client: u8) -> Result<Permits, Exceeded<'b>> {
-    let path = path::read(target).unwrap();
-    let content = Content { method: &Method::GET, path: &path.path, query: "", headers: &Headers::new() };
-    let client = ClientKey::of([192, 0, 2, client].into());
-    let request = BudgetRequest {
-        content,
-        alternatives: &path.alternatives,
-        rule: None,
-        client,
-        address: None,
-        consumer: None,
-        subject: None,
-        now: Moment::default(),
-    };
-    budgets.admit(TenantIndex(0), &request)
+    Call { client, target, ..Call::default() }.to(budgets)
 }
 
 fn admitted_of_ten(budgets: &Budgets, target: &str, client: u8) -> usize {
@@ -88,7 +69,7 @@ fn new_documents_refill_no_bucket() {
 
 #[test]
 fn retry_after_is_rounded_up() {
-    let budgets = budgets("a = { rate = '8/m', per = 'address' }");
+    let budgets = budgets("a = { rate = '8/m', burst = 1, per = 'address' }");
     admit(&budgets, "/", 1).unwrap();
     assert_eq!(admit(&budgets, "/", 1).unwrap_err().retry_after_seconds(), 8, "7.5 s");
 }
@@ -101,4 +82,56 @@ fn budget_for_get_also_counts_head() {
         budgets.all[0].budget.applies_to(&Content { method: &method, path: "/", query: "", headers }, &[])
     };
     assert_eq!([Method::GET, Method::HEAD, Method::PUT].map(applies), [true, true, false]);
+}
+
+/// Returns whether the first call uses up the bucket of the second.
+fn shares_bucket(per: &str, first: Call<'_>, second: Call<'_>) -> bool {
+    let text = format!("access = 'anyone'\nbudgets.a = {{ rate = '5/h', per = '{per}' }}\n{CONSUMERS}");
+    let budgets = Budgets::new(&Example::new(&text).loaded().policy, 1);
+    assert_eq!(first.admitted_of_ten(&budgets), 5);
+    second.to(&budgets).is_err()
+}
+
+#[test]
+fn consumer_has_one_bucket_and_anonymous_requests_one_per_address() {
+    let call = |client, consumer| Call { client, consumer, ..Call::default() };
+    assert!(shares_bucket("consumer", call(1, Some("app")), call(2, Some("app"))));
+    assert!(!shares_bucket("consumer", call(1, Some("app")), call(1, Some("other"))));
+    assert!(!shares_bucket("consumer", call(1, Some("app")), call(1, None)));
+    assert!(!shares_bucket("consumer", call(1, None), call(2, None)));
+    assert!(shares_bucket("address", call(1, Some("app")), call(1, None)));
+}
+
+#[test]
+fn subject_has_one_bucket_at_all_addresses_and_another_with_each_consumer() {
+    let call =
+        |client, consumer, subject| Call { client, consumer: Some(consumer), subject, ..Call::default() };
+    assert!(shares_bucket("subject", call(1, "app", Some("ada")), call(2, "app", Some("ada"))));
+    assert!(!shares_bucket("subject", call(1, "app", Some("ada")), call(1, "app", Some("bob"))));
+    assert!(!shares_bucket("subject", call(1, "app", Some("ada")), call(1, "other", Some("ada"))));
+    assert!(shares_bucket("subject", call(1, "app", None), call(2, "app", None)));
+}
+
+#[test]
+fn value_has_one_bucket_and_cannot_pose_as_an_address() {
+    let call = |client, target| Call { client, target, ..Call::default() };
+    assert!(shares_bucket("query:key", call(1, "/?key=a"), call(2, "/x?k%65y=%61")));
+    assert!(!shares_bucket("query:key", call(1, "/?key=a"), call(1, "/?key=b")));
+    assert!(shares_bucket("query:key", call(1, "/"), call(1, "/?key=a&key=b")));
+    assert!(!shares_bucket("query:key", call(2, "/?key=%00%00%00%00%C0%00%02%01"), call(1, "/")));
+}
+
+#[test]
+fn sweep_frees_full_buckets_and_those_of_removed_budgets() {
+    let before =
+        budgets("fast = { rate = '9/s', per = 'address' }, slow = { rate = '9/h', per = 'address' }");
+    assert_eq!(admitted_of_ten(&before, "/", 1), 9);
+    let kept = |budgets: &Budgets, millis| {
+        budgets.sweep(Call::at(millis).now);
+        (budgets.node.table().len(), budgets.all[0].usage.buckets.load(std::sync::atomic::Ordering::Relaxed))
+    };
+    assert_eq!([kept(&before, 3_000), kept(&before, 5_000)], [(2, 2), (1, 1)]);
+    assert_eq!(Call { client: 1, ..Call::at(5_000) }.admitted_of_ten(&before), 0);
+    let after = before.follow(&policy_with_budgets("fast = { rate = '9/s', per = 'address' }"));
+    assert_eq!(kept(&after, 5_000), (0, 0));
 }

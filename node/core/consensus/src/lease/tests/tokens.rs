@@ -22,7 +22,7 @@ fn burst_is_admitted_once_although_a_flood_visits_every_node() {
         cluster.set_loads([0; NODES]);
         cluster.nodes[node].load = 20;
         cluster.run(1_000);
-        assert!(cluster.nodes[node].readings()[0].share > 0.5);
+        assert!(cluster.nodes[node].readings()[0].share > Some(0.5));
     }
     assert!(cluster.is_within_bound());
 }

@@ -2,71 +2,21 @@
 
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
-use graticule_node_shared::Refill;
+use graticule_node_policy::policy::Content;
+use graticule_node_shared::{Moment, Refill};
 use http::Method;
 use proptest::prelude::*;
 
 use super::*;
-use crate::budget::{Reading, Reservation};
-
-/// Who sends a request to whom, and when.
-#[derive(Clone, Copy, Default)]
-struct Call {
-    tenant: u32,
-    client: u8,
-    consumer: Option<&'static str>,
-    millis: u64,
-}
-
-impl Call {
-    fn at(millis: u64) -> Self {
-        Self { millis, ..Self::default() }
-    }
-
-    fn with_request<T>(self, call: impl FnOnce(TenantIndex, &BudgetRequest<'_>) -> T) -> T {
-        let consumer = self.consumer.map(|name| name.parse().unwrap());
-        let address = [192, 0, 2, self.client].into();
-        let request = BudgetRequest {
-            content: Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() },
-            alternatives: &[],
-            rule: None,
-            client: ClientKey::of(address),
-            address: Some(address),
-            consumer: consumer.as_ref(),
-            subject: None,
-            now: Moment::from_millis(self.millis),
-        };
-        call(TenantIndex(self.tenant), &request)
-    }
-
-    fn to(self, budgets: &Budgets) -> Result<Permits, Exceeded<'_>> {
-        self.with_request(|tenant, request| budgets.admit(tenant, request))
-    }
-
-    fn remaining(self, budgets: &Budgets) -> Vec<(u32, Option<u64>)> {
-        self.with_request(|tenant, request| {
-            budgets
-                .remaining(tenant, BudgetUnit::Requests, request)
-                .map(|remaining| (remaining.requests, remaining.seconds))
-                .collect()
-        })
-    }
-
-    fn admitted_of_ten(self, budgets: &Budgets) -> usize {
-        (0..10).filter(|_| self.to(budgets).is_ok()).count()
-    }
-}
-
-fn budgets(written: &str) -> Budgets {
-    Budgets::new(&policy_with_budgets(written), 1)
-}
+use crate::budget::Reservation;
+use crate::budget::testing::{Call, budgets};
 
 #[test]
-fn ten_a_minute_admit_one_request_every_six_seconds() {
+fn ten_a_minute_admit_ten_at_once_and_then_one_every_six_seconds() {
     let budgets = budgets("a = { rate = '10/m', per = 'address' }");
     assert_eq!(
         [0, 5_999, 6_000, 60_000].map(|millis| Call::at(millis).admitted_of_ten(&budgets)),
-        [1, 0, 1, 1]
+        [10, 0, 1, 9]
     );
 }
 
@@ -102,14 +52,15 @@ fn remaining_requests_are_those_that_would_be_admitted() {
 }
 
 #[test]
-fn remaining_requests_of_the_fleet_are_the_tokens_of_this_node() {
-    let budgets = budgets("a = { rate = '10/m', burst = 9, expose = true }");
+fn remaining_requests_of_a_strict_budget_are_the_tokens_of_this_node() {
+    let budgets = budgets("a = { rate = '10/m', burst = 9, strict = true, expose = true }");
     budgets.all()[0]
-        .meter
+        .leased()
+        .unwrap()
         .bucket
         .set(Refill { per_second: 0.125, capacity: 3, until: Moment::MAX }, Moment::default());
-    Call::at(0).to(&budgets).unwrap();
-    assert_eq!(Call::at(1_000).remaining(&budgets), [(2, Some(7))]);
+    Call::at(60_000).to(&budgets).unwrap();
+    assert_eq!(Call::at(61_000).remaining(&budgets), [(2, Some(7))]);
 }
 
 #[test]
@@ -126,7 +77,8 @@ fn retry_after_of_a_tiny_share_is_at_most_the_period_of_the_rate() {
     let budgets = budgets("a = { rate = '10/m', strict = true }");
     let retry_after = |per_second| {
         budgets.all()[0]
-            .meter
+            .leased()
+            .unwrap()
             .bucket
             .set(Refill { per_second, capacity: 1, until: Moment::MAX }, Moment::default());
         Call::at(0).to(&budgets).unwrap_err().retry_after_seconds()
@@ -137,9 +89,9 @@ fn retry_after_of_a_tiny_share_is_at_most_the_period_of_the_rate() {
 #[test]
 fn retry_after_of_an_equal_share_is_the_whole_wait() {
     let budgets = budgets("a = { rate = '1/m', strict = true }");
-    let meter = &budgets.all()[0].meter;
-    meter.bucket.set(Refill { per_second: 1.0 / 128.0, capacity: 1, until: Moment::MAX }, Moment::default());
-    meter.publish(Reading { enforcement: Enforcement::Approximate, ..Reading::default() });
+    let leased = budgets.all()[0].leased().unwrap();
+    leased.bucket.set(Refill { per_second: 1.0 / 128.0, capacity: 1, until: Moment::MAX }, Moment::default());
+    leased.publish(Enforcement::Approximate, 0.5);
     assert_eq!(Call::at(0).to(&budgets).unwrap_err().retry_after_seconds(), 128);
 }
 
@@ -174,7 +126,7 @@ fn no_spelling_of_a_method_evades_its_budget() {
 fn only_a_missing_lease_makes_a_budget_unavailable() {
     let budgets = budgets("a = { rate = '10/m', strict = true }");
     for enforcement in Enforcement::ALL {
-        budgets.all()[0].meter.publish(Reading { enforcement, ..Reading::default() });
+        budgets.all()[0].leased().unwrap().publish(enforcement, 0.0);
         let exceeded = Call::at(0).to(&budgets).unwrap_err();
         let expected = if enforcement == Enforcement::NoLease {
             Reason::BudgetUnavailable
@@ -252,7 +204,7 @@ proptest! {
             millis += pause;
             credits = credits.map(|credit: u64| (credit + pause).min(750));
             let credit = &mut credits[usize::from(client)];
-            let is_admitted = Call { client, millis, ..Call::default() }.to(&budgets).is_ok();
+            let is_admitted = Call { client, ..Call::at(millis) }.to(&budgets).is_ok();
             prop_assert_eq!(is_admitted, *credit >= 250);
             *credit -= 250 * u64::from(is_admitted);
         }
@@ -262,26 +214,12 @@ proptest! {
 /// Calls `test` with 6,000 tokens a minute, for the whole tenant and for each client.
 fn with_tokens(keys: &str, test: impl Fn(&Budgets)) {
     for per in ["tenant", "address"] {
-        let budgets = budgets(&format!("a = {{ unit = 'tokens', rate = '6000/m', per = '{per}'{keys} }}"));
-        let meter = &budgets.all()[0].meter;
-        meter
-            .bucket
-            .set(Refill { per_second: 100.0, capacity: 6_000, until: Moment::MAX }, Moment::default());
-        meter.publish(Reading { enforcement: Enforcement::Exact, share: 1.0, ..Reading::default() });
-        test(&budgets);
+        test(&budgets(&format!("a = {{ unit = 'tokens', rate = '6000/m', per = '{per}'{keys} }}")));
     }
 }
 
-/// The error is `Retry-After`.
 fn reserve(budgets: &Budgets, tokens: u64, millis: u64) -> Result<Reservation, u64> {
-    let reserved = Call::at(millis).with_request(|tenant, request| budgets.reserve(tenant, request, tokens));
-    reserved.map_err(|exceeded| exceeded.retry_after_seconds())
-}
-
-fn tokens_left(budgets: &Budgets) -> u32 {
-    Call::at(0).with_request(|tenant, request| {
-        budgets.remaining(tenant, BudgetUnit::Tokens, request).next().unwrap().requests
-    })
+    Call::at(millis).reserve(budgets, tokens)
 }
 
 #[test]
@@ -298,14 +236,14 @@ fn prompt_beyond_the_burst_is_served_and_its_debt_delays_the_next_one() {
 fn estimate_is_replaced_by_what_was_used_or_refunded() {
     with_tokens(", expose = true", |budgets| {
         let [settled, dropped] = [1_000, 2_000].map(|tokens| reserve(budgets, tokens, 0).unwrap());
-        assert_eq!(tokens_left(budgets), 3_000);
+        assert_eq!(Call::at(0).tokens_left(budgets), 3_000);
         settled.charge(50, Moment::default());
         settled.settle(300, Moment::default());
-        assert_eq!(tokens_left(budgets), 3_650);
+        assert_eq!(Call::at(0).tokens_left(budgets), 3_650);
         drop(dropped);
-        assert_eq!(tokens_left(budgets), 5_650);
+        assert_eq!(Call::at(0).tokens_left(budgets), 5_650);
         let counts = budgets.all()[0].meter.tokens.as_ref().unwrap();
-        assert_eq!([counts.used(), counts.reserved()], [350, 0]);
+        assert_eq!(counts.used(), 350);
     });
 }
 

@@ -1,14 +1,9 @@
 //! Tests of saving and restoring buckets.
 
-use graticule_node_base::client_key::ClientKey;
-use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{CONSUMERS, Example, loaded, policy_with_budgets, tenant};
-use graticule_node_policy::policy::{Content, TenantIndex};
-use graticule_node_shared::Refill;
-use http::Method;
 
 use super::*;
-use crate::budget::BudgetRequest;
+use crate::budget::testing::Call;
 
 const EACH: &str = "each = { rate = '5/h', burst = 5, per = 'address' }";
 const ALL: &str = "all = { rate = '5/h', burst = 5 }";
@@ -17,50 +12,40 @@ const STOP: Moment = Moment::from_millis(9_000_000);
 const START: Moment = Moment::from_millis(1_000);
 const WALL: Duration = Duration::from_hours(500_000);
 
-/// Sets the buckets of fleet-wide budgets as a single node does.
-fn running(budgets: Budgets, now: Moment) -> Budgets {
-    for limiter in budgets.all() {
-        if let BudgetLimit::Fleet { quota, .. } = limiter.budget.limit {
-            let refill =
-                Refill { per_second: quota.rate.per_second(), capacity: quota.burst, until: Moment::MAX };
-            limiter.meter.bucket.set(refill, now);
-        }
-    }
-    budgets
-}
-
 fn admitted_of_ten(budgets: &Budgets, client: u8, consumer: Option<&str>, now: Moment) -> usize {
-    let consumer = consumer.map(|name| name.parse().unwrap());
-    let request = BudgetRequest {
-        content: Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() },
-        alternatives: &[],
-        rule: None,
-        client: ClientKey::of([192, 0, 2, client].into()),
-        address: None,
-        consumer: consumer.as_ref(),
-        subject: None,
-        now,
-    };
-    (0..10).filter(|_| budgets.admit(TenantIndex(0), &request).is_ok()).count()
+    Call { client, consumer, now, ..Call::default() }.admitted_of_ten(budgets)
 }
 
 fn used_up(policy: &Policy) -> Budgets {
-    let budgets = running(Budgets::new(policy, 7), STOP);
+    let budgets = Budgets::new(policy, 7);
     admitted_of_ten(&budgets, 1, None, STOP);
     budgets
 }
 
-fn saved(budgets: &Budgets, policy: &Policy, now: Moment) -> Option<SavedBuckets> {
-    SavedBuckets::of(budgets, policy, policy.fleet.region_by_name(&"de".parse().unwrap()).unwrap(), now)
+fn saved(budgets: &Budgets, policy: &Policy, now: Moment) -> Option<Vec<u8>> {
+    SavedBuckets::encode(
+        budgets,
+        "de-1",
+        policy.fleet.region_by_name(&"de".parse().unwrap()).unwrap(),
+        now,
+        WALL,
+    )
 }
 
 fn file(policy: &Policy) -> Vec<u8> {
-    saved(&used_up(policy), policy, STOP).unwrap().encode("de-1", WALL)
+    saved(&used_up(policy), policy, STOP).unwrap()
 }
 
 fn restarted(file: &[u8], policy: &Policy, minutes: u64) -> Budgets {
-    let saved = SavedBuckets::decode(file, "de-1", WALL + Duration::from_mins(minutes)).unwrap();
-    running(saved.restore(policy, START), START)
+    SavedBuckets::decode(file, "de-1", WALL + Duration::from_mins(minutes)).unwrap().restore(policy, START)
+}
+
+/// Returns a file of version 1 with the seed 1. `entries` begin with the numbers of clients and of shares.
+fn file_of_version_1(entries: &[u64]) -> Vec<u8> {
+    let words = [MAGIC, 1, hash_of_name("de-1"), micros(WALL), 1].into_iter().chain(entries.iter().copied());
+    let mut bytes: Vec<u8> = words.flat_map(u64::to_be_bytes).collect();
+    bytes.extend(checksum(&bytes));
+    bytes
 }
 
 fn policy_with_rules(residency: &str) -> Policy {
@@ -84,7 +69,7 @@ fn part_of_a_token_survives_several_restarts() {
     for written in [EACH, ALL] {
         let policy = policy_with_budgets(written);
         let second = restarted(&file(&policy), &policy, 7);
-        let third = restarted(&saved(&second, &policy, START).unwrap().encode("de-1", WALL), &policy, 7);
+        let third = restarted(&saved(&second, &policy, START).unwrap(), &policy, 7);
         assert_eq!(admitted_of_ten(&third, 1, None, START), 1, "{written}");
     }
 }
@@ -114,7 +99,7 @@ fn fast_strict_and_unused_budgets_save_nothing() {
         assert_eq!(saved(&used_up(&policy), &policy, STOP), None, "{keys}");
     }
     let policy = policy_with_budgets(&format!("{EACH}, {ALL}"));
-    assert_eq!(saved(&running(Budgets::new(&policy, 7), STOP), &policy, STOP), None);
+    assert_eq!(saved(&Budgets::new(&policy, 7), &policy, STOP), None);
 }
 
 #[test]
@@ -154,7 +139,7 @@ fn tenant_that_records_no_addresses_keeps_only_its_consumers() {
             .policy;
     let budgets = used_up(&policy);
     assert_eq!(admitted_of_ten(&budgets, 1, Some("app"), STOP), 5);
-    let after = restarted(&saved(&budgets, &policy, STOP).unwrap().encode("de-1", WALL), &policy, 0);
+    let after = restarted(&saved(&budgets, &policy, STOP).unwrap(), &policy, 0);
     assert_eq!([Some("app"), None].map(|consumer| admitted_of_ten(&after, 1, consumer, START)), [0, 5]);
 }
 
@@ -176,11 +161,10 @@ fn unusable_file_with_a_right_checksum_is_refused() {
     let file = file(&policy_with_budgets(EACH));
     let later = micros(WALL) + 5;
     for (word, value, error) in [
-        (1, 2, Version(2)),
+        (1, 3, Version(3)),
         (2, hash_of_name("de-2"), OtherNode),
         (3, later, ClockSetBack(Duration::from_micros(5))),
         (5, u64::MAX, Damaged),
-        (6, 1, Damaged),
     ] {
         let mut bytes = file[..file.len() - CHECKSUM_BYTES].to_vec();
         bytes[8 * word..][..8].copy_from_slice(&u64::to_be_bytes(value));
@@ -189,25 +173,39 @@ fn unusable_file_with_a_right_checksum_is_refused() {
     }
 }
 
-/// If this fails, an upgrade to this build gives every client a new burst.
+/// The key is the one that release 0.5.0 saves for this client.
 #[test]
 #[cfg(target_endian = "little")]
-fn key_of_a_client_is_that_of_earlier_builds() {
+fn client_of_version_1_keeps_its_level_even_if_it_returns_after_another_restart() {
     let policy = policy_with_budgets(EACH);
-    let budgets = Budgets::new(&policy, 1);
-    admitted_of_ten(&budgets, 1, None, STOP);
+    let file = file_of_version_1(&[1, 0, 0x2cb7_7548_e24b_e424, micros(Duration::from_hours(1))]);
+    let second = restarted(&file, &policy, 13);
+    let third = restarted(&saved(&second, &policy, START).unwrap(), &policy, 12);
+    assert_eq!([1, 2].map(|client| admitted_of_ten(&second, client, None, START)), [1, 5]);
+    assert_eq!([1, 2].map(|client| admitted_of_ten(&third, client, None, START)), [2, 5]);
+}
+
+#[test]
+fn share_of_version_1_takes_only_its_own_tokens_from_the_whole_bucket() {
+    let policy = policy_with_budgets("all = { rate = '9/h', burst = 9 }");
+    let empty_third = [hash_of_name("a/all"), 0f64.to_bits(), (3.0 / 3_600f64).to_bits()];
+    let file = file_of_version_1(&[[0, 1].as_slice(), &empty_third].concat());
+    assert_eq!(admitted_of_ten(&restarted(&file, &policy, 1), 1, None, START), 6);
     assert_eq!(
-        saved(&budgets, &policy, STOP).unwrap().clients,
-        [(0x2cb7_7548_e24b_e424, Duration::from_hours(1))]
+        SavedBuckets::decode(&file_of_version_1(&[0, 1]), "de-1", WALL),
+        Err(SavedBucketsError::Damaged)
     );
 }
 
 #[test]
 fn debt_of_tokens_survives_a_restart() {
-    let policy = policy_with_budgets("all = { unit = 'tokens', rate = '600/m' }");
-    let budgets = running(Budgets::new(&policy, 7), STOP);
-    budgets.all()[0].meter.bucket.charge(3_000, STOP);
-    let file = saved(&budgets, &policy, STOP).unwrap().encode("de-1", WALL);
-    let has_tokens = |minutes| restarted(&file, &policy, minutes).all()[0].meter.bucket.check(START).is_ok();
-    assert_eq!([3, 5].map(has_tokens), [false, true]);
+    let policy = policy_with_budgets("all = { unit = 'tokens', rate = '600/m', burst = 600 }");
+    let budgets = Budgets::new(&policy, 7);
+    Call { now: STOP, ..Call::default() }.reserve(&budgets, 1).unwrap().settle(3_000, STOP);
+    let file = saved(&budgets, &policy, STOP).unwrap();
+    let next = Call { now: START, ..Call::default() };
+    assert_eq!(
+        [3, 5].map(|minutes| next.reserve(&restarted(&file, &policy, minutes), 1).is_ok()),
+        [false, true]
+    );
 }

@@ -38,9 +38,10 @@ impl Version1 {
             return None;
         }
         let (clients, shares) = entries.split_at(2 * *clients as usize);
-        let clients = clients.as_chunks().0.iter().filter_map(|[key, full_in]| {
-            Some((*key, Duration::from_micros(*full_in).checked_sub(elapsed)?))
-        });
+        let clients =
+            clients.as_chunks().0.iter().filter_map(|[key, full_in]| {
+                Some((*key, Duration::from_micros(*full_in).checked_sub(elapsed)?))
+            });
         let shares = shares.as_chunks().0.iter().map(|[name, tokens, per_second]| {
             let per_second = f64::from_bits(*per_second);
             let tokens = f64::from_bits(*tokens) + per_second * elapsed.as_secs_f64();

@@ -41,7 +41,7 @@ fn lease(account: &mut Account, portion: Portion, is_partial: bool, millis: u64)
 /// Returns the enforcement, and the share in percent.
 fn state(account: &Account) -> (Enforcement, String) {
     let reading = account.limiter.reading(at(0));
-    (reading.enforcement, format!("{:.0}", reading.share * 100.0))
+    (reading.enforcement, format!("{:.0}", reading.share.unwrap() * 100.0))
 }
 
 fn spending(enforcement: Enforcement, percent: u8) -> (Enforcement, String) {
