@@ -48,6 +48,7 @@ impl MeshAddress {
 /// Self-reported data about a node. Other nodes cannot verify it: they use it to find and display nodes,
 /// never to route.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts, each a word in gossip")]
 pub struct Announcement {
     /// Its name. If the sender announces itself, the carrier has compared the name with the sender's
     /// certificate.

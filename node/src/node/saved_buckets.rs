@@ -38,14 +38,9 @@ impl BucketFile {
         let saved =
             self.store.load_usable("", SavedBuckets::BYTES_MAX, |bytes| self.decode(&bytes)).flatten();
         let now = self.clock.now();
-        match saved {
-            Some(saved) => saved.restore(policy, now),
-            None => {
-                // Clients cannot know the machine's uptime to the microsecond.
-                let seed = BuildHasherDefault::<DefaultHasher>::new().hash_one((now, &self.node));
-                Budgets::new(policy, seed)
-            }
-        }
+        // Clients cannot know the machine's uptime to the microsecond.
+        let seed = BuildHasherDefault::<DefaultHasher>::new().hash_one((now, &self.node));
+        saved.map_or_else(|| Budgets::new(policy, seed), |saved| saved.restore(policy, now))
     }
 
     /// Empties the file if it has contents, so that they do not outlast the rules that permitted them.

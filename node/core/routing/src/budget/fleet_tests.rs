@@ -170,7 +170,7 @@ fn only_regions_that_may_record_a_request_hear_of_its_client() {
         let budgets = "budgets = { all = { rate = '9/h' }, each = { rate = '5/h', per = 'address' } }";
         source.text = format!("{budgets}\n{}", String::from_utf8_lossy(&source.text)).into();
         let mut fleet = Fleet::new(loaded(&[source]).policy, &["de", "fr", "us"], |_, _| Duration::ZERO);
-        admitted(&mut fleet, Call { target, country, ..Call::default() }, &[0], 3, 100);
+        admitted(&mut fleet, Call { country, target, ..Call::default() }, &[0], 3, 100);
         fleet.wait_ms(100);
         let left = |fleet: &Fleet, node: usize| {
             [0, 1].map(|at| fleet.budgets(node).all()[at].least_remaining(fleet.call().now).unwrap())

@@ -63,7 +63,7 @@ impl Budgets {
         let level = |client: ClientId, full_at: Moment| {
             let full_in = full_at.since(now);
             (full_in > full_in_min)
-                .then(|| Level { client: client.0, full_in_micros: full_in.as_micros() as u64 })
+                .then_some(Level { client: client.0, full_in_micros: full_in.as_micros() as u64 })
         };
         let mut found = BTreeMap::new();
         for (tenant, limiters) in self.tenants.iter().zip(&self.by_tenant) {

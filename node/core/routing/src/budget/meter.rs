@@ -171,10 +171,10 @@ mod tests {
     fn rates_follow_the_counters_and_fade_without_samples() {
         let meter = Meter::default();
         for tick in 0..800 {
-            [true, true, false].map(|is_admitted| meter.count(is_admitted));
+            (0..3).for_each(|request| meter.count(request < 2));
             meter.sample(Moment::from_millis(tick * 25));
         }
-        assert_eq!(meter.rates(Moment::from_millis(19_987)).map(f32::round), [120.0, 80.0]);
+        assert_eq!(meter.rates(Moment::from_millis(19_987)).map(|rate| format!("{rate:.0}")), ["120", "80"]);
         assert!(meter.rates(Moment::from_millis(50_000)).iter().all(|rate| *rate <= 0.0));
     }
 

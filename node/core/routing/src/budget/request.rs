@@ -92,7 +92,9 @@ impl<'a> BudgetRequest<'a> {
             Client::Address => hasher.write(&self.client.number().to_be_bytes()),
             Client::Consumer(name) | Client::Subject(name, None) => hasher.write(name.as_bytes()),
             Client::Subject(name, Some(subject)) => {
-                [name, "/", subject].iter().for_each(|part| hasher.write(part.as_bytes()));
+                for part in [name, "/", subject] {
+                    hasher.write(part.as_bytes());
+                }
             }
             Client::Value(value) => hasher.write(value),
         }

@@ -4,7 +4,6 @@ use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
 use graticule_node_policy::policy::Content;
 use graticule_node_shared::{Moment, Refill};
-use http::Method;
 use proptest::prelude::*;
 
 use super::*;

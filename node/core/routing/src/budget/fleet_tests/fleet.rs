@@ -133,7 +133,9 @@ impl Fleet {
         let Node { region, peers, .. } = self.nodes[at];
         let levels = self.budgets(source).levels_for(region, self.now);
         self.nodes[at] = Node::start(&self.policy, region, peers, self.random.random());
-        levels.iter().for_each(|report| self.budgets(at).lower_to(report, self.now));
+        for report in &levels {
+            self.budgets(at).lower_to(report, self.now);
+        }
     }
 
     pub(super) fn change_policy(&mut self, at: usize, policy: &Policy) {

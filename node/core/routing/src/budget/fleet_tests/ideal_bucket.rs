@@ -155,14 +155,14 @@ fn flood_gets_about_what_an_ideal_bucket_admits() {
         ratios.push((percent, format!("{factor} times the rate, {}", trial.description)));
     }
     ratios.sort_by(|one, other| one.0.total_cmp(&other.0));
-    let at = |part: f64| &ratios[((ratios.len() - 1) as f64 * part) as usize];
-    println!("percent of the ideal bucket: {:#.1?}", [0.0, 0.01, 0.5, 0.9, 0.95, 0.99, 1.0].map(at));
+    let at = |percentile: usize| &ratios[(ratios.len() - 1) * percentile / 100];
+    println!("percent of the ideal bucket: {:#.1?}", [0, 1, 50, 90, 95, 99, 100].map(at));
     println!(
         "{} of {} fleets are above 105 %",
         ratios.iter().filter(|it| it.0 > 105.0).count(),
         ratios.len()
     );
-    assert!(at(0.0).0 >= 90.0 && at(1.0).0 <= 105.0);
+    assert!(at(0).0 >= 90.0 && at(100).0 <= 105.0);
 }
 
 #[test]
