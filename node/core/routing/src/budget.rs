@@ -133,14 +133,12 @@ impl Budgets {
         let usage = usage.unwrap_or_default();
         let mut limiters = Vec::with_capacity(budgets.len());
         for (previous, key, budget) in budgets {
-            let regions = tenant.regions_charging(&budget).map(Box::new);
-            if let Some(same) = previous.filter(|it| *it.budget == *budget && it.regions == regions) {
+            if let Some(same) = previous.filter(|it| *it.budget == *budget) {
                 limiters.push(Arc::clone(same));
                 continue;
             }
             let origin = Origin { node: &self.node, usage: &usage, previous: previous.map(Arc::as_ref) };
             let mut limiter = Limiter::new(key, budget, origin);
-            limiter.regions = regions;
             if let Some(equal) = headers.get(&limiter.policy_header) {
                 limiter.policy_header = Arc::clone(equal);
             } else {

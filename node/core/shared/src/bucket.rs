@@ -98,9 +98,9 @@ impl Bucket {
         }
     }
 
-    /// Returns when the bucket is full.
+    /// Returns when the bucket is full by the requests of all nodes.
     pub fn full_at(&self) -> Moment {
-        Moment::from_micros(self.all.load(Relaxed).max(self.own.load(Relaxed)) / 1_000)
+        Moment::from_micros(self.all.load(Relaxed) / 1_000)
     }
 
     /// Takes tokens, so that the bucket is not full before `full_at`. This never adds tokens.
@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn request_has_the_chance_of_one_among_those_that_other_nodes_refuse() {
         let bucket = Bucket::default();
-        bucket.hear(terms("1/h", 1, 0), Spending { tokens: 0, refused: 99 }, Urgency::Contended);
+        bucket.hear(terms("1/h", 1, 0), Spending { tokens: 0, refused: 198 }, Urgency::Contended);
         let passes = |millis, chance| bucket.check(terms("1/h", 1, millis), || chance).is_ok();
         assert_eq!([passes(0, 0.009), passes(0, 0.011), passes(1_000, 0.999)], [true, false, true]);
     }

@@ -91,6 +91,18 @@ fn reports_that_a_stall_has_held_back_refuse_nobody() {
 }
 
 #[test]
+fn node_that_has_missed_reports_does_not_starve_the_others_in_a_flood() {
+    let mut fleet = six_nodes("a = { rate = '100/s' }");
+    fleet.stall(0, 1, Duration::from_secs(5));
+    admitted(&mut fleet, Call::default(), &[0, 1], 10_000, 2);
+    let mut counts = [0; 2];
+    for node in [0, 1].repeat(2_500) {
+        counts[node] += admitted(&mut fleet, Call::default(), &[node], 1, 2);
+    }
+    assert!(counts.iter().all(|count| (250..=750).contains(count)), "{counts:?}");
+}
+
+#[test]
 fn changed_limit_starts_full_and_ignores_the_reports_about_the_old_one() {
     let mut fleet = six_nodes("a = { rate = '10/h' }");
     assert_eq!(admitted(&mut fleet, Call::default(), &[0], 6, 1), 6);

@@ -57,9 +57,9 @@ impl Budgets {
         }
     }
 
-    /// Returns the buckets that are far from full, and that the active rules permit to pass to `region`.
+    /// Returns the buckets that are worth passing on, and that the active rules permit to pass to `region`.
     pub(super) fn levels(&self, to: Destination, region: RegionIndex, now: Moment) -> Vec<BudgetReport> {
-        let full_in_min = if to == Destination::Disk { SAVED_REFILL_TIME_MIN } else { SENT_REFILL_TIME_MIN };
+        let full_in_min = if to == Destination::Disk { SAVED_REFILL_TIME_MIN } else { Duration::ZERO };
         let level = |client: ClientId, full_at: Moment| {
             let full_in = full_at.since(now);
             (full_in > full_in_min)
@@ -150,8 +150,6 @@ fn is_always_recorded(tenant: &Tenant, region: RegionIndex) -> bool {
 
 /// A bucket that is full again within this time, about that of a restart, is not worth saving.
 const SAVED_REFILL_TIME_MIN: Duration = Duration::from_secs(10);
-/// The same for a bucket that is sent to a peer.
-const SENT_REFILL_TIME_MIN: Duration = Duration::from_secs(2);
 /// A full bucket stays this long, because its client is likely to return, and its last request may be unreported.
 const UNUSED_TIME_MIN: Duration = Duration::from_secs(3);
 const SWEEP_NEWCOMERS_MIN: u32 = 4_096;

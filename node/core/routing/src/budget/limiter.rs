@@ -26,8 +26,6 @@ pub struct Limiter {
     /// The names of tenant and budget.
     pub key: BudgetKey,
     pub budget: SharedBudget,
-    /// The regions whose nodes charge it; `None` for all.
-    pub regions: Option<Box<RegionSet>>,
     /// The value of the header `RateLimit-Policy`.
     pub policy_header: Arc<str>,
     pub meter: Arc<Meter>,
@@ -171,7 +169,6 @@ impl Limiter {
             key,
             policy_header: policy_header(&budget).into(),
             budget,
-            regions: None,
             meter,
             counter,
             usage: Arc::clone(origin.usage),

@@ -76,7 +76,7 @@ impl Report {
         let mut reports: Vec<Self> = Vec::new();
         let mut room = 0;
         for budget in budgets {
-            let entries = (budget.spent.len() + budget.levels.len()).max(1);
+            let entries = budget.spent.len().max(budget.levels.len()).max(1);
             match reports.last_mut() {
                 Some(last) if entries <= room => last.budgets.push(budget),
                 _ => {
@@ -116,7 +116,7 @@ mod tests {
             key: "k".repeat(BudgetKey::BYTES_MAX),
             version: u64::MAX,
             spent: vec![Spent { client: u64::MAX, tokens: i64::MIN, refused: u32::MAX, is_contended: true }],
-            levels: Vec::new(),
+            levels: vec![Level { client: u64::MAX, full_in_micros: u64::MAX }],
             in_flight: Some(u32::MAX),
         };
         let reports = Report::split(u64::MAX, vec![budget; Report::ENTRIES_MAX + 1]);

@@ -12,7 +12,7 @@ use graticule_node_shared::{Moment, Spending, Urgency};
 use super::Budgets;
 use super::key::BudgetKey;
 use super::limiter::{Audience, Change, Limiter, NodeWide, Peers};
-use super::report::{BudgetReport, Report, Spent};
+use super::report::{BudgetReport, Level, Report, Spent};
 use super::spending::Account;
 
 /// The one reader of a node's changes.
@@ -85,11 +85,12 @@ impl Reporter {
                 Change::Bucket { limiter, client, audience, at } => {
                     limiter.usage.queued.fetch_sub(1, Relaxed);
                     let Some(buckets) = limiter.buckets() else { continue };
-                    let Some(spent) = take_due(Account { limiter: &limiter, buckets, client, now }) else {
+                    let Some((spent, level)) = take_due(Account { limiter: &limiter, buckets, client, now })
+                    else {
                         continue;
                     };
                     let regions = match audience {
-                        Audience::All => limiter.regions.as_deref().copied(),
+                        Audience::All => None,
                         Audience::Recording(regions, hash) if hash == budgets.regions_hash => Some(regions),
                         Audience::Recording(..) => continue,
                     };
@@ -101,7 +102,9 @@ impl Reporter {
                         let report = BudgetReport { version: buckets.version, ..empty_report(&limiter.key) };
                         batch.budgets.push((report, regions));
                     }
-                    batch.budgets[*position].0.spent.push(spent);
+                    let (report, _) = &mut batch.budgets[*position];
+                    report.spent.push(spent);
+                    report.levels.extend(level);
                 }
             }
         }
@@ -177,8 +180,11 @@ impl Batch {
 }
 
 /// Takes what other nodes have not been told of a bucket, and returns it if they need to know.
-fn take_due(account: Account<'_>) -> Option<Spent> {
-    let Account { limiter, client, .. } = account;
+///
+/// A bucket that refuses requests may not be full for a long time, so its level goes along for nodes that have missed
+/// something. That of tokens does not, because it includes estimates.
+fn take_due(account: Account<'_>) -> Option<(Spent, Option<Level>)> {
+    let Account { limiter, client, now, .. } = account;
     account.find(|bucket| {
         account.compare_with_emptiest(bucket);
         let spending @ Spending { tokens, refused } = bucket.take_unreported();
@@ -188,7 +194,11 @@ fn take_due(account: Account<'_>) -> Option<Spent> {
         }
         let urgency = bucket.weigh(account.terms(), spending, nodes);
         let is_contended = urgency == Urgency::Contended;
-        (urgency != Urgency::Quiet).then_some(Spent { client: client.0, tokens, refused, is_contended })
+        let level =
+            Level { client: client.0, full_in_micros: bucket.full_at().since(now).as_micros() as u64 };
+        let level = (refused > 0 && !limiter.budget.is_for_models()).then_some(level);
+        (urgency != Urgency::Quiet)
+            .then_some((Spent { client: client.0, tokens, refused, is_contended }, level))
     })?
 }
 

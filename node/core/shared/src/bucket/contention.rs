@@ -42,11 +42,12 @@ impl Contention {
     /// Takes the report of a node that contends for the bucket, and has `refused` requests.
     pub(super) fn handle_contender(&mut self, terms: Terms, refused: u32) {
         self.share_used_until = self.share_used_until.max(terms.now + HEARD_BACKLOG);
-        let rivals = self.rivals(terms) + f64::from(refused);
+        // A report usually takes half of the longest delay.
+        let rivals = self.rivals(terms) + f64::from(refused) / 2.0;
         self.rivals_until = terms.now + terms.delay.mul_f64(rivals.ln_1p());
     }
 
-    /// Returns about how many requests other nodes have refused within one delay.
+    /// Returns about how many requests other nodes have refused while their last reports were on the way.
     #[inline]
     pub(super) fn rivals(self, terms: Terms) -> f64 {
         if self.rivals_until <= terms.now || terms.delay.is_zero() {

@@ -7,7 +7,7 @@ use graticule_gossip_core::{Generation, NodeName};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
-use graticule_node_policy::policy::{BudgetLimit, ClientCountry, Content, Policy, TenantIndex};
+use graticule_node_policy::policy::{ClientCountry, Content, Policy, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Reading};
 use graticule_node_shared::{Moment, Quota};
 use http::Method;
@@ -84,10 +84,7 @@ impl Cluster {
         let nodes =
             (1..=count as u64).map(|id| Node::new(VoterId(id), SavedLog::default(), &policy, 0)).collect();
         let names = (0..count).map(|at| format!("node-{at}").parse().unwrap()).collect();
-        let bound = match policy.tenants.last().and_then(|tenant| tenant.budgets.last()).map(|it| it.limit) {
-            Some(BudgetLimit::Fleet { quota, .. }) => quota,
-            _ => panic!("the last budget is not fleet-wide"),
-        };
+        let bound = policy.tenants.last().unwrap().budgets.last().unwrap().limit.bucket().unwrap();
         let (is_automatic, disorder, now_ms, network, admissions) = Default::default();
         let mut cluster = Self {
             nodes,
