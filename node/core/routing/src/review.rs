@@ -61,6 +61,7 @@ pub struct ForwardedConnection {
     client: Option<IpAddr>,
     /// Its server name, if several tenants share that. What happens to one of them then does not end it.
     pub shared_host: Option<Box<str>>,
+    awaits_move: bool,
 }
 
 impl OpenRequest<'_> {
@@ -179,11 +180,13 @@ impl ForwardedConnection {
             receiver,
             client,
             shared_host: None,
+            awaits_move: false,
         }
     }
 
     /// Returns why it must end under the documents of `snapshot`, if it must.
     pub fn review(&mut self, snapshot: &Snapshot) -> Result<(), Revocation> {
+        self.awaits_move = false;
         if let Some(host) = &self.shared_host {
             let tenant = snapshot.policy.receiving_tenant(self.listener, host);
             return tenant.map_or(Ok(()), |tenant| self.check_receiver(snapshot, tenant));
@@ -202,11 +205,20 @@ impl ForwardedConnection {
         self.shared_host.is_none().then_some(&self.tenant)
     }
 
-    fn check_receiver(&self, snapshot: &Snapshot, tenant: &Tenant) -> Result<(), Revocation> {
+    /// Returns whether the last review has permitted it only until its tenant's move ends. That changes no documents at a
+    /// node that has tried them.
+    pub fn awaits_move(&self) -> bool {
+        self.awaits_move
+    }
+
+    fn check_receiver(&mut self, snapshot: &Snapshot, tenant: &Tenant) -> Result<(), Revocation> {
         let receiver = snapshot.policy.fleet.region_by_name(&self.receiver);
         let is_permitted = receiving_regions(snapshot, tenant, self.client)
             .is_none_or(|regions| receiver.is_some_and(|receiver| regions.contains(receiver)));
-        if is_permitted { Ok(()) } else { Err(Revocation::Receive) }
+        // While a new region tries a move, the old ones keep their rules, and finish or end their requests themselves.
+        self.awaits_move =
+            !is_permitted && snapshot.placements.moves.carry_keys(tenant.id.as_str(), &self.receiver);
+        if is_permitted || self.awaits_move { Ok(()) } else { Err(Revocation::Receive) }
     }
 }
 

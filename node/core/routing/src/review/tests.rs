@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use graticule_node_base::RegionSet;
 use graticule_node_http::path;
+use graticule_node_policy::document::changes::{Move, Moves};
 use graticule_node_policy::document::testing::{PROVIDERS, load_models};
 
 use super::*;
@@ -180,6 +181,24 @@ fn forwarded_connection_follows_the_region_that_decrypts_it() {
     assert_eq!(opened(&before).review(&sealed("country:DE")), Err(Revocation::Receive));
     assert_eq!(opened(&before).review(&suspended), Err(Revocation::TenantSuspended));
     assert_eq!(opened(&suspended).review(&suspended), Ok(()));
+}
+
+#[test]
+fn forwarded_connection_to_an_old_region_lasts_until_the_move_has_ended() {
+    let before = in_us(PROVIDERS, "residency.allow = ['country:FR']");
+    let after = in_us(PROVIDERS, "residency.allow = ['country:DE']");
+    let tenants = Move::between(&before.policy, &after.policy).map(|found| (found.tenant.to_string(), found));
+    let mut trial = after.clone();
+    Arc::make_mut(&mut trial.placements).moves = Moves([(3, Arc::new(tenants.collect()))].into());
+    let suspended = changed(&trial, |tenant| tenant.suspended = true);
+    let opened = |region: &str| ForwardedConnection::new(&before.policy.tenants[0], name(region), None);
+    for (outcome, expected) in [(&after, Err(Revocation::Receive)), (&before, Ok(()))] {
+        let mut connection = opened("fr");
+        assert_eq!((connection.review(&trial), connection.awaits_move()), (Ok(()), true));
+        assert_eq!((connection.review(outcome), connection.awaits_move()), (expected, false));
+    }
+    assert_eq!(opened("fr").review(&suspended), Err(Revocation::TenantSuspended));
+    assert_eq!(opened("gb").review(&trial), Err(Revocation::Receive));
 }
 
 #[test]

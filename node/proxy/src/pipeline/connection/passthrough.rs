@@ -196,6 +196,7 @@ async fn until_revoked(gateway: &Gateway, mut terms: ForwardedConnection) {
                 Ok(_) | Err(_) => break Revocation::Operator,
             },
             () = gateway.snapshots.policy_changed() => {}
+            () = tokio::time::sleep(MOVE_CHECK_INTERVAL), if terms.awaits_move() => {}
             () = tokio::time::sleep(time_left.unwrap_or_default()), if time_left.is_some() => {}
         }
     };
@@ -333,6 +334,8 @@ const ATTEMPTS_MAX: usize = 8;
 /// The timeouts of the receiving node's ingress apply. None of them is longer than this.
 const IDLE_MAX: Duration = Duration::from_hours(48);
 /// How long a revoked connection stays open, so that the receiving node can end its requests as their protocols expect.
-const REVOKED_GRACE: Duration = Duration::from_secs(2);
+/// That takes it up to 2 s, and it may get the change a little later.
+const REVOKED_GRACE: Duration = Duration::from_millis(2_500);
+const MOVE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A fatal TLS alert (RFC 8446, section 6).
 const INTERNAL_ERROR_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
