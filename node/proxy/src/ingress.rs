@@ -125,6 +125,8 @@ pub struct TlsInfo {
     pub is_reencrypted: bool,
     /// Whether this node has [preferred HTTP/1.1](ConnectionHandler::prefers_http1).
     pub prefers_http1: bool,
+    /// Whether this node may no longer decrypt the connection, and is about to close it.
+    pub is_misplaced: Cell<bool>,
 }
 
 /// A listener for clients, and the protocols that its connections begin with.

@@ -61,6 +61,8 @@ pub(crate) struct Origin {
     pub(crate) is_client_hidden: bool,
     /// The region of the edge, if that is another node.
     pub(crate) edge: Option<Rc<RegionName>>,
+    /// The client's handshake with this node.
+    pub(crate) tls: Option<Rc<TlsInfo>>,
 }
 
 #[derive(Debug, Clone)]
@@ -75,8 +77,6 @@ pub(crate) enum HeldHead {
 pub(crate) struct Details {
     /// At the edge, its secrets are read from the head at the first review.
     pub(crate) credential: Option<HeldCredential>,
-    /// The handshake, with the client's certificate.
-    pub(crate) tls: Option<Rc<TlsInfo>>,
     /// The providers of which one may have the prompt.
     pub(crate) providers: Vec<Venue>,
     /// The listener's port, for a connection to a service.
@@ -142,6 +142,12 @@ impl Terms {
         !self.reviewed.as_ref().is_some_and(|reviewed| Arc::ptr_eq(&reviewed.policy, &active.policy))
             || self.credential().is_some_and(|credential| credential.is_due(unix_time(now)))
             || confirmed_until.is_some_and(|until| moment >= until)
+            || self.is_misplaced()
+    }
+
+    /// Returns whether this node may no longer decrypt the client's connection.
+    fn is_misplaced(&self) -> bool {
+        self.is_of_own_client() && self.origin.tls.as_ref().is_some_and(|tls| tls.is_misplaced.get())
     }
 
     /// Returns why the request must end, if it must. `active` is that of `snapshot`.
@@ -161,6 +167,9 @@ impl Terms {
         } else {
             self.review_placement(before, snapshot)?
         };
+        if self.is_misplaced() {
+            return Err(Revocation::Receive);
+        }
         let confirmed_until = confirmations.expiry(tenant);
         if confirmed_until.is_some_and(|until| moment >= until) {
             return Err(Revocation::RulesUnconfirmed);
@@ -180,7 +189,7 @@ impl Terms {
         is_first: bool,
         now: SystemTime,
     ) -> Result<(), Revocation> {
-        let Some(Details { credential: Some(credential), tls, .. }) = self.details.as_deref_mut() else {
+        let Some(Details { credential: Some(credential), .. }) = self.details.as_deref_mut() else {
             return Ok(());
         };
         let raw_path = self.origin.head.raw_path();
@@ -192,7 +201,7 @@ impl Terms {
             let _ = credential.review(before, raw_path, unix_time(now), |_, _| true);
         }
         // Only the edge has seen the certificate.
-        let certificate = tls.as_ref().and_then(|tls| tls.certificate.as_deref());
+        let certificate = self.origin.tls.as_ref().and_then(|tls| tls.certificate.as_deref());
         credential.review(tenant, raw_path, unix_time(now), |consumer, authorities| {
             certificate.is_none_or(|certificate| {
                 certificate.subject(consumer.verifier, authorities, now) != Err(CertificateRefusal::Issuer)

@@ -1,5 +1,6 @@
 //! Accepts the TLS handshakes of clients.
 
+use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
 
@@ -147,8 +148,14 @@ pub(super) async fn make(
     let (_, connection) = stream.get_ref();
     let certificate = connection.peer_certificates().map(|chain| Box::new(ClientCertificate::new(chain)));
     let is_http2 = connection.alpn_protocol() == Some(b"h2");
-    let secured =
-        TlsInfo { server_name, certificate, is_forwarded: false, is_reencrypted: false, prefers_http1 };
+    let secured = TlsInfo {
+        server_name,
+        certificate,
+        is_forwarded: false,
+        is_reencrypted: false,
+        prefers_http1,
+        is_misplaced: Cell::new(false),
+    };
     Ok(TlsConnection { secured, is_http2, stream: Box::new(stream) })
 }
 

@@ -106,10 +106,7 @@ impl EdgeRequest {
             && !self.record.is_for_fetch()
             && let Some(credential) = self.gate.credential()
         {
-            self.record.slot().add_terms(|terms| {
-                terms.credential = Some(credential);
-                terms.tls = self.facts.tls();
-            });
+            self.record.slot().add_terms(|terms| terms.credential = Some(credential));
         }
     }
 }

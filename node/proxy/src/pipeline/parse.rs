@@ -115,6 +115,7 @@ impl RequestFacts {
             address: self.client,
             is_client_hidden: self.is_client_hidden,
             edge: None,
+            tls: self.tls(),
         }
     }
 

@@ -240,7 +240,13 @@ impl RelayHandler for Gateway {
         } else {
             HeldHead::Target(Box::new(request.target.clone()))
         };
-        record.bind(Origin { head: kept, address: client, is_client_hidden: false, edge: Some(edge) });
+        record.bind(Origin {
+            head: kept,
+            address: client,
+            is_client_hidden: false,
+            edge: Some(edge),
+            tls: None,
+        });
         if let Some(usage) = primary {
             let epoch = primary::epoch(&snapshot, tenant);
             primary::attest(&mut Rc::make_mut(&mut request).headers, epoch);

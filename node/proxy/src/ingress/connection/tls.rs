@@ -111,11 +111,14 @@ impl<H: Handler> Server<H> {
         None
     }
 
-    /// Begins `closing` when the node shuts down, or may no longer decrypt the connection. In the second case, completes
-    /// when its requests have had their time.
+    /// Begins `closing` when the node shuts down, or may no longer decrypt the connection. In the second case, has its
+    /// requests revoked, and completes when they have had their time.
     pub(in crate::ingress) async fn close_when_due(self: Rc<Self>, client: Client, closing: ShutdownSignal) {
         let misplaced = async {
             self.handler.stops_terminating(client.listener, server_name_of(&client), client.address).await;
+            if let Some(tls) = &client.secured {
+                tls.is_misplaced.set(true);
+            }
             closing.begin();
             Box::pin(tokio::time::sleep(MISPLACED_GRACE)).await;
         };

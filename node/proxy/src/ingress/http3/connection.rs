@@ -1,5 +1,6 @@
 //! Serves a client's QUIC connection from its handshake to its end.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -87,6 +88,7 @@ fn poll_handshake<H: Handler>(
                     is_forwarded: false,
                     is_reencrypted: false,
                     prefers_http1: false,
+                    is_misplaced: Cell::new(false),
                 }));
             }
             Event::ConnectionLost { reason } => {

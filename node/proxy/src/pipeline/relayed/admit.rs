@@ -181,6 +181,7 @@ fn mark_for_primary(
         address: None,
         is_client_hidden: false,
         edge: Some(Rc::clone(&edge.region)),
+        tls: None,
     });
     primary::mark(record.slot(), usage, epoch, &head.method, &head.headers);
 }
