@@ -16,6 +16,7 @@ from page import Page
 from visitor import Visitor
 
 EU_ONLY = {"allow": ["set:EU"]}
+DECRYPTED_ANYWHERE = {"receive": "any"}
 SETTINGS = """ingress.certificates = "../certificates"
 ingress.trusted = ["127.0.0.0/8"]
 admin.signing_key = "../signup.key"

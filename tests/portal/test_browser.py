@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 import shop
-from case import EU_ONLY, PLAN, PortalCase, write
+from case import DECRYPTED_ANYWHERE, EU_ONLY, PLAN, PortalCase, write
 from harness import eventually
 from steps import create_application, decide, issue_key, request_access
 from window import SIZES, Browser, Window
@@ -46,7 +46,7 @@ class InChromium(PortalCase):
         cls.admins = cls.enterClassContext(Browser(cls.certificate, {"*.test": cls.irish.address}))
 
     def setUp(self) -> None:
-        self.tenant = self.sign_up(plan="branded", residency=EU_ONLY)
+        self.tenant = self.sign_up(plan="branded", residency=EU_ONLY | DECRYPTED_ANYWHERE)
         self.portal, self.api = (f"https://{self.tenant}.{kind}.test" for kind in ("portal", "api"))
 
     def window(self, role: str) -> Window:

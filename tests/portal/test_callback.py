@@ -7,7 +7,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import real_provider
-from case import EU_ONLY, PLAN, PortalCase, write
+from case import DECRYPTED_ANYWHERE, EU_ONLY, PLAN, PortalCase, write
 from harness import Node, eventually, self_signed
 from page import Page
 from real_provider import CLIENT_SECRET, ISSUER, SIGN_IN
@@ -25,7 +25,6 @@ ACCOUNTS = {
     for person in ("developer", "colleague", "admin")
     for tenant in (*PORTALS, "european", "strict")
 }
-DECRYPTED_ANYWHERE = EU_ONLY | {"receive": "any"}
 SITE = """version = 1
 id = "{id}"
 pools = "app"
@@ -57,7 +56,7 @@ class SharedCallback(PortalCase):
     @classmethod
     def setUpClass(cls) -> None:
         super().setUpClass()
-        cls.sign_up("acme", "shared", residency=DECRYPTED_ANYWHERE)
+        cls.sign_up("acme", "shared", residency=EU_ONLY | DECRYPTED_ANYWHERE)
         cls.sign_up("beta", "shared", portal={"host": "developers.beta.test"})
 
     def test_two_tenants_sign_in_get_keys_and_call_their_apis_in_chromium(self) -> None:
@@ -99,7 +98,7 @@ class SharedCallback(PortalCase):
         self.inspect(admin, "refusal")
 
     def test_callback_is_served_and_logged_by_the_rules_of_the_tenant(self) -> None:
-        visitor = self.visitor(self.sign_up("european", "shared", residency=DECRYPTED_ANYWHERE))
+        visitor = self.visitor(self.sign_up("european", "shared", residency=EU_ONLY | DECRYPTED_ANYWHERE))
         url = self.authorized(visitor, "developer-european")
         page = self.at_callback(url)
         self.assertRegex(page.headers["x-graticule-region"], "^eu-")

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from case import EU_ONLY, PortalCase, write
+from case import DECRYPTED_ANYWHERE, EU_ONLY, PortalCase, write
 from harness import TIMEOUT_S, Node, eventually
 
 ROOM = 1 << 20
@@ -110,7 +110,7 @@ class Calls(PortalCase):
                 one.until("all tunnels are usable", lambda one=one: one.usable_peers() == len(self.fleet.nodes) - 1)
 
     def test_relayed_call_is_recorded_by_the_serving_node_alone(self) -> None:
-        tenant = self.sign_up(residency=IRISH_ONLY)
+        tenant = self.sign_up(residency=IRISH_ONLY | DECRYPTED_ANYWHERE)
         key = self.key(tenant)
         self.sign_in(tenant, node=self.irish).get("/apis")
         self.assertEqual(self.send(tenant, "unknown-key", "/v1/orders", self.american, key="gk_wrong"), 401)
@@ -130,6 +130,13 @@ class Calls(PortalCase):
         rows = self.ask(f"{tenant}/locations")["rows"]
         ways = sorted((row["receiving_country"], row.get("serving_country", ""), row["requests"]) for row in rows)
         self.assertEqual(ways, [("DE", "IE", 1), ("US", "", 1), ("US", "IE", 1)])
+
+    def test_call_on_a_forwarded_connection_is_received_where_it_is_decrypted(self) -> None:
+        tenant = self.sign_up(plan="open", residency=IRISH_ONLY)
+        self.assertEqual(self.send(tenant, "forwarded", node=self.american), 200)
+        (call,) = self.settled(tenant, 1)
+        self.assertEqual((call["receiving"]["region"], call["serving"]["region"]), ("eu-west", "eu-west"))
+        self.assertEqual(files(self.american, tenant), [])
 
     def test_cache_records_its_hits_and_the_serving_node_the_miss(self) -> None:
         tenant = self.sign_up(plan="cached")
@@ -151,7 +158,7 @@ class Calls(PortalCase):
         self.assertEqual([call["status"] for call in self.settled(limited, 3)], statuses)
 
     def test_failure_behind_a_tunnel_is_recorded_once_whether_the_edge_may_record_or_not(self) -> None:
-        for residency, recorder in (({"allow": ["any"]}, self.american), (EU_ONLY, self.irish)):
+        for residency, recorder in (({"allow": ["any"]}, self.american), (EU_ONLY | DECRYPTED_ANYWHERE, self.irish)):
             tenant = self.sign_up(plan="broken", residency=residency)
             self.assertEqual(self.send(tenant, "failed", node=self.american), 502)
             (call,) = self.settled(tenant, 1)

@@ -1,11 +1,13 @@
 """A change of residency moves a tenant with its totals and keys, or leaves it as it was."""
 
 import socket
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
-from case import PortalCase, write
+from case import DECRYPTED_ANYWHERE, EU_ONLY, PortalCase, write
 from harness import TIMEOUT_S, Node, eventually, self_signed
+from page import Page
 
 GERMANY = {"allow": ["country:DE"]}
 USA = {"allow": ["country:US"]}
@@ -13,6 +15,7 @@ SEALED = {"receive": "allowed"}
 PORTAL = 'match = [{ host = "{id}.api.test" }]\nportal.host = "{id}.portal.test"\n'
 # More than the failures that a rollout takes for chance.
 POLLS = 8
+SILENT_PORT = 3001
 
 
 class Moves(PortalCase):
@@ -131,20 +134,41 @@ class Moves(PortalCase):
 class LongPolls(PortalCase):
     @classmethod
     def prepare(cls) -> None:
-        write(cls.fleet.documents / "plans/polls.toml", PORTAL + pools_at({cls.german.region: 3001, cls.american.region: 3000}))
+        plans = cls.fleet.documents / "plans"
+        write(plans / "polls.toml", PORTAL + pools_at({cls.german.region: SILENT_PORT, cls.american.region: 3000}))
+        write(plans / "irish.toml", PORTAL + pools_at({cls.irish.region: SILENT_PORT}))
 
-    def test_requests_that_a_move_ends_do_not_halt_it(self) -> None:
-        tenant = self.sign_up(plan="polls", residency=GERMANY)
-        clients = self.enterContext(ThreadPoolExecutor(POLLS))
-        silent_backend = self.enterContext(socket.create_server(("127.0.0.1", 3001)))
+    def open_polls(self, tenant: str, requests: Sequence[tuple[Node, str]]) -> list[Future[Page]]:
+        """Sends a request with each method to its node, and returns when a backend that never responds has them all."""
+        clients = self.enterContext(ThreadPoolExecutor(len(requests)))
+        silent_backend = self.enterContext(socket.create_server(("127.0.0.1", SILENT_PORT)))
         silent_backend.settimeout(TIMEOUT_S)
-        polls = [clients.submit(self.request, tenant, "/", node=self.american, method="POST") for _ in range(POLLS)]
+        polls = [clients.submit(self.request, tenant, "/", node=node, method=method) for node, method in requests]
         for _ in polls:
             self.enterContext(silent_backend.accept()[0])
+        return polls
+
+    def test_requests_that_a_move_ends_do_not_halt_it(self) -> None:
+        # The node that tries the move is their edge, and ends them itself.
+        tenant = self.sign_up(plan="polls", residency=GERMANY | DECRYPTED_ANYWHERE)
+        polls = self.open_polls(tenant, [(self.american, "POST")] * POLLS)
         self.change("PATCH", tenant, {"residency": USA})
-        for poll in polls:
-            self.assertIn("rules-changed", poll.result().headers["proxy-status"])
+        self.assertEqual([poll.result().reason for poll in polls], ["rules-changed"] * POLLS)
         eventually("the new region serves", lambda: self.request(tenant, "/").status == 200)
+
+    def test_move_ends_forwarded_requests_like_those_of_the_old_region(self) -> None:
+        tenant = self.sign_up(plan="polls", residency=GERMANY)
+        polls = self.open_polls(tenant, [(node, method) for node in self.fleet for method in ("GET", "POST")])
+        self.change("PATCH", tenant, {"residency": USA})
+        # The hold ends the writes, and the switch ends the reads.
+        self.assertEqual([poll.result().reason for poll in polls], ["rules-changed", "primary-changed"] * len(self.fleet.nodes))
+        eventually("the new region serves", lambda: self.request(tenant, "/").status == 200)
+
+    def test_node_that_may_no_longer_decrypt_refuses_what_it_has_relayed(self) -> None:
+        tenant = self.sign_up(plan="irish", residency=EU_ONLY)
+        (poll,) = self.open_polls(tenant, [(self.german, "POST")])
+        self.change("PATCH", f"{tenant}?now", {"residency": {"allow": ["country:IE"]}})
+        self.assertEqual(poll.result().reason, "rules-changed")
 
 
 def pools_at(ports: dict[str, int]) -> str:

@@ -79,7 +79,8 @@ class Names(NamesCase):
         application = self.fill(tenant)
         self.irish.kill()
         try:
-            self.change("PATCH", tenant, {"residency": US_ONLY})
+            # Nothing shows that the node is not merely cut off, and still accepts writes.
+            self.change("PATCH", f"{tenant}?force", {"residency": US_ONLY})
             self.assertEqual(self.holders(tenant), [self.irish])
         finally:
             self.restart(self.irish)

@@ -6,7 +6,7 @@ import secrets
 import threading
 from typing import Any, ClassVar
 
-from case import EU_ONLY, PLAN, PortalCase, write
+from case import DECRYPTED_ANYWHERE, EU_ONLY, PLAN, PortalCase, write
 from harness import Echo, EchoServer, eventually
 from page import Page
 from steps import create_application, decide, issue_key, opened, request_access, succeeded
@@ -87,7 +87,7 @@ class Waiting(PortalCase):
         self.assertEqual([len(events(tenant, 0)) for tenant in (automatic, european)], [0, 1])
 
     def test_served_relayed_and_cached_responses_have_the_id_of_their_call(self) -> None:
-        tenant = self.sign_up(plan="cached", residency={"allow": ["country:DE"]})
+        tenant = self.sign_up(plan="cached", residency={"allow": ["country:DE"]} | DECRYPTED_ANYWHERE)
         developer, _, key = self.approved(tenant, "invoices")
         replies = [self.request(tenant, "/billing/invoices?public=1", key, node) for node in [self.german, *self.fleet.nodes]]
         self.assertEqual(len({reply.headers["x-request-id"] for reply in replies}), len(replies))
@@ -99,7 +99,7 @@ class Waiting(PortalCase):
 
     def test_refused_call_shows_why_whichever_edge_has_received_it(self) -> None:
         for edge in (self.german, self.american):
-            tenant = self.sign_up(plan="tiny", residency=EU_ONLY)
+            tenant = self.sign_up(plan="tiny", residency=EU_ONLY | DECRYPTED_ANYWHERE)
             developer, application, key = self.approved(tenant, "orders")
             request_access(developer, application, "invoices")
             refusals = {
@@ -125,7 +125,7 @@ class Waiting(PortalCase):
 
     def test_edge_that_may_not_receive_a_request_passes_nothing_on(self) -> None:
         sealed = self.sign_up(residency=EU_ONLY | {"receive": "allowed"}, redirect_http=False)
-        european = self.sign_up(residency=EU_ONLY)
+        european = self.sign_up(residency=EU_ONLY | DECRYPTED_ANYWHERE)
         refused = Visitor(f"http://{sealed}.api.test", self.american, None).send("GET", "/v1/orders")
         self.assertEqual(refused.reason, "receive-not-allowed")
         # These follow it through the same queue.
