@@ -40,7 +40,6 @@ match = [{{ host = "shop.test" }}]
 residency.allow = ["any"]
 access = "consumers"
 consumers.planted-consumer.keys = ["{digest}"]
-route = [{{ path_prefix = "/listed", networks.allow = ["feed:threats"] }}]
 headers.request.x-shared-secret = "planted-in-version-{version}"
 pools.eu-west = {{ backends = ["127.0.0.1:3000"], secret_headers.x-backend-key = "backend" }}
 """
@@ -59,6 +58,8 @@ class Secrets(Reporting):
             node.environment |= ENVIRONMENT
         fleet.write("fleet.toml", (fleet.documents / "fleet.toml").read_text() + FEED)
         fleet.write("tenants/shop.toml", SHOP.format(version=1, digest=digest(API_KEY)))
+        # The feed never has a list, so `apply` would fail for a tenant that uses it.
+        fleet.add_tenant("listed", 'residency.allow = ["any"]\nnetworks.allow = ["feed:threats"]')
 
     def plant_requests(self) -> None:
         headers = {"host": "shop.test", "x-api-key": API_KEY, "x-forwarded-for": CLIENT}

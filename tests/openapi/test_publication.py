@@ -99,12 +99,19 @@ class Publication(Case):
         def warnings(path: str, body: object) -> str:
             return str(call(self.leader, "PUT", f"{path}?dry_run", body)[1]["rollout"].get("warnings"))
 
+        def refusal(path: str, body: object) -> str:
+            answer = call(self.leader, "PUT", f"{path}?dry_run", body)
+            self.assertEqual(problem(answer), (422, "invalid-document"), answer)
+            return str(answer[1])
+
         schema = b"{properties: {email: {type: string}, vet: {properties: {email: {type: string}}}}}"
         text = YAML + b"  /owner: {get: {responses: {'200': {content: {application/json: {schema: %s}}}}}}\n" % schema
         self.change("PUT", "masked", hiding("/email"))
-        self.assertIn("`GET /v2/owner` sends it at `/vet/email`", warnings("masked/apis/pets", text))
+        self.assertIn("`GET /v2/owner` sends it at `/vet/email`", refusal("masked/apis/pets", text))
+        self.change("PUT", "masked", hiding("/**/email"))
         self.change("PUT", "masked/apis/pets", text)
-        self.assertIn("`/mail` matches nothing", warnings("masked", hiding("/mail")))
+        self.assertIn("`/mail` matches nothing", refusal("masked", hiding("/mail")))
+        self.assertIn("`/mail` matches nothing", warnings("masked", hiding("/mail") | {"lifts": ["fields"]}))
         self.assertNotIn("email", warnings("masked", hiding("/**/email")))
 
     def test_description_belongs_to_one_life_of_one_tenant(self) -> None:
