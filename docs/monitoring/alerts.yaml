@@ -628,7 +628,7 @@ groups:
           severity: warning
           runbook: budget-without-a-lease
         annotations:
-          summary: "{{ $value }} nodes may exceed budgets"
+          summary: "{{ $value }} nodes cannot enforce strict budgets exactly"
           nodes: >-
             {{ range query `graticule_node_info and on (job, instance)
             (graticule_lease_steward == 0 or on (job, instance) graticule_lease_assumption_violated == 1)`

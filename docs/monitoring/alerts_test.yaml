@@ -750,7 +750,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, runbook: budget-without-a-lease}
             exp_annotations:
-              summary: 2 nodes may exceed budgets
+              summary: 2 nodes cannot enforce strict budgets exactly
               nodes: "a (eu) b (eu) "
               action: They have no leader, a clock drifts, or a name is used twice. graticule budget TENANT shows which.
               runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#budget-without-a-lease
