@@ -22,6 +22,8 @@ pub(super) struct BucketFile {
     store: Store,
     clock: Arc<dyn Clock>,
     node: String,
+    /// The memory for the buckets of clients.
+    bytes_max: u64,
 }
 
 impl BucketFile {
@@ -30,6 +32,7 @@ impl BucketFile {
             store: data.store(StoreKind::Buckets),
             clock: Arc::clone(&world.clock),
             node: config.name.to_string(),
+            bytes_max: config.bucket_bytes_max,
         }
     }
 
@@ -40,7 +43,10 @@ impl BucketFile {
         let now = self.clock.now();
         // Clients cannot know the machine's uptime to the microsecond.
         let seed = BuildHasherDefault::<DefaultHasher>::new().hash_one((now, &self.node));
-        saved.map_or_else(|| Budgets::new(policy, seed), |saved| saved.restore(policy, now))
+        saved.map_or_else(
+            || Budgets::within(self.bytes_max, policy, seed),
+            |saved| saved.restore(self.bytes_max, policy, now),
+        )
     }
 
     /// Empties the file if it has contents, so that they do not outlast the rules that permitted them.

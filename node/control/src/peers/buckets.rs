@@ -123,7 +123,8 @@ impl Sender {
 
     fn report(&mut self) {
         let snapshot = self.mesh.shared.snapshot();
-        let batch = self.reporter.collect(&snapshot.budgets, self.mesh.world.clock.now());
+        let batch =
+            self.reporter.collect(&snapshot.budgets, snapshot.here.region, self.mesh.world.clock.now());
         if batch.is_empty() {
             return;
         }

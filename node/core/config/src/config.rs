@@ -128,6 +128,8 @@ settings! {
         otlp: Option<OtlpConfig> = default(None, |_, _| Some(None));
         /// What follows for each worker from the limits of the process.
         worker_limits: WorkerLimits = combined(|_| WorkerLimits::default()) => "";
+        /// The memory for the buckets of rate-limited clients, which is no setting.
+        bucket_bytes_max: u64 = combined(|_| u64::MAX) => "";
         /// Where each setting was written, for diagnostics.
         places: SettingLocations = combined(SettingLocations::of) => "";
         /// What a bug report shows of the settings.

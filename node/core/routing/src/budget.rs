@@ -63,7 +63,12 @@ impl Budgets {
     /// Creates the limiters for a node's first policy. Clients must not know `seed`, which places their buckets in a
     /// hash table, and other nodes must have another one.
     pub fn new(policy: &Policy, seed: u64) -> Self {
-        Self { node: Arc::new(NodeWide::new(seed)), ..Self::default() }.follow(policy)
+        Self::within(u64::MAX, policy, seed)
+    }
+
+    /// Like [`new`](Self::new), for a node that has only this much memory for the buckets of clients.
+    pub fn within(bytes_max: u64, policy: &Policy, seed: u64) -> Self {
+        Self { node: Arc::new(NodeWide::new(seed, bytes_max)), ..Self::default() }.follow(policy)
     }
 
     /// Returns the limiters for the next policy. Budgets with the same name, in the same life of their tenant, keep their

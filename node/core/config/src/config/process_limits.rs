@@ -42,6 +42,8 @@ impl NodeConfig {
         lower(&mut self.worker_limits.backlog_bytes_max, 2 * share);
         lower(&mut self.worker_limits.growth_bytes_max, share / 4);
         lower(&mut self.worker_limits.encoders_max, share / ENCODER_BYTES_MAX);
+        // This is a part of the last quarter.
+        lower(&mut self.bucket_bytes_max, eighth / 2);
     }
 
     /// Returns the limit of open files that gives each client a descriptor, and each request one for its backend.

@@ -74,8 +74,10 @@ impl ClientId {
 }
 
 impl ClientTable {
-    /// The number of buckets that a node keeps for all tenants together. Each takes about 70 bytes.
-    pub(super) const BUCKETS_MAX: u32 = 1_200_000;
+    /// Returns the number of buckets that a node keeps for all tenants together.
+    pub(super) fn capacity_within(bytes_max: u64) -> u32 {
+        (bytes_max / BUCKET_BYTES).min(BUCKETS_MAX) as u32
+    }
 
     pub(super) fn new(capacity: u32, seed: u64) -> Self {
         Self {
@@ -171,6 +173,9 @@ impl ClientTable {
     }
 }
 
+const BUCKETS_MAX: u64 = 1_200_000;
+/// With its key, and its part of the table.
+const BUCKET_BYTES: u64 = 80;
 /// The second table has this many sets, and a client can be in any slot of one of them.
 const SETS: usize = 8_192;
 const WAYS: usize = 8;

@@ -192,8 +192,12 @@ fn only_regions_that_may_record_a_request_hear_of_its_client() {
             [[6, 2], [6, if hears_abroad { 2 } else { 5 }]],
             "{rules}"
         );
+        admitted(&mut fleet, Call { client: 1, country, target, ..Call::default() }, &[2], 1, 0);
+        fleet.wait_ms(100);
+        let enforcement = fleet.budgets(2).all()[1].reading(fleet.call().now).enforcement;
+        assert_eq!(enforcement, if hears_abroad { Enforcement::Shared } else { Enforcement::Approximate });
         fleet.restart(2, 0);
-        assert_eq!(left(&fleet, 2), [6, if rules == "allow = ['any']" { 2 } else { 5 }], "{rules}");
+        assert_eq!(left(&fleet, 2), [5, if rules == "allow = ['any']" { 2 } else { 5 }], "{rules}");
     }
 }
 

@@ -56,8 +56,8 @@ pub(super) struct Buckets {
     pub(super) of_tenant: Bucket,
     /// The client whose bucket is full last, and that time in microseconds.
     pub(super) emptiest: [AtomicU64; 2],
-    /// Until when the budget counts as approximate, because a client had no room, in microseconds.
-    pub(super) crowded_until: AtomicU64,
+    /// Until when the budget counts as approximate, because the nodes miss requests of a client, in microseconds.
+    pub(super) approximate_until: AtomicU64,
     /// Set if the node has restored clients from version 1 of the saved buckets. It has hashed all but the client.
     pub(super) version_1: OnceLock<Box<DefaultHasher>>,
 }
@@ -67,6 +67,7 @@ pub(super) struct Buckets {
 pub(super) struct NodeWide {
     pub(super) seed: u64,
     pub(super) clients: OnceLock<ClientTable>,
+    clients_max: u32,
     /// What the reporter has to look at. Each limiter and each bucket is in it about once.
     pub(super) changes: SegQueue<Change>,
     pub(super) reporter: AtomicWaker,
@@ -194,15 +195,15 @@ impl Buckets {
             number,
             of_tenant: Bucket::default(),
             emptiest: Default::default(),
-            crowded_until: AtomicU64::default(),
+            approximate_until: AtomicU64::default(),
             version_1: OnceLock::new(),
         }
     }
 }
 
 impl NodeWide {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { seed, ..Self::default() }
+    pub(super) fn new(seed: u64, bytes_max: u64) -> Self {
+        Self { seed, clients_max: ClientTable::capacity_within(bytes_max), ..Self::default() }
     }
 
     /// Returns a hash that clients cannot predict, and that differs between nodes.
@@ -212,7 +213,7 @@ impl NodeWide {
 
     #[inline]
     pub(super) fn table(&self) -> &ClientTable {
-        self.clients.get_or_init(|| ClientTable::new(ClientTable::BUCKETS_MAX, self.seed))
+        self.clients.get_or_init(|| ClientTable::new(self.clients_max, self.seed))
     }
 
     pub(super) fn enqueue(&self, change: Change) {
@@ -242,7 +243,8 @@ impl NodeWide {
 }
 
 impl Peers {
-    /// Returns the least time between two reports. It grows with the fleet, so that a node sends at most 500 a second.
+    /// Returns the least time between two reports. It grows with the fleet, so that a node with up to 250 peers sends
+    /// at most 500 a second.
     pub fn interval(self) -> Duration {
         (INTERVAL_PER_PEER * self.count).clamp(INTERVAL_MIN, INTERVAL_MAX)
     }

@@ -66,8 +66,8 @@ impl Reporter {
         self.node.changes.len() >= Report::ENTRIES_MAX / 2
     }
 
-    /// Handles the next changes. `budgets` must be the node's current ones.
-    pub fn collect(&mut self, budgets: &Budgets, now: Moment) -> Batch {
+    /// Handles the next changes. `budgets` must be the current ones of this node, which is in region `here`.
+    pub fn collect(&mut self, budgets: &Budgets, here: RegionIndex, now: Moment) -> Batch {
         let mut batch = Batch { since: now, budgets: Vec::new() };
         let mut positions = BTreeMap::new();
         let mut changed = std::mem::take(&mut self.rising);
@@ -85,15 +85,16 @@ impl Reporter {
                 Change::Bucket { limiter, client, audience, at } => {
                     limiter.usage.queued.fetch_sub(1, Relaxed);
                     let Some(buckets) = limiter.buckets() else { continue };
-                    let Some((spent, level)) = take_due(Account { limiter: &limiter, buckets, client, now })
-                    else {
-                        continue;
-                    };
+                    let account = Account { limiter: &limiter, buckets, client, now };
+                    let Some((spent, level)) = take_due(account) else { continue };
                     let regions = match audience {
                         Audience::All => None,
                         Audience::Recording(regions, hash) if hash == budgets.regions_hash => Some(regions),
                         Audience::Recording(..) => continue,
                     };
+                    if regions.is_some_and(|regions| !regions.contains(here)) {
+                        account.mark_approximate();
+                    }
                     // A refund does not know its time.
                     batch.since = if spent.tokens > 0 { batch.since.min(at) } else { batch.since };
                     let position = positions.entry(buckets.number).or_insert(usize::MAX);

@@ -96,9 +96,9 @@ impl SavedBuckets {
         Ok(Self { seed, contents: contents.ok_or(Damaged)? })
     }
 
-    /// Creates the limiters for a node's first policy, with these buckets.
-    pub fn restore(&self, policy: &Policy, now: Moment) -> Budgets {
-        let budgets = Budgets::new(policy, self.seed);
+    /// Creates the limiters for a node's first policy, with these buckets, as [`Budgets::within`] does.
+    pub fn restore(&self, bytes_max: u64, policy: &Policy, now: Moment) -> Budgets {
+        let budgets = Budgets::within(bytes_max, policy, self.seed);
         match &self.contents {
             Contents::Version1(saved) => saved.restore(&budgets, now),
             Contents::Levels(reports) => {

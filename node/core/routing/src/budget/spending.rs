@@ -76,7 +76,12 @@ impl Account<'_> {
         if self.client == ClientId::TENANT {
             return use_bucket(&self.buckets.of_tenant);
         }
-        self.limiter.node.table().with(self.key(), &self.limiter.usage, || self.mark_crowded(), use_bucket)
+        self.limiter.node.table().with(
+            self.key(),
+            &self.limiter.usage,
+            || self.mark_approximate(),
+            use_bucket,
+        )
     }
 
     #[inline]
@@ -108,7 +113,7 @@ impl Account<'_> {
         };
         if client != ClientId::TENANT && is_crowded() {
             bucket.take_unreported();
-            return self.mark_crowded();
+            return self.mark_approximate();
         }
         limiter.usage.queued.fetch_add(1, Relaxed);
         let audience = if client == ClientId::TENANT { Audience::All } else { audience() };
@@ -116,8 +121,8 @@ impl Account<'_> {
     }
 
     #[cold]
-    fn mark_crowded(self) {
-        self.buckets.crowded_until.store((self.now + CROWDED_TIME).as_micros(), Relaxed);
+    pub(super) fn mark_approximate(self) {
+        self.buckets.approximate_until.store((self.now + APPROXIMATE_TIME).as_micros(), Relaxed);
     }
 
     /// Returns a number from 0 to 1, which is the same for the check and the taking of one request.
@@ -135,12 +140,13 @@ impl Limiter {
     /// Returns the gauges.
     pub fn reading(&self, now: Moment) -> Reading {
         let [demand, usage] = self.meter.rates(now);
-        let is_crowded = self.buckets().is_some_and(|it| now.as_micros() < it.crowded_until.load(Relaxed));
+        let misses_clients =
+            self.buckets().is_some_and(|it| now.as_micros() < it.approximate_until.load(Relaxed));
         let enforcement = match self.leased() {
             Some(leased) => leased.enforcement(),
             None if self.budget.local => Enforcement::Local,
             None if demand <= 0.0 && self.meter.in_flight() == 0 => Enforcement::Idle,
-            None if is_crowded || self.node.misses_peers() => Enforcement::Approximate,
+            None if misses_clients || self.node.misses_peers() => Enforcement::Approximate,
             None => Enforcement::Shared,
         };
         let has_share = matches!(self.budget.limit, BudgetLimit::Fleet { .. }) && !self.budget.local;
@@ -198,5 +204,6 @@ impl Drop for Permit {
 /// The buckets of clients that can wait for a report: those of one tenant, and of all.
 const QUEUED_PER_TENANT_MAX: u32 = 8_192;
 const QUEUED_MAX: usize = 65_536;
-/// How long a budget counts as approximate after a client had no room in the table or in a report.
-const CROWDED_TIME: Duration = Duration::from_secs(10);
+/// How long a budget counts as approximate after a client had no room in the table or in a report, or came to a
+/// region that may not hear of it.
+const APPROXIMATE_TIME: Duration = Duration::from_secs(10);

@@ -17,6 +17,7 @@ fn default_sizes_leave_a_quarter_of_the_memory() {
             + (3 << 20) * limits.encoders_max as u64;
         let sum = (config.cache.bytes_max + workers * of_worker) >> 20;
         assert!((mebibytes / 2..=mebibytes / 4 * 3).contains(&sum), "{sum} of {mebibytes} MiB");
+        assert_eq!(config.bucket_bytes_max >> 20, mebibytes / 16);
     }
 }
 

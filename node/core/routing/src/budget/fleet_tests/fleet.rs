@@ -149,7 +149,7 @@ impl Fleet {
 
     fn report(&mut self, from: usize) {
         let node = &mut self.nodes[from];
-        let batch = node.reporter.collect(&node.budgets, self.now);
+        let batch = node.reporter.collect(&node.budgets, node.region, self.now);
         let interval = node.peers.interval();
         (node.next_report, node.is_awake) = (self.now + interval, false);
         let mut by_region = BTreeMap::new();

@@ -37,7 +37,11 @@ fn file(policy: &Policy) -> Vec<u8> {
 }
 
 fn restarted(file: &[u8], policy: &Policy, minutes: u64) -> Budgets {
-    SavedBuckets::decode(file, "de-1", WALL + Duration::from_mins(minutes)).unwrap().restore(policy, START)
+    SavedBuckets::decode(file, "de-1", WALL + Duration::from_mins(minutes)).unwrap().restore(
+        u64::MAX,
+        policy,
+        START,
+    )
 }
 
 /// Returns a file of version 1 with the seed 1. `entries` begin with the numbers of clients and of shares.
@@ -195,6 +199,13 @@ fn share_of_version_1_takes_only_its_own_tokens_from_the_whole_bucket() {
         SavedBuckets::decode(&file_of_version_1(&[0, 1]), "de-1", WALL),
         Err(SavedBucketsError::Damaged)
     );
+}
+
+#[test]
+fn buckets_of_version_1_had_the_former_default_burst() {
+    let policy = policy_with_budgets("all = { rate = '9/h' }");
+    let empty = [0, 1, hash_of_name("a/all"), 0f64.to_bits(), (9.0 / 3_600f64).to_bits()];
+    assert_eq!(admitted_of_ten(&restarted(&file_of_version_1(&empty), &policy, 1), 1, None, START), 8);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use graticule_node_policy::document::Canonical;
-use graticule_node_policy::policy::BudgetLimit;
-use graticule_node_shared::Moment;
+use graticule_node_policy::policy::Budget;
+use graticule_node_shared::{Moment, Quota};
 
 use crate::budget::Budgets;
 use crate::budget::clients::ClientId;
@@ -58,7 +58,7 @@ impl Version1 {
                     lower(limiter, ClientId::of_version_1(*key, key & ADDRESS_BIT != 0), *full_in, now);
                     look_for_clients(limiter);
                 }
-            } else if let BudgetLimit::Fleet { quota, .. } = limiter.budget.limit
+            } else if let Some(quota) = former_quota(&limiter.budget)
                 && let Some(share) = self.shares.get(&hash_of_name(limiter.key.as_str()))
             {
                 // The node had the same part of the burst as of the rate. What other nodes had spent is unknown.
@@ -86,11 +86,17 @@ pub(super) fn hash_of_name(name: &str) -> u64 {
 /// Returns a hasher that has hashed all about a client's bucket except the client; `None` if clients have no buckets.
 fn hasher_of(limiter: &Limiter) -> Option<DefaultHasher> {
     let mut hasher = DefaultHasher::new();
-    (limiter.node.seed, &limiter.key, limiter.budget.limit.per_client()?).hash(&mut hasher);
+    let quota = limiter.budget.limit.per_client().and(former_quota(&limiter.budget))?;
+    (limiter.node.seed, &limiter.key, quota).hash(&mut hasher);
     if limiter.budget.is_for_models() {
         limiter.budget.unit.hash(&mut hasher);
     }
     Some(hasher)
+}
+
+/// Returns the rate and burst that a budget had in the releases with version 1.
+fn former_quota(budget: &Budget) -> Option<Quota> {
+    budget.limit.bucket().map(|quota| Quota { burst: budget.former_burst.unwrap_or(quota.burst), ..quota })
 }
 
 const ADDRESS_BIT: u64 = 1 << 40;
