@@ -64,10 +64,10 @@ fn summary(state: &Budget) -> String {
     if state.is_quota() {
         return format!("{enforcement}{warning}");
     }
-    format!(
-        "{enforcement}, share {}, {used_per_s:.1} of {demand_per_s:.1} per second{warning}",
-        state.share_shown()
-    )
+    let is_divided = state.share.is_some_and(|share| share < 1.0);
+    let share = if is_divided { format!(", share {}", state.share_shown()) } else { String::new() };
+    let in_flight = state.in_flight.map(|requests| format!(", {requests} in flight")).unwrap_or_default();
+    format!("{enforcement}{share}{in_flight}, {used_per_s:.1} of {demand_per_s:.1} per second{warning}")
 }
 
 /// Describes a limit, and how much passes it.
@@ -94,5 +94,17 @@ mod tests {
         let quota = Budget { limit: "quota 9/day".into(), enforcement: "exact".into(), ..Budget::default() };
         assert_eq!([limit_and_use(&quota), summary(&quota)], ["quota 9/day", "exact"]);
         assert!(row(&quota).cells[1..3].iter().all(|cell| cell.text == "-"));
+    }
+
+    #[test]
+    fn node_is_shown_with_a_share_only_if_it_has_a_part_of_the_rate() {
+        for (enforcement, share, in_flight, expected) in [
+            ("exact", Some(0.25), None, "exact, share 25.0 %"),
+            ("shared", Some(1.0), None, "shared"),
+            ("shared", None, Some(2), "shared, 2 in flight"),
+        ] {
+            let state = Budget { enforcement: enforcement.into(), share, in_flight, ..Budget::default() };
+            assert_eq!(summary(&state), format!("{expected}, 0.0 of 0.0 per second"));
+        }
     }
 }

@@ -92,9 +92,9 @@ fn decision(fleet: &Fleet) -> String {
     }
 }
 
-/// Names a budget, with what is left of a quota.
+/// Names a budget, with what is left of it.
 fn budget(budget: &Budget) -> String {
-    let left = budget.remaining_shown().map_or_else(String::new, |remaining| format!(" ({remaining} left)"));
+    let left = budget.left_shown().map_or_else(String::new, |left| format!(" ({left})"));
     format!("; budget {}{left}", budget.name)
 }
 

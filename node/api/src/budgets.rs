@@ -145,8 +145,21 @@ impl Budget {
 
     /// Returns the limit in words, with what is left, and marked if it rejects nothing.
     pub fn limit_shown(&self) -> String {
-        let left = self.remaining_shown().map(|remaining| format!(", {remaining} left")).unwrap_or_default();
+        let left = self.left_shown().map(|left| format!(", {left}")).unwrap_or_default();
         format!("{}{left}{}", self.limit, if self.shadow { " (shadow)" } else { "" })
+    }
+
+    /// Returns what is left in words, such as `7 left`.
+    pub fn left_shown(&self) -> Option<String> {
+        let remaining = self.remaining_shown()?;
+        let is_rate_per_client = !self.is_quota() && self.limit.contains(" per ");
+        Some(if self.in_flight.is_some() {
+            format!("room for {remaining}")
+        } else if is_rate_per_client {
+            format!("the busiest has {remaining} left")
+        } else {
+            format!("{remaining} left")
+        })
     }
 
     /// Returns what is left; of cost as a decimal number.
@@ -160,9 +173,14 @@ impl Budget {
         Some(decimal.trim_end_matches('0').trim_end_matches('.').to_owned())
     }
 
-    /// Returns the share in percent, or `-`.
+    /// Returns the share in percent, `whole` or `-`. Every node has the whole of a rate that is not strict, and percentages
+    /// would seem to add up.
     pub fn share_shown(&self) -> String {
-        self.share.map_or_else(|| "-".to_owned(), |share| format!("{:.1} %", share * 100.0))
+        match self.share {
+            None => "-".to_owned(),
+            Some(share) if share < 1.0 => format!("{:.1} %", share * 100.0),
+            Some(_) => "whole".to_owned(),
+        }
     }
 
     /// Returns what an operator has to know beyond the numbers.
@@ -226,6 +244,28 @@ mod tests {
             state("a", "exact", 4.0),
         ];
         assert_eq!(Budget::totals(&states), [state("a", "no-lease", 5.0), state("b", "exact", 2.0)]);
+    }
+
+    #[test]
+    fn total_has_the_least_that_is_left_of_a_rate_and_the_sum_of_the_shares_of_a_quota() {
+        for (limit, expected) in [("9/h, burst 9", 3), ("quota 9/day", 7)] {
+            let state = |remaining| Budget { limit: limit.to_owned(), remaining, ..Budget::default() };
+            assert_eq!(Budget::totals(&[Some(4), None, Some(3)].map(state))[0].remaining, Some(expected));
+        }
+    }
+
+    #[test]
+    fn limit_says_whose_remainder_it_shows() {
+        for (limit, in_flight, left) in [
+            ("9/h, burst 9", None, "3 left"),
+            ("9/h per address, burst 9", None, "the busiest has 3 left"),
+            ("4 in flight", Some(1), "room for 3"),
+            ("quota 9/day per consumer", None, "3 left"),
+        ] {
+            let budget =
+                Budget { limit: limit.to_owned(), in_flight, remaining: Some(3), ..Budget::default() };
+            assert_eq!(budget.limit_shown(), format!("{limit}, {left}"));
+        }
     }
 
     #[test]

@@ -167,11 +167,13 @@ mod tests {
         let all =
             Budget { share: Some(0.25), demand_per_s: 12.34, used_per_s: 10.0, ..budget("all", "exact") };
         let exports = Budget { in_flight: Some(0), ..budget("exports", "local") };
+        let search = Budget { share: Some(1.0), ..budget("search", "shared") };
         let expected = "\
 BUDGET        NODE  SHARE   DEMAND/S  USED/S  IN FLIGHT  ENFORCEMENT
 acme/all      eu-1  25.0 %  12.3      10.0    -          exact
-acme/exports  eu-1  -       0.0       0.0     0          local";
-        assert_eq!(by_node(&[at("eu-1", all), at("eu-1", exports)]), expected);
+acme/exports  eu-1  -       0.0       0.0     0          local
+acme/search   eu-1  whole   0.0       0.0     -          shared";
+        assert_eq!(by_node(&[all, exports, search].map(|budget| at("eu-1", budget))), expected);
     }
 
     #[test]

@@ -95,7 +95,7 @@ fn try_dns(fleet: &Fleet) -> String {
 fn try_budget(Node { http, admin, .. }: &Node) -> String {
     let graticule = graticule();
     format!(
-        "Exceed globe's worldwide budget of 5 searches a second, and see how the nodes share it:
+        "Exceed globe's worldwide budget of 5 searches a second, and see what is left of it:
   curl -s -o /dev/null -w '%{{http_code}} ' -H 'Host: globe.example' 'http://{http}/search?[1-40]'
   {graticule} budget globe --admin {admin}"
     )
