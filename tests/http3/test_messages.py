@@ -19,8 +19,8 @@ access = "anyone"
 record.address = "full"
 cors.origins = ["https://page.test"]
 headers = {{ request.x-environment = "test", response.x-frame-options = "deny" }}
-budgets.two = {{ rate = "1/h", burst = 2, per = "address", path_prefix = "/HTTP/2" }}
-budgets.three = {{ rate = "1/h", burst = 2, per = "address", path_prefix = "/HTTP/3" }}
+budgets.two = {{ rate = "1/h", burst = 2, per = "address", local = true, path_prefix = "/HTTP/2" }}
+budgets.three = {{ rate = "1/h", burst = 2, per = "address", local = true, path_prefix = "/HTTP/3" }}
 route = [
     {{ path_prefix = "/private", access = "consumers" }},
     {{ path_prefix = "/denied", networks.deny = ["{CLIENT}"] }},

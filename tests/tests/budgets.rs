@@ -1,4 +1,4 @@
-//! Budgets with real processes: responses, limits of single nodes, and one rate for three regions.
+//! Budgets with real processes: responses, limits of single nodes, and limits that regions share.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -28,7 +28,9 @@ fn client_address(number: u8) -> IpAddr {
 #[test]
 fn rejection_names_the_budget_and_leaves_the_connection_usable() {
     run_test(LIMIT, async {
-        let fleet = single_node("logins = { rate = '2/h', path_prefix = '/login', per = 'address' }").await;
+        let fleet =
+            single_node("logins = { rate = '2/h', burst = 1, path_prefix = '/login', per = 'address' }")
+                .await;
         let edge = fleet.edge("eu-central");
         for (client, connection) in
             [(1, Connection::open(edge).await), (2, Connection::open_http2(edge).await)]
@@ -75,12 +77,36 @@ fn single_node_enforces_a_budget_without_any_setup() {
             assert!(metrics.contains(&line), "{metrics}");
         }
         let shown = run(["budget", "acme", "--admin", &admin.to_string()]).await.succeeded().stdout;
-        assert!(shown.contains("1/h, burst 1 (shadow)") && shown.contains("100.0 %"), "{shown}");
+        assert!(shown.contains("1/h, burst 1, 0 left (shadow)") && shown.contains("whole"), "{shown}");
         let unknown = run(["budget", "acne", "--admin", &admin.to_string()]).await;
         assert!(
             !unknown.status.success() && unknown.stderr.contains("no document has id `acne`"),
             "{unknown:?}"
         );
+    });
+}
+
+#[test]
+fn each_key_gets_the_amount_of_its_period_once_at_all_nodes_together() {
+    run_test(LIMIT, async {
+        let document = tenant("acme", "keys = { rate = '10/h', per = 'header:x-app-key' }");
+        let fleet = Plan::new([EU_CENTRAL, US_EAST]).tenant("acme", &document).start().await;
+        let admitted = async |region: &str, key: &str, requests: usize| {
+            let request = TestRequest::get("acme.test", "/").header("x-app-key", key);
+            let mut count = 0;
+            for _ in 0..requests {
+                count += usize::from(ask(fleet.edge(region), &request).await.status == 200);
+            }
+            count
+        };
+        assert_eq!(admitted("eu-central", "first", 7).await, 7);
+        eventually("the other node knows what is left", SOON, async || {
+            let budgets = fleet.why("us-east-1", "acme", None, "/").await.budgets;
+            if budgets[0].remaining == Some(3) { Ok(()) } else { Err(budgets) }
+        })
+        .await;
+        assert_eq!(admitted("us-east", "first", 12).await, 3);
+        assert_eq!(admitted("us-east", "second", 12).await, 10);
     });
 }
 

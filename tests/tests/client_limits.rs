@@ -34,6 +34,7 @@ async fn start(budgets: &str) -> (Fleet, Rc<Issuer>) {
     (fleet, issuer)
 }
 
+/// The second edge may not hear of the clients of the first, so every test finds full buckets there.
 fn edges(fleet: &Fleet) -> [SocketAddr; 2] {
     ["eu-central", "us-east"].map(|region| fleet.edge(region))
 }

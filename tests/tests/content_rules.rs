@@ -20,7 +20,7 @@ use tokio::io::AsyncWriteExt;
 fn rules_for_one_path_have_their_own_policies() {
     run_test(LIMIT, async {
         let fleet = start(
-            "budgets.slow = { rate = '1/h', burst = 1, per = 'address', rule = 'limited' }
+            "budgets.slow = { rate = '1/h', burst = 1, per = 'address', local = true, rule = 'limited' }
             content = [
               { path = '/a', header = [{ name = 'x-v', value = 'a b' }, { name = 'x-w', value = '1' }], pool = 'web', rewrite = { path = '/b', host = 'inner.test' }, headers = { request = { x-v = false, x-w.append = '2' }, response.x-rule = 'first' } },
               { path = '/a', query = { name = 'limited', value = '1' }, name = 'limited', pool = 'web' },
@@ -179,7 +179,7 @@ fn serving_node_with_older_rules_keeps_their_restrictions() {
 fn regular_expressions_select_rules_and_budgets() {
     run_test(LIMIT, async {
         let fleet = start(
-            "budgets.bots = { rate = '1/h', burst = 1, per = 'address', header = { name = 'user-agent', regex = '(?i)bot' } }
+            "budgets.bots = { rate = '1/h', burst = 1, per = 'address', local = true, header = { name = 'user-agent', regex = '(?i)bot' } }
             content = [
               { header = { name = 'user-agent', regex = 'Scraper/[0-9]' }, respond.status = 403 },
               { path_regex = '^/repos/[^/]+/keys$', networks.allow = ['10.0.0.0/8'], pool = 'web' },

@@ -105,7 +105,7 @@ fn backends_networks_and_budgets_see_the_real_client() {
     run_test(LIMIT, async {
         let service = Service::start(&format!(
             "{TCP}\npools.eu-central.proxy_protocol = true\nnetworks.deny = ['127.0.0.66/32']
-            budgets.each = {{ rate = '1/h', burst = 1, per = 'address' }}"
+            budgets.each = {{ rate = '1/h', burst = 1, per = 'address', local = true }}"
         ))
         .await;
         for edge in [NEAR, FAR] {

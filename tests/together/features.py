@@ -28,7 +28,7 @@ class Request:
     is_open: bool = False
     # Whether all consumers of the tenant may get the same response.
     is_shared: bool = False
-    # How many of these a consumer may send to one node before a rate limit refuses any.
+    # How many of these a consumer may send to all nodes together before a rate limit refuses any.
     burst: int | None = None
 
 

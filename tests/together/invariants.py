@@ -256,10 +256,9 @@ def successors_inherit_no_counts(journal, _):
     for exchange in journal.exchanges.values():
         if exchange.status == 429:
             alike = [one for one in exchange.life.exchanges if one.request is exchange.request and one.sent < exchange.ended]
-            alike = [one for one in alike if one.marker.consumer == exchange.marker.consumer]
-            sent = sum(one.entry == exchange.entry or one.life.is_confined for one in alike)
+            sent = sum(one.marker.consumer == exchange.marker.consumer for one in alike)
             if exchange.request.burst is None or sent <= exchange.request.burst:
-                yield exchange.life.tenant, f"a rate limit refused {exchange}, the consumer's request {sent} at that node"
+                yield exchange.life.tenant, f"a rate limit refused {exchange}, the consumer's request {sent}"
 
 
 def lives_have_distinct_names(journal, _):
