@@ -29,17 +29,14 @@ fn released_interface_still_exists() {
         }
         let (demo, nodes) = start_demo(&mut found).await;
         admin_api(nodes.admin, &mut found).await;
-        eventually("all metrics exist after a request", Duration::from_secs(30), async || {
-            ask(nodes.http, &TestRequest::get("globe.example", "/")).await;
-            metrics(nodes.admin, &mut found).await;
-            let missing = missing(&found);
-            if missing.iter().any(|line| line.starts_with("label") || line.starts_with("metric")) {
-                return Err(missing);
-            }
-            Ok(())
-        })
-        .await;
+        until_metrics_exist(&nodes, &mut found, |line| !line.contains("graticule_lease_")).await;
         json_of_commands(nodes.admin, &mut found).await;
+        // Only strict limits have leases, and the demo has none.
+        let admin = nodes.admin.to_string();
+        run(["tenant", "add", "exact", "--plan", "pro", "budgets.rate.strict=true", "--admin", &admin])
+            .await
+            .succeeded();
+        until_metrics_exist(&nodes, &mut found, |_| true).await;
         drop(demo);
         assert_eq!(missing(&found), Vec::<String>::new());
     });
@@ -144,6 +141,18 @@ async fn admin_api(admin: SocketAddr, found: &mut BTreeSet<String>) {
             found.insert(format!("api type {name}.{field}"));
         }
     }
+}
+
+/// Sends requests until the node has those released metrics and labels whose lines are expected.
+async fn until_metrics_exist(node: &Node, found: &mut BTreeSet<String>, is_expected: fn(&str) -> bool) {
+    eventually("the metrics exist after a request", Duration::from_secs(30), async || {
+        ask(node.http, &TestRequest::get("globe.example", "/")).await;
+        metrics(node.admin, found).await;
+        let mut missing = missing(found);
+        missing.retain(|line| (line.starts_with("label") || line.starts_with("metric")) && is_expected(line));
+        if missing.is_empty() { Ok(()) } else { Err(missing) }
+    })
+    .await;
 }
 
 async fn metrics(admin: SocketAddr, found: &mut BTreeSet<String>) {
