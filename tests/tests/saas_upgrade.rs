@@ -1,5 +1,6 @@
-//! Tenants of the tenant API keep their keys, counts, buckets and usage through an upgrade from the previous release and
-//! a rollback, and are served by both releases at once. `.ci/suite upgrade` builds that release and runs these tests.
+//! Tenants of the tenant API keep their keys, counts and usage through an upgrade from the previous release and a rollback,
+//! and their buckets through the upgrade. Both releases serve them at once. `.ci/suite upgrade` builds that release and runs
+//! these tests.
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -29,14 +30,20 @@ fn data_of_the_previous_release_opens_whole() {
         saas.call(0, Method::PATCH, "tenants/unpaid", Some(json!({ "suspended": true }))).await;
         let document = saas.call(0, Method::GET, "tenants/acme", None).await;
 
-        // Each release takes one of the three tokens of each bucket.
-        for program in [None, Some(graticule()), Some(previous.clone())] {
+        saas.until_counted(0, "acme").await;
+        for path in LIMITED_PATHS {
+            while saas.request(0, "acme", path).await.status == 200 {}
+        }
+
+        // The previous release cannot read the buckets that this one saves, so a rollback fills them.
+        for (program, slow_status) in [(None, 429), (Some(graticule()), 429), (Some(previous.clone()), 200)] {
             if let Some(program) = program {
                 saas.replace(0, &program).await;
             }
             saas.until_counted(0, "acme").await;
-            for path in ["/", "/each", "/all"] {
-                assert_eq!(saas.request(0, "acme", path).await.status, 200, "{path}");
+            assert_eq!(saas.request(0, "acme", "/").await.status, 200);
+            for path in LIMITED_PATHS {
+                assert_eq!(saas.request(0, "acme", path).await.status, slow_status, "{path}");
             }
             let with_revoked_key = TestRequest::get("acme.app.test", "/").header("x-api-key", &revoked);
             assert_eq!(ask(saas.node(0).http, &with_revoked_key).await.status, 401);
@@ -47,10 +54,6 @@ fn data_of_the_previous_release_opens_whole() {
             }
         }
         saas.replace(0, &graticule()).await;
-        for path in ["/each", "/all"] {
-            let refusal = saas.request(0, "acme", path).await.refusal();
-            assert_eq!(refusal.as_deref(), Some("budget-exceeded"), "{path}");
-        }
         saas.until_counted(0, "acme").await;
         saas.expect_all_billed().await;
     });
@@ -70,6 +73,9 @@ fn both_releases_serve_the_same_tenants() {
                 // Both releases sign up, and both are the edge and the serving node of a tunnel.
                 saas.sign_up(at, &format!("{phase}{at}-here"), "US").await;
                 saas.sign_up((at + 1) % 3, &format!("{phase}{at}-beside"), "DE").await;
+                if phase == "upgrade" {
+                    saas.expect_whole_limits(at, &format!("{phase}{at}-here")).await;
+                }
                 saas.expect_served_and_counted().await;
                 for through in [at, (at + 1) % 3] {
                     saas.expect_purge(through, "first").await;
@@ -195,6 +201,15 @@ impl Saas {
         }
     }
 
+    /// Checks that a new customer gets the whole burst of each limit at one node, and no more.
+    async fn expect_whole_limits(&mut self, at: usize, tenant: &str) {
+        for path in LIMITED_PATHS {
+            for status in [200, 200, 200, 429] {
+                assert_eq!(self.request(at, tenant, path).await.status, status, "{path} at node {at}");
+            }
+        }
+    }
+
     /// Checks that after a purge, the clients of all edges share one new response of the backend.
     async fn expect_purge(&mut self, through: usize, tenant: &str) {
         assert_eq!(self.request(through, tenant, "/cached").await.status, 200);
@@ -250,5 +265,6 @@ budgets.monthly = { quota = '100000/month' }
 budgets.each = { path_prefix = '/each', rate = '1/h', burst = 3, per = 'consumer' }
 budgets.all = { path_prefix = '/all', rate = '1/h', burst = 3 }
 ";
+const LIMITED_PATHS: [&str; 2] = ["/each", "/all"];
 const LIMIT: Duration = Duration::from_mins(8);
 const SOON: Duration = Duration::from_secs(30);
