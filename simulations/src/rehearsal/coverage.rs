@@ -178,18 +178,19 @@ impl Coverage<'_> {
 
     fn budget(&mut self, budget: &Budget) {
         keys! { Budget = budget;
-            simulated: rule, consumer, except, count, unit, value, local;
+            simulated: rule, consumer, except, count, unit, value;
             irrelevant: name, expose, terms, former_burst;
-            examined: condition, limit, shadow;
+            examined: condition, limit, local, shadow;
         }
         let (key, assumption) = match limit {
             BudgetLimit::Calendar { .. } => ("budgets.quota", "no node without a leader uses up its share"),
-            BudgetLimit::InFlight(_) => ("budgets.in_flight_max", "the remaining edges stay below it"),
+            _ if *local => ("budgets.local", "the remaining edges stay below the limit"),
+            BudgetLimit::InFlight(_) => ("budgets.in_flight_max", "slower requests stay below it"),
             BudgetLimit::Fleet { .. }
             | BudgetLimit::PerAddress(_)
             | BudgetLimit::PerConsumer(_)
             | BudgetLimit::PerSubject(_)
-            | BudgetLimit::PerValue(_) => ("budgets.rate", "the remaining edges stay below it"),
+            | BudgetLimit::PerValue(_) => ("budgets.rate", "clients stay below it"),
         };
         self.name(!shadow, key, assumption);
         self.name(!shadow && !has_example(condition), "budgets", UNMET_CONDITIONS);
