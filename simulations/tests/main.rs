@@ -26,6 +26,7 @@ mod planted_policies;
 mod policies;
 mod primary;
 mod quotas;
+mod rate_limits;
 mod regressions;
 mod routing;
 mod saas;
