@@ -6,6 +6,8 @@ use std::fs;
 
 use graticule_tests::workspace;
 
+#[path = "../fuzz/targets/buckets.rs"]
+mod buckets;
 #[path = "../fuzz/targets/dns.rs"]
 mod dns;
 #[path = "../fuzz/targets/documents.rs"]
@@ -32,6 +34,13 @@ mod http3_request;
 mod model_request;
 #[path = "../fuzz/targets/model_response.rs"]
 mod model_response;
+
+/// A node ignores reports with another hash of the limit, so each seed empties a bucket to show that it is current.
+#[test]
+fn buckets_seeds_pass_and_take_effect() {
+    replay("buckets", buckets::fuzz);
+    replay("buckets", |seed| assert!(!buckets::admits_after(seed)));
+}
 
 #[test]
 fn dns_seeds_pass_with_any_one_byte_changed() {
