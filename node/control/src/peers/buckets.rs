@@ -41,6 +41,8 @@ struct Sender {
     reporter: Reporter,
     recipients: BTreeMap<NodeName, Recipient>,
     peers: Peers,
+    /// Whether there has been anything to report, which members that appear later have missed.
+    has_reported: bool,
 }
 
 /// Another member of the mesh.
@@ -64,8 +66,13 @@ impl BucketExchange {
 pub async fn share_buckets(mesh: Rc<Mesh>) {
     mesh.until_limited().await;
     let reporter = Reporter::new(&mesh.shared.snapshot().budgets);
-    let sender =
-        Sender { mesh: Rc::clone(&mesh), reporter, recipients: BTreeMap::new(), peers: Peers::default() };
+    let sender = Sender {
+        mesh: Rc::clone(&mesh),
+        reporter,
+        recipients: BTreeMap::new(),
+        peers: Peers::default(),
+        has_reported: false,
+    };
     tokio::join!(sender.run(), mesh.catch_up_on_levels(), mesh.sweep_buckets());
 }
 
@@ -101,7 +108,7 @@ impl Sender {
                 region: announcement.region.clone(),
                 is_listening,
                 outbox: None,
-                has_gap: Rc::default(),
+                has_gap: Rc::new(Cell::new(self.has_reported)),
             });
             recipient.region.clone_from(&announcement.region);
             recipient.is_listening = is_listening;
@@ -128,6 +135,7 @@ impl Sender {
         if batch.is_empty() {
             return;
         }
+        self.has_reported = true;
         let mut by_region = BTreeMap::new();
         for (node, recipient) in &mut self.recipients {
             let Some(region) = snapshot.policy.fleet.region_by_name(&recipient.region) else { continue };

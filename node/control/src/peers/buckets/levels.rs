@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
 use graticule_node_base::BodyError;
 use graticule_node_mesh::framing::StreamKind;
@@ -28,8 +29,9 @@ impl Mesh {
                 }
             }
             let began = Instant::now();
-            for (region, node) in sources {
-                if let Err(error) = self.ask_for_levels(&node).await {
+            let results = join_all(sources.values().map(|node| self.ask_for_levels(node))).await;
+            for ((region, node), result) in sources.into_iter().zip(results) {
+                if let Err(error) = result {
                     tracing::debug!(%node, %error, "cannot get the levels of rate limits");
                     known_regions.remove(&region);
                 } else {

@@ -84,10 +84,12 @@ fn restarted_node_learns_the_levels_from_a_peer() {
 
 #[test]
 fn reports_that_a_stall_has_held_back_refuse_nobody() {
-    let mut fleet = six_nodes("a = { rate = '100/s', burst = 20 }");
-    admitted(&mut fleet, Call::default(), &[0, 1], 100, 12);
-    fleet.stall(0, 1, Duration::from_secs(3));
-    assert_eq!(admitted(&mut fleet, Call::default(), &[0, 1], 500, 12), 500);
+    for earlier_requests in [0, 100] {
+        let mut fleet = six_nodes("a = { rate = '100/s', burst = 20 }");
+        admitted(&mut fleet, Call::default(), &[0, 1], earlier_requests, 12);
+        fleet.stall(0, 1, Duration::from_secs(3));
+        assert_eq!(admitted(&mut fleet, Call::default(), &[0, 1], 500, 12), 500);
+    }
 }
 
 #[test]

@@ -21,6 +21,8 @@ use super::spending::Account;
 pub struct Inbox {
     /// The least difference between the two clocks that a report has shown, in microseconds, and when that was.
     offset: Option<(i128, Moment)>,
+    /// The same of the first report.
+    first_offset: Option<(i128, Moment)>,
     in_flight: BTreeMap<BudgetKey, InFlightElsewhere>,
     /// The levels that the sender has had, by the number of their buckets and the client. A level can include reports of
     /// third nodes that are still on their way here, so it applies only when those have arrived.
@@ -39,7 +41,7 @@ struct InFlightElsewhere {
 impl Inbox {
     /// Budgets that this node does not have, or has with another limit, are left out.
     pub fn handle(&mut self, report: &Report, budgets: &Budgets, now: Moment) {
-        let lateness = self.lateness(report.since, now);
+        let lateness = self.lateness(report.since, budgets.node.delay(), now);
         if now >= self.levels_due {
             for ((_, client), (limiter, full_at)) in std::mem::take(&mut self.levels) {
                 lower(&limiter, client, full_at.since(now), now);
@@ -74,13 +76,18 @@ impl Inbox {
     }
 
     /// Returns by how much a report has taken longer than the quickest one.
-    fn lateness(&mut self, sent: u64, now: Moment) -> Duration {
+    ///
+    /// If a stream was opened during a stall, each report of the backlog is the quickest so far. So in the stream's first
+    /// `delay`, it also counts how much quicker than the first a report is.
+    fn lateness(&mut self, sent: u64, delay: Duration, now: Moment) -> Duration {
         let difference = i128::from(now.as_micros()) - i128::from(sent);
         // The clocks may drift apart by 0.2 %.
         let drifted = |(offset, at): (i128, Moment)| offset + (now.since(at).as_micros() / 500).cast_signed();
         let offset = self.offset.map_or(difference, drifted).min(difference);
         self.offset = Some((offset, now));
-        Duration::from_micros(u64::try_from(difference - offset).unwrap_or(u64::MAX))
+        let (first, opened) = *self.first_offset.get_or_insert((difference, now));
+        let backlog = if now.since(opened) < delay { first - difference } else { 0 };
+        Duration::from_micros(u64::try_from((difference - offset).max(backlog)).unwrap_or(u64::MAX))
     }
 }
 

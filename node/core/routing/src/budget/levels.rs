@@ -70,10 +70,12 @@ impl Budgets {
             for limiter in limiters.iter().filter(|limiter| to == Destination::Disk || !limiter.budget.local)
             {
                 let Some(buckets) = limiter.buckets() else { continue };
-                let of_tenant = level(ClientId::TENANT, buckets.of_tenant.full_at());
-                let has_clients = limiter.budget.limit.per_client().is_some();
-                if of_tenant.is_some() || has_clients && is_always_recorded(tenant, region) {
-                    found.insert(buckets.number, (tenant, limiter, Vec::from_iter(of_tenant)));
+                if limiter.budget.limit.per_client().is_some() {
+                    if is_always_recorded(tenant, region) {
+                        found.insert(buckets.number, (tenant, limiter, Vec::new()));
+                    }
+                } else if let Some(level) = level(ClientId::TENANT, buckets.of_tenant.full_at()) {
+                    found.insert(buckets.number, (tenant, limiter, vec![level]));
                 }
             }
         }

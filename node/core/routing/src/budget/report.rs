@@ -68,7 +68,11 @@ impl Report {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, ReportError> {
-        minicbor::decode(bytes)
+        let report: Self = minicbor::decode(bytes)?;
+        if report.budgets.iter().map(BudgetReport::entries).sum::<usize>() > Self::ENTRIES_MAX {
+            return Err(ReportError::message("too many buckets in one report"));
+        }
+        Ok(report)
     }
 
     /// Distributes `budgets`, none of which has more than [`Self::ENTRIES_MAX`] entries, over as few reports as possible.
@@ -76,7 +80,7 @@ impl Report {
         let mut reports: Vec<Self> = Vec::new();
         let mut room = 0;
         for budget in budgets {
-            let entries = budget.spent.len().max(budget.levels.len()).max(1);
+            let entries = budget.entries();
             match reports.last_mut() {
                 Some(last) if entries <= room => last.budgets.push(budget),
                 _ => {
@@ -87,6 +91,12 @@ impl Report {
             room = room.saturating_sub(entries);
         }
         reports
+    }
+}
+
+impl BudgetReport {
+    fn entries(&self) -> usize {
+        self.spent.len().max(self.levels.len()).max(1)
     }
 }
 
@@ -122,5 +132,7 @@ mod tests {
         let reports = Report::split(u64::MAX, vec![budget; Report::ENTRIES_MAX + 1]);
         assert_eq!(reports.iter().map(|it| it.budgets.len()).collect::<Vec<_>>(), [Report::ENTRIES_MAX, 1]);
         assert!(reports[0].encode().len() <= Report::BYTES_MAX);
+        let budgets = reports.into_iter().flat_map(|report| report.budgets).collect();
+        assert!(Report::decode(&Report { budgets, ..Report::default() }.encode()).is_err());
     }
 }

@@ -189,11 +189,10 @@ fn take_due(account: Account<'_>) -> Option<(Spent, Option<Level>)> {
     account.find(|bucket| {
         account.compare_with_emptiest(bucket);
         let spending @ Spending { tokens, refused } = bucket.take_unreported();
-        let nodes = limiter.node.nodes();
-        if limiter.budget.local || nodes == 1 || spending == Spending::default() {
+        if limiter.budget.local || spending == Spending::default() {
             return None;
         }
-        let urgency = bucket.weigh(account.terms(), spending, nodes);
+        let urgency = bucket.weigh(account.terms(), spending, limiter.node.nodes());
         let is_contended = urgency == Urgency::Contended;
         let level =
             Level { client: client.0, full_in_micros: bucket.full_at().since(now).as_micros() as u64 };

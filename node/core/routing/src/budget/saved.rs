@@ -67,6 +67,8 @@ impl SavedBuckets {
             [MAGIC, VERSION, hash_of_name(node), micros(wall), budgets.node.seed];
         let mut bytes: Vec<u8> = header.into_iter().flat_map(u64::to_be_bytes).collect();
         minicbor::encode(levels, &mut bytes).ok()?;
+        // Release 0.5.0 takes a file that is not made of words for a damaged one, before it looks at the version.
+        bytes.resize(bytes.len().next_multiple_of(8), 0);
         bytes.extend(checksum(&bytes));
         Some(bytes)
     }
