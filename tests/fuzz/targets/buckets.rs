@@ -28,6 +28,8 @@ pub(crate) fn admits_after(input: &[u8]) -> bool {
     let budgets = Budgets::new(&POLICY, 1);
     let mut reporter = Reporter::new(&budgets);
     reporter.set_peers(Peers { count: 2, round_trip: Duration::from_millis(100), is_incomplete: false });
+    let [here, abroad] =
+        ["de", "us"].map(|name| POLICY.fleet.region_by_name(&name.parse().unwrap()).unwrap());
     let mut inbox = Inbox::default();
     let mut now = Moment::from_millis(1_000_000);
     assert!(admits(&budgets, now));
@@ -40,14 +42,13 @@ pub(crate) fn admits_after(input: &[u8]) -> bool {
         inbox.handle(&report, &budgets, now);
         budgets.lower_to(&report, now);
         admits(&budgets, now);
-        drop(reporter.collect(&budgets, now));
+        drop(reporter.collect(&budgets, here, now));
         for limiter in budgets.all() {
             let burst = limiter.budget.limit.bucket().map_or(u32::MAX, |quota| quota.burst);
             assert!(limiter.least_remaining(now).is_some_and(|left| left <= burst));
         }
     }
     budgets.sweep(now);
-    let abroad = POLICY.fleet.region_by_name(&"us".parse().unwrap()).unwrap();
     for levels in budgets.levels_for(abroad, now) {
         assert!(!String::from_utf8_lossy(&levels.encode()).contains("a/each"), "{levels:?}");
     }
