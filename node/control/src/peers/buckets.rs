@@ -199,24 +199,26 @@ impl Mesh {
         // The reports were selected for the region that gossip names, but only the certificate proves it.
         let link = self.links.to(node).filter(|link| link.peer.region == *region).ok_or("no tunnel")?;
         let mut stream = timeout(SILENCE_MAX, link.connection.open_uni()).await??;
-        let mut chunks = [vec![Bytes::copy_from_slice(&StreamKind::Buckets.preface())], opening].concat();
-        loop {
-            timeout(SILENCE_MAX, stream.write_all_chunks(&mut chunks)).await??;
-            self.on_demand.record_call(node);
-            chunks.clear();
-            if !matches!(
-                timeout(PAUSE_MAX, reports.recv_many(&mut chunks, QUEUED_REPORTS_MAX)).await,
-                Ok(1..)
-            ) {
-                break;
+        let writing = async {
+            let mut chunks = [vec![Bytes::copy_from_slice(&StreamKind::Buckets.preface())], opening].concat();
+            while !chunks.is_empty() {
+                timeout(SILENCE_MAX, stream.write_all_chunks(&mut chunks)).await??;
+                self.on_demand.record_call(node);
+                chunks.clear();
+                // Nothing is added after a pause, or when the stream was given up.
+                let _ = timeout(PAUSE_MAX, reports.recv_many(&mut chunks, QUEUED_REPORTS_MAX)).await;
             }
+            reports.close();
+            stream.finish()?;
+            let code = timeout(SILENCE_MAX, stream.stopped()).await??;
+            code.map_or(Ok(()), |_| Err("the peer has stopped reading".into()))
+        };
+        let result: Result<(), BodyError> = writing.await;
+        if result.is_err() {
+            // A stream that is only dropped goes on sending, and takes the tunnel's windows from gossip and replication.
+            let _ = stream.reset(0u32.into());
         }
-        drop(reports);
-        stream.finish()?;
-        match timeout(SILENCE_MAX, stream.stopped()).await?? {
-            None => Ok(()),
-            Some(_) => Err("the peer has stopped reading".into()),
-        }
+        result
     }
 
     /// Applies the reports of a peer until its stream ends.

@@ -129,7 +129,7 @@ settings! {
         /// What follows for each worker from the limits of the process.
         worker_limits: WorkerLimits = combined(|_| WorkerLimits::default()) => "";
         /// The memory for the buckets of rate-limited clients, which is no setting.
-        bucket_bytes_max: u64 = combined(|_| u64::MAX) => "";
+        bucket_bytes_max: u64 = combined(|_| 256_u64 << 20) => "";
         /// Where each setting was written, for diagnostics.
         places: SettingLocations = combined(SettingLocations::of) => "";
         /// What a bug report shows of the settings.

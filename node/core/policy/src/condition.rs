@@ -191,7 +191,8 @@ impl CookieMatch {
 
 impl QueryMatch {
     fn matches(&self, query: &str) -> bool {
-        let mut values = query_values(query, &self.name);
+        let named = parameters(query).filter(|(name, _)| decoded(name).eq(decoded(&self.name)));
+        let mut values = named.map(|(_, value)| value);
         match &self.value {
             ValueMatch::Exact(expected) => values.any(|value| decoded(value).eq(decoded(expected))),
             ValueMatch::Regex(regex) => {
@@ -220,20 +221,24 @@ pub(crate) fn header_values<'h>(headers: &'h Headers, name: &str) -> impl Iterat
 
 /// Returns the values of a cookie that are not empty, without quotes.
 pub(crate) fn cookie_values<'h>(headers: &'h Headers, name: &str) -> impl Iterator<Item = &'h [u8]> {
-    let cookies = headers.get_all("cookie").flat_map(|line| line.split(|byte| *byte == b';'));
-    let values = cookies.filter_map(move |cookie| {
-        let rest = cookie.trim_ascii().strip_prefix(name.as_bytes())?;
-        match rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii_start() {
-            [b'"', value @ .., b'"'] | value => Some(value),
-        }
-    });
-    values.filter(|value| !value.is_empty())
+    cookies(headers).filter(move |(other, _)| *other == name.as_bytes()).map(|(_, value)| value)
 }
 
-/// Returns the values of a query parameter as they are sent. Its name matches in any percent-encoding.
-pub(crate) fn query_values<'q>(query: &'q str, name: &str) -> impl Iterator<Item = &'q str> {
-    let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.filter(move |(other, _)| decoded(other).eq(decoded(name))).map(|(_, value)| value)
+/// Returns the name and the value, without quotes, of each cookie that is not empty.
+pub(crate) fn cookies(headers: &Headers) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let cookies = headers.get_all("cookie").flat_map(|line| line.split(|byte| *byte == b';'));
+    let pairs = cookies.filter_map(|cookie| {
+        let (name, rest) = cookie.split_at(cookie.iter().position(|byte| *byte == b'=')?);
+        match rest[1..].trim_ascii() {
+            [b'"', value @ .., b'"'] | value => Some((name.trim_ascii(), value)),
+        }
+    });
+    pairs.filter(|(_, value)| !value.is_empty())
+}
+
+/// Returns the name and the value of each parameter of a query, as they are sent.
+pub(crate) fn parameters(query: &str) -> impl Iterator<Item = (&str, &str)> {
+    query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
 /// Decodes the percent-escapes of a part of a query, and `+` as a space. A `%` that does not begin an

@@ -65,6 +65,7 @@ impl Mesh {
         mut sender: SendStream,
     ) -> Result<(), BodyError> {
         let answer = async {
+            sender.set_priority(LEVELS_PRIORITY)?;
             let _turn = self.buckets.levels.acquire().await?;
             let snapshot = self.shared.snapshot();
             let region = snapshot.policy.fleet.region_by_name(&link.peer.region).ok_or("unknown region")?;
@@ -84,4 +85,6 @@ impl Mesh {
     }
 }
 
+/// Below that of all other streams, also of long messages about the history.
+const LEVELS_PRIORITY: i32 = -2;
 const LEVELS_TIMEOUT: Duration = Duration::from_mins(1);

@@ -5,7 +5,7 @@ use std::fmt;
 
 use http::HeaderName;
 
-use crate::condition::{Content, cookie_values, decoded, header_values, query_values};
+use crate::condition::{Content, cookies, decoded, header_values, parameters};
 
 /// A part of a request that names its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,15 +34,23 @@ impl RequestValue {
     }
 
     /// Returns the value as a backend reads it, so that no other spelling gets a client another bucket. Returns `None` if
-    /// it is missing, empty, or given several times with different values; such a request is counted by address.
+    /// it is missing, empty, or ambiguous, as with several different values; such a request is counted by address.
     pub fn of<'a>(&self, content: &Content<'a>) -> Option<Cow<'a, [u8]>> {
         match self {
             Self::Header(name) if name.as_str() == "authorization" => {
-                only(header_values(content.headers, name.as_str()).map(without_scheme).map(Cow::Borrowed))
+                credential(only(header_values(content.headers, name.as_str()))?).map(Cow::Borrowed)
             }
-            Self::Header(name) => only(header_values(content.headers, name.as_str()).map(Cow::Borrowed)),
-            Self::Cookie(name) => only(cookie_values(content.headers, name).map(decoded_cookie)),
-            Self::Query(name) => only(query_values(content.query, name).map(decoded_parameter)),
+            Self::Header(name) => only(header_values(content.headers, name.as_str())).map(Cow::Borrowed),
+            Self::Cookie(name) => {
+                let named = cookies(content.headers)
+                    .filter(|(other, _)| str::from_utf8(other).is_ok_and(|other| is_alike(other, name)));
+                // Some backends read a backslash as the start of an escape.
+                only(named.map(|(_, value)| decoded_cookie(value))).filter(|value| !value.contains(&b'\\'))
+            }
+            Self::Query(name) => {
+                let named = parameters(content.query).filter(|(other, _)| is_alike(other, name));
+                only(named.map(|(_, value)| decoded_parameter(value)))
+            }
         }
     }
 }
@@ -58,16 +66,33 @@ impl fmt::Display for RequestValue {
 }
 
 /// Returns the value that all have which are not empty.
-fn only<'a>(values: impl Iterator<Item = Cow<'a, [u8]>>) -> Option<Cow<'a, [u8]>> {
-    let mut values = values.filter(|value| !value.is_empty());
+fn only<V: AsRef<[u8]> + PartialEq>(values: impl Iterator<Item = V>) -> Option<V> {
+    let mut values = values.filter(|value| !value.as_ref().is_empty());
     let first = values.next()?;
     values.all(|other| other == first).then_some(first)
 }
 
-/// Backends read a scheme in any case, and many accept the same key with several schemes, or with none.
-fn without_scheme(authorization: &[u8]) -> &[u8] {
+/// Backends drop or replace punctuation in the names of cookies and parameters, and some ignore case.
+fn is_alike(one: &str, other: &str) -> bool {
+    let letters =
+        |name| decoded(name).filter(u8::is_ascii_alphanumeric).map(|byte| byte.to_ascii_lowercase());
+    letters(one).eq(letters(other))
+}
+
+/// Returns the key in `Authorization`. Backends read a scheme in any case, and many accept the same key with several
+/// schemes, or with none. Some ignore what follows a separator, or what is not Base64 in a password.
+fn credential(authorization: &[u8]) -> Option<&[u8]> {
     let scheme_end = authorization.iter().position(u8::is_ascii_whitespace).unwrap_or(0);
-    authorization[scheme_end..].trim_ascii_start()
+    let (scheme, rest) = authorization.split_at(scheme_end);
+    let rest = rest.trim_ascii_start();
+    let ([b'"', key @ .., b'"'] | key) = rest.strip_prefix(b"token=").unwrap_or(rest);
+    let key = &key[..=key.iter().rposition(|byte| *byte != b'=')?];
+    let is_plain = if scheme.eq_ignore_ascii_case(b"basic") {
+        key.iter().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(byte))
+    } else {
+        !key.iter().any(|byte| byte.is_ascii_whitespace() || b",;\"".contains(byte))
+    };
+    is_plain.then_some(key)
 }
 
 /// Many backends decode cookies. Only some take `+` for a space, so both count as the same.
@@ -118,9 +143,18 @@ mod tests {
 
     #[test]
     fn authorization_counts_without_its_scheme() {
-        for sent in ["Bearer aB", "bEARER   aB", " Bearer\taB ", "Token aB", "aB"] {
+        for sent in ["Bearer aB", "bEARER   aB", " Bearer\taB ", "Token token=\"aB\"", "Basic aB==", "aB"] {
             let found = value("header:authorization", "", &[("authorization", sent)]);
             assert_eq!(found.as_deref(), Some("aB"), "{sent}");
+        }
+    }
+
+    #[test]
+    fn authorization_that_backends_read_in_part_has_no_value() {
+        for sent in
+            ["Bearer aB,n=1", "Bearer aB;1", "Bearer aB\t1", "Basic a.B", "basic aB=1", "Token token="]
+        {
+            assert_eq!(value("header:authorization", "", &[("authorization", sent)]), None, "{sent}");
         }
     }
 
@@ -131,6 +165,8 @@ mod tests {
             ("id=\"a+b\"", Some("a+b")),
             (" id = a+b ;id=%61%2Bb; id=a%20b", Some("a+b")),
             ("id=a; id=b", None),
+            ("i.d=a; id=b", None),
+            ("id=\"\\141\"", None),
             ("id=\"\"; xid=a; a=id=a", None),
         ] {
             assert_eq!(value("cookie:id", "", &[("cookie", sent)]).as_deref(), expected, "{sent}");
@@ -145,6 +181,8 @@ mod tests {
             ("key=+aB%20&key=aB&key", Some("aB")),
             ("key=%2561", Some("%61")),
             ("key=a&k%65y=b", None),
+            ("%5Bkey%5D=a&key=b", None),
+            ("+KEY=a&key=b", None),
             ("key=&keys=a", None),
         ] {
             assert_eq!(value("query:key", sent, &[]).as_deref(), expected, "{sent}");

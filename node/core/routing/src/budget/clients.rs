@@ -81,7 +81,7 @@ impl ClientTable {
 
     pub(super) fn new(capacity: u32, seed: u64) -> Self {
         Self {
-            buckets: papaya::HashMap::with_hasher(FixedState::with_seed(seed)),
+            buckets: papaya::HashMap::with_capacity_and_hasher(FIRST_CAPACITY, FixedState::with_seed(seed)),
             capacity,
             len: AtomicU32::default(),
             newcomers: AtomicU32::default(),
@@ -123,6 +123,11 @@ impl ClientTable {
             bucket.use_until(known.full_at());
         }
         use_bucket(bucket)
+    }
+
+    /// Makes room for many more buckets. Otherwise, they would be spread over several tables until the next sweep.
+    pub(super) fn reserve(&self, additional: usize) {
+        self.buckets.pin().reserve(additional.min(self.capacity as usize));
     }
 
     /// Calls `visit` with every bucket of the main table. Takes long.
@@ -174,8 +179,9 @@ impl ClientTable {
 }
 
 const BUCKETS_MAX: u64 = 1_200_000;
-/// With its key, and its part of the table.
-const BUCKET_BYTES: u64 = 80;
+/// With its key, its part of the table, and what a sweep needs to free it.
+const BUCKET_BYTES: u64 = 110;
+const FIRST_CAPACITY: usize = 8_192;
 /// The second table has this many sets, and a client can be in any slot of one of them.
 const SETS: usize = 8_192;
 const WAYS: usize = 8;

@@ -104,6 +104,10 @@ impl SavedBuckets {
         match &self.contents {
             Contents::Version1(saved) => saved.restore(&budgets, now),
             Contents::Levels(reports) => {
+                let of_clients = reports.iter().map(|report| report.levels.len().saturating_sub(1)).sum();
+                if of_clients > 0 {
+                    budgets.node.table().reserve(of_clients);
+                }
                 for report in reports {
                     budgets.lower_budget_to(report, now);
                     if report.levels.iter().any(|level| ClientId(level.client).is_of_version_1())

@@ -78,15 +78,14 @@ pub(crate) fn open(
     Ok((builder.build().map_err(|error| invalid(error.into()))?, countries))
 }
 
-/// Only the host counts at other services than AWS, because many of them sign with `us-east-1` wherever they are.
+/// With an endpoint, only its host counts. Many services sign with `us-east-1` wherever they are, also on machines at AWS.
 fn countries(builder: &AmazonS3Builder) -> BTreeSet<Country> {
     let setting = |key: AmazonS3ConfigKey| builder.get_config_value(&key);
     let region = setting(AmazonS3ConfigKey::Region).unwrap_or_else(|| DEFAULT_REGION.to_owned());
     let endpoint = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint));
     let url = endpoint.as_deref().and_then(HttpUrl::parse);
     let host = url.as_ref().map_or("", HttpUrl::server_name);
-    let is_aws = endpoint.is_none() || host.ends_with(".amazonaws.com");
-    let places = KnownPlace::in_url(host, "", is_aws.then_some(region.as_str()));
+    let places = KnownPlace::in_url(host, "", endpoint.is_none().then_some(region.as_str()));
     places.into_iter().flat_map(KnownPlace::countries).collect()
 }
 
@@ -251,6 +250,7 @@ mod tests {
             (None, None, "US"),
             (None, Some("mars-north-1"), ""),
             (Some("https://s3.eu-central-1.amazonaws.com"), Some("eu-central-1"), "DE"),
+            (Some("https://minio.eu-central-1.elb.amazonaws.com"), None, "DE"),
             (Some("https://hel1.your-objectstorage.com"), None, "FI"),
             (Some("https://s3.storage.example"), Some("us-east-1"), ""),
         ] {

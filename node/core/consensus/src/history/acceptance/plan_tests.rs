@@ -165,7 +165,10 @@ fn signer_with_plans_cannot_take_over_requests_by_a_rollback() {
 #[test]
 fn plan_takes_over_requests_only_in_stages() {
     let mut history = History::new();
-    let taking = history.plan("example' }]", "example' }, { host = 'acme.example', path_prefix = '/{id}' }]");
+    // The host of `acme` is decrypted outside the plan's regions, so the plan has to permit that.
+    let shared =
+        "example' }, { host = 'acme.example', path_prefix = '/{id}' }]\nresidency = { receive = 'any',";
+    let taking = history.plan("example' }]\nresidency = {", shared);
     assert_contains(
         &history.refusal(taking.clone(), true),
         "tenant `a` would take over requests of tenant `acme`",
