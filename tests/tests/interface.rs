@@ -33,9 +33,19 @@ fn released_interface_still_exists() {
         json_of_commands(nodes.admin, &mut found).await;
         // Only strict limits have leases, and the demo has none.
         let admin = nodes.admin.to_string();
-        run(["tenant", "add", "exact", "--plan", "pro", "budgets.rate.strict=true", "--admin", &admin])
-            .await
-            .succeeded();
+        run([
+            "tenant",
+            "add",
+            "exact",
+            "--plan",
+            "pro",
+            "budgets.all.rate=100/s",
+            "budgets.all.strict=true",
+            "--admin",
+            &admin,
+        ])
+        .await
+        .succeeded();
         until_metrics_exist(&nodes, &mut found, |_| true).await;
         drop(demo);
         assert_eq!(missing(&found), Vec::<String>::new());

@@ -113,7 +113,9 @@ impl Sender {
             recipient.region.clone_from(&announcement.region);
             recipient.is_listening = is_listening;
             self.peers.count += u32::from(is_listening);
-            self.peers.is_incomplete |= !is_listening && !announcement.draining;
+            // A tunnel ends some seconds before gossip takes its peer for dead.
+            let is_cut_off = link.is_none() && mesh.tracking.is_kept(node);
+            self.peers.is_incomplete |= (!is_listening || is_cut_off) && !announcement.draining;
             self.peers.round_trip =
                 self.peers.round_trip.max(link.map_or(Duration::ZERO, |it| it.connection.rtt()));
         }
@@ -160,16 +162,7 @@ impl Recipient {
         }
         let opening = reporter.opening(self.has_gap.take(), mesh.world.clock.now());
         let opening = opening.iter().map(frames::encode).collect();
-        let (outbox, reports) = mpsc::channel(QUEUED_REPORTS_MAX);
-        self.outbox = Some(outbox);
-        let (mesh, node, region) = (Rc::clone(mesh), node.clone(), self.region.clone());
-        let has_gap = Rc::clone(&self.has_gap);
-        task::spawn_detached("reports of buckets", async move {
-            if let Err(error) = mesh.write_reports(&node, &region, opening, reports).await {
-                tracing::debug!(%node, %error, "cannot report the use of rate limits");
-                has_gap.set(true);
-            }
-        });
+        self.outbox = Some(mesh.open_outbox(node, &self.region, opening, Rc::clone(&self.has_gap)));
     }
 
     fn push(&mut self, frame: Bytes) {
@@ -185,6 +178,25 @@ impl Mesh {
     async fn until_limited(&self) {
         // The sender outlives the receiver, so this cannot fail.
         let _ = self.shared.published().wait_for(|_| !self.shared.snapshot().budgets.all().is_empty()).await;
+    }
+
+    /// Returns the queue of a new stream to a peer. `has_gap` is set if the stream fails.
+    fn open_outbox(
+        self: &Rc<Self>,
+        node: &NodeName,
+        region: &RegionName,
+        opening: Vec<Bytes>,
+        has_gap: Rc<Cell<bool>>,
+    ) -> mpsc::Sender<Bytes> {
+        let (outbox, reports) = mpsc::channel(QUEUED_REPORTS_MAX);
+        let (mesh, node, region) = (Rc::clone(self), node.clone(), region.clone());
+        task::spawn_detached("reports of buckets", async move {
+            if let Err(error) = mesh.write_reports(&node, &region, opening, reports).await {
+                tracing::debug!(%node, %error, "cannot report the use of rate limits");
+                has_gap.set(true);
+            }
+        });
+        outbox
     }
 
     /// Writes reports to a new stream until they pause. Succeeds if the peer has received all of them.
@@ -222,13 +234,25 @@ impl Mesh {
     }
 
     /// Applies the reports of a peer until its stream ends.
-    pub(super) async fn take_reports(&self, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
+    pub(super) async fn take_reports(
+        self: &Rc<Self>,
+        link: &Link,
+        mut stream: RecvStream,
+    ) -> Result<(), BodyError> {
         let mut inbox = Inbox::default();
+        let mut answers: Option<mpsc::Sender<Bytes>> = None;
         while let Some(report) = timeout(SILENCE_MAX, frames::read(&mut stream)).await?? {
             if report.follows_gap {
                 self.buckets.gaps.borrow_mut().insert(link.peer.region.clone(), link.peer.node.clone());
             }
-            inbox.handle(&report, &self.shared.snapshot().budgets, self.world.clock.now());
+            if let Some(answer) =
+                inbox.handle(&report, &self.shared.snapshot().budgets, self.world.clock.now())
+            {
+                answers.take_if(|outbox| outbox.is_closed());
+                let open = || self.open_outbox(&link.peer.node, &link.peer.region, Vec::new(), Rc::default());
+                // If an answer is lost, the peer asks again with the client's next request.
+                let _ = answers.get_or_insert_with(open).try_send(frames::encode(&answer));
+            }
         }
         Ok(())
     }

@@ -78,7 +78,7 @@ impl Mesh {
         }
     }
 
-    async fn take_message(&self, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
+    async fn take_message(self: &Rc<Self>, link: &Link, mut stream: RecvStream) -> Result<(), BodyError> {
         match timeout(READ_TIMEOUT, tunnel::kind(&mut stream)).await?? {
             StreamKind::Gossip => self.take_gossip(link, stream).await,
             StreamKind::History => self.take_notice(link, stream).await,

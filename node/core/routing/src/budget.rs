@@ -162,8 +162,6 @@ impl Budgets {
 }
 
 #[cfg(test)]
-mod fleet_tests;
-#[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;

@@ -103,6 +103,12 @@ impl Bucket {
         Moment::from_micros(self.all.load(Relaxed) / 1_000)
     }
 
+    /// Like [`full_at`](Self::full_at), without what this node has yet to report. A peer would count that twice.
+    pub fn reported_full_at(&self, terms: Terms) -> Moment {
+        let unreported = Spending::from_bits(self.unreported.load(Relaxed)).tokens;
+        Moment::from_micros(terms.charged(self.all.load(Relaxed), 0, -unreported) / 1_000)
+    }
+
     /// Takes tokens, so that the bucket is not full before `full_at`. This never adds tokens.
     pub fn use_until(&self, full_at: Moment) {
         self.all.fetch_max(full_at.as_micros().saturating_mul(1_000), Relaxed);
@@ -270,7 +276,7 @@ mod tests {
     #[test]
     fn request_has_the_chance_of_one_among_those_that_other_nodes_refuse() {
         let bucket = Bucket::default();
-        bucket.hear(terms("1/h", 1, 0), Spending { tokens: 0, refused: 198 }, Urgency::Contended);
+        bucket.hear(terms("1/h", 1, 0), Spending { tokens: 0, refused: 57 }, Urgency::Contended);
         let passes = |millis, chance| bucket.check(terms("1/h", 1, millis), || chance).is_ok();
         assert_eq!([passes(0, 0.009), passes(0, 0.011), passes(1_000, 0.999)], [true, false, true]);
     }

@@ -15,13 +15,17 @@ use super::{REVIEW_INTERVAL, frames};
 use crate::peers::{Link, Mesh};
 
 impl Mesh {
-    /// Asks one node of each region once, because regions may know different clients. Afterwards, asks the nodes whose
-    /// reports were lost.
+    /// Asks one node of each region, because regions may know different clients: as soon as possible, and again when this
+    /// node has joined. By then, it has the current documents, and its peers send it their reports. Afterwards, asks the
+    /// nodes whose reports were lost.
     pub(super) async fn catch_up_on_levels(&self) {
-        // By then, this node has the current documents, and its peers send it their reports.
-        let _ = self.shared.readiness.joining.subscribe().wait_for(|joining| !joining).await;
         let mut known_regions = BTreeSet::new();
+        let mut is_joining = true;
         loop {
+            if is_joining && !*self.shared.readiness.joining.borrow() {
+                is_joining = false;
+                known_regions.clear();
+            }
             let mut sources = self.buckets.gaps.take();
             for peer in self.view().live().filter(|peer| peer.shares_buckets) {
                 if !known_regions.contains(&peer.region) && self.links.to(&peer.node).is_some() {
@@ -39,7 +43,7 @@ impl Mesh {
                 }
             }
             // Links that fail again and again must not keep nodes busy with large tables.
-            sleep(began.elapsed().max(REVIEW_INTERVAL)).await;
+            sleep(began.elapsed().max(if is_joining { JOINING_INTERVAL } else { REVIEW_INTERVAL })).await;
         }
     }
 
@@ -87,4 +91,5 @@ impl Mesh {
 
 /// Below that of all other streams, also of long messages about the history.
 const LEVELS_PRIORITY: i32 = -2;
+const JOINING_INTERVAL: Duration = Duration::from_millis(100);
 const LEVELS_TIMEOUT: Duration = Duration::from_mins(1);

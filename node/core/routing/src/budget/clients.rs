@@ -131,8 +131,8 @@ impl ClientTable {
     }
 
     /// Calls `visit` with every bucket of the main table. Takes long.
-    pub(super) fn for_each(&self, mut visit: impl FnMut(BucketKey, Moment)) {
-        self.buckets.pin().iter().for_each(|(key, bucket)| visit(*key, bucket.full_at()));
+    pub(super) fn for_each(&self, mut visit: impl FnMut(BucketKey, &Bucket)) {
+        self.buckets.pin().iter().for_each(|(key, bucket)| visit(*key, bucket));
     }
 
     /// Removes the buckets for which `is_kept` returns false. It gets the time at which they are full. Takes long.

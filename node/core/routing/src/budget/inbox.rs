@@ -11,9 +11,8 @@ use super::Budgets;
 use super::clients::ClientId;
 use super::key::BudgetKey;
 use super::levels::lower;
-use super::limiter::Limiter;
 use super::meter::Meter;
-use super::report::{Level, Report, Spent};
+use super::report::{BudgetReport, Report, Spent};
 use super::spending::Account;
 
 /// The receiving end of one stream of reports. The sender's requests in flight count until it is dropped.
@@ -24,11 +23,8 @@ pub struct Inbox {
     /// The same of the first report.
     first_offset: Option<(i128, Moment)>,
     in_flight: BTreeMap<BudgetKey, InFlightElsewhere>,
-    /// The levels that the sender has had, by the number of their buckets and the client. A level can include reports of
-    /// third nodes that are still on their way here, so it applies only when those have arrived.
-    levels: BTreeMap<(u64, ClientId), (Arc<Limiter>, Moment)>,
-    /// When they apply, and until when further ones join them.
-    levels_due: Moment,
+    /// The buckets that are fuller here than at the sender, by their number and client: since when, and by at least how much.
+    surpluses: BTreeMap<(u64, ClientId), (Moment, Duration)>,
 }
 
 /// Requests at another node, which a meter counts until this is dropped.
@@ -39,39 +35,65 @@ struct InFlightElsewhere {
 }
 
 impl Inbox {
-    /// Budgets that this node does not have, or has with another limit, are left out.
-    pub fn handle(&mut self, report: &Report, budgets: &Budgets, now: Moment) {
+    /// Applies a report, and returns the answer if it asks for one. Budgets that this node does not have, or has with
+    /// another limit, are left out.
+    pub fn handle(&mut self, report: &Report, budgets: &Budgets, now: Moment) -> Option<Report> {
         let lateness = self.lateness(report.since, budgets.node.delay(), now);
-        if now >= self.levels_due {
-            for ((_, client), (limiter, full_at)) in std::mem::take(&mut self.levels) {
-                lower(&limiter, client, full_at.since(now), now);
-            }
-            self.levels_due = now + LEVELS_WAIT * 2;
-        }
+        // The way takes at most a third of the delay, so it was sent no earlier than this.
+        let sent = now - lateness - budgets.node.delay() / 3;
+        let mut answers = Vec::new();
         for budget in &report.budgets {
             let Ok(key) = budget.key.parse() else { continue };
             if budget.in_flight.is_some() {
                 self.in_flight.remove(&key);
             }
             let Some(limiter) = budgets.get(&key) else { continue };
-            if let Some(buckets) = limiter.buckets().filter(|buckets| buckets.version == budget.version) {
-                let account = |client| Account { limiter, buckets, client: ClientId(client), now };
-                budget.spent.iter().for_each(|spent| subtract(account(spent.client), spent, lateness));
-                budget.levels.iter().for_each(|level| self.keep(account(level.client), level, lateness));
-            }
             if let Some(requests) = budget.in_flight.filter(|requests| *requests > 0) {
                 self.in_flight.insert(key, InFlightElsewhere::new(&limiter.meter, requests));
             }
+            let Some(buckets) = limiter.buckets().filter(|it| it.version == budget.version) else { continue };
+            let account = |client| Account { limiter, buckets, client: ClientId(client), now };
+            for spent in &budget.spent {
+                subtract(account(spent.client), spent, lateness);
+            }
+            for level in &budget.levels {
+                let (account, full_in) = (account(level.client), Duration::from_micros(level.full_in_micros));
+                if budget.spent.is_empty() {
+                    lower(limiter, account.client, full_in, sent);
+                } else {
+                    self.compare(account, sent + full_in);
+                }
+            }
+            if budget.asks_for_levels == Some(true) {
+                let levels = budget.spent.iter().filter_map(|spent| account(spent.client).level_for_peers());
+                let (key, version) = (budget.key.clone(), budget.version);
+                answers.push(BudgetReport {
+                    key,
+                    version,
+                    levels: levels.collect(),
+                    ..BudgetReport::default()
+                });
+            }
         }
+        Report::split(now.as_micros(), answers).pop()
     }
 
-    fn keep(&mut self, account: Account<'_>, level: &Level, lateness: Duration) {
-        let Account { limiter, buckets, client, now } = account;
-        if self.levels_due.since(now) >= LEVELS_WAIT && self.levels.len() < LEVELS_MAX {
-            // It was sent no earlier than this.
-            let sent = now - lateness - account.terms().delay / 2;
-            let full_at = sent + Duration::from_micros(level.full_in_micros);
-            self.levels.insert((buckets.number, client), (Arc::clone(limiter), full_at));
+    /// Takes the tokens that a bucket has had beyond that of the sender for some time. At first, they may only be those of
+    /// third nodes whose reports are still on their way here.
+    fn compare(&mut self, account: Account<'_>, full_at: Moment) {
+        let key = (account.buckets.number, account.client);
+        account.with(|bucket| {
+            let surplus = full_at.since(bucket.full_at());
+            let (since, least) = self.surpluses.remove(&key).unwrap_or((account.now, surplus));
+            let least = least.min(surplus);
+            if account.now.since(since) >= SURPLUS_TIME_MIN {
+                bucket.use_until(bucket.full_at() + least);
+            } else if !least.is_zero() {
+                self.surpluses.insert(key, (since, least));
+            }
+        });
+        if self.surpluses.len() > SURPLUSES_MAX {
+            self.surpluses.clear();
         }
     }
 
@@ -93,8 +115,10 @@ impl Inbox {
 
 fn subtract(account: Account<'_>, spent: &Spent, lateness: Duration) {
     let (Spent { tokens, refused, is_contended, .. }, terms) = (*spent, account.terms());
-    // After a stall, the tokens that have been refilled meanwhile would be taken a second time, and all at once.
-    if lateness > terms.delay && tokens >= 0 && terms.refill_time(tokens.unsigned_abs()) < lateness {
+    // After a stall, the tokens that have been refilled meanwhile would be taken a second time, and all at once. A
+    // bucket that refuses requests has not refilled.
+    let has_refilled = refused == 0 && tokens >= 0 && terms.refill_time(tokens.unsigned_abs()) < lateness;
+    if lateness > terms.delay && has_refilled {
         return;
     }
     account.with(|bucket| {
@@ -118,8 +142,8 @@ impl Drop for InFlightElsewhere {
     }
 }
 
-/// A level waits for one to two times this long.
-const LEVELS_WAIT: Duration = Duration::from_secs(1);
-const LEVELS_MAX: usize = 1_024;
+/// The longest delay of a report.
+const SURPLUS_TIME_MIN: Duration = Duration::from_secs(1);
+const SURPLUSES_MAX: usize = 1_024;
 /// No limit is higher, and the sum over all nodes cannot overflow.
 const IN_FLIGHT_MAX: u32 = 1_000_000;

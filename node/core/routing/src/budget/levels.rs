@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{AddressMask, Residency, Tenant, UnknownLocation};
-use graticule_node_shared::Moment;
+use graticule_node_shared::{Bucket, Moment, Terms};
 
 use super::Budgets;
 use super::clients::{ClientId, ClientTable};
@@ -60,7 +60,10 @@ impl Budgets {
     /// Returns the buckets that are worth passing on, and that the active rules permit to pass to `region`.
     pub(super) fn levels(&self, to: Destination, region: RegionIndex, now: Moment) -> Vec<BudgetReport> {
         let full_in_min = if to == Destination::Disk { SAVED_REFILL_TIME_MIN } else { Duration::ZERO };
-        let level = |client: ClientId, full_at: Moment| {
+        let level = |limiter: &Limiter, client: ClientId, bucket: &Bucket| {
+            let terms = Terms { quota: limiter.buckets()?.quota, delay: Duration::ZERO, now };
+            let full_at =
+                if to == Destination::Disk { bucket.full_at() } else { bucket.reported_full_at(terms) };
             let full_in = full_at.since(now);
             (full_in > full_in_min)
                 .then_some(Level { client: client.0, full_in_micros: full_in.as_micros() as u64 })
@@ -74,17 +77,17 @@ impl Budgets {
                     if is_always_recorded(tenant, region) {
                         found.insert(buckets.number, (tenant, limiter, Vec::new()));
                     }
-                } else if let Some(level) = level(ClientId::TENANT, buckets.of_tenant.full_at()) {
+                } else if let Some(level) = level(limiter, ClientId::TENANT, &buckets.of_tenant) {
                     found.insert(buckets.number, (tenant, limiter, vec![level]));
                 }
             }
         }
         self.node.clients.get().inspect(|table: &&ClientTable| {
-            table.for_each(|key, full_at| {
-                if let Some((tenant, _, levels)) = found.get_mut(&key.budget)
+            table.for_each(|key, bucket| {
+                if let Some((tenant, limiter, levels)) = found.get_mut(&key.budget)
                     && may_pass(key.client, tenant, to)
                 {
-                    levels.extend(level(key.client, full_at));
+                    levels.extend(level(limiter, key.client, bucket));
                 }
             });
         });

@@ -24,11 +24,16 @@ pub(super) struct BudgetReport {
     pub(super) version: u64,
     #[n(2)]
     pub(super) spent: Vec<Spent>,
+    /// Without `spent`, they answer a request for levels.
     #[n(3)]
     pub(super) levels: Vec<Level>,
     /// The number of requests in flight, which holds until the next one, or until the sender's stream ends.
     #[n(4)]
     pub(super) in_flight: Option<u32>,
+    /// Whether the recipient should answer with its levels of the buckets in `spent`. The sender's region may not hear of
+    /// these clients otherwise.
+    #[n(5)]
+    pub(super) asks_for_levels: Option<bool>,
 }
 
 /// What requests have done to a bucket since the last report.
@@ -113,6 +118,7 @@ mod tests {
             spent: vec![Spent { client: 3, tokens: -1, refused: 4, is_contended: true }],
             levels: vec![Level { client: 5, full_in_micros: 6 }],
             in_flight: Some(7),
+            asks_for_levels: None,
         };
         let report = Report { since: 1, follows_gap: false, budgets: vec![budget] };
         let sent = b"\x83\x01\xf4\x81\x85\x63a/b\x02\x81\x84\x03\x20\x04\xf5\x81\x82\x05\x06\x07";
@@ -128,6 +134,7 @@ mod tests {
             spent: vec![Spent { client: u64::MAX, tokens: i64::MIN, refused: u32::MAX, is_contended: true }],
             levels: vec![Level { client: u64::MAX, full_in_micros: u64::MAX }],
             in_flight: Some(u32::MAX),
+            asks_for_levels: Some(true),
         };
         let reports = Report::split(u64::MAX, vec![budget; Report::ENTRIES_MAX + 1]);
         assert_eq!(reports.iter().map(|it| it.budgets.len()).collect::<Vec<_>>(), [Report::ENTRIES_MAX, 1]);

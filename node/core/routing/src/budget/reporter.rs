@@ -12,7 +12,7 @@ use graticule_node_shared::{Moment, Spending, Urgency};
 use super::Budgets;
 use super::key::BudgetKey;
 use super::limiter::{Audience, Change, Limiter, NodeWide, Peers};
-use super::report::{BudgetReport, Level, Report, Spent};
+use super::report::{BudgetReport, Report, Spent};
 use super::spending::Account;
 
 /// The one reader of a node's changes.
@@ -86,15 +86,12 @@ impl Reporter {
                     limiter.usage.queued.fetch_sub(1, Relaxed);
                     let Some(buckets) = limiter.buckets() else { continue };
                     let account = Account { limiter: &limiter, buckets, client, now };
-                    let Some((spent, level)) = take_due(account) else { continue };
+                    let Some(spent) = take_due(account) else { continue };
                     let regions = match audience {
                         Audience::All => None,
                         Audience::Recording(regions, hash) if hash == budgets.regions_hash => Some(regions),
                         Audience::Recording(..) => continue,
                     };
-                    if regions.is_some_and(|regions| !regions.contains(here)) {
-                        account.mark_approximate();
-                    }
                     // A refund does not know its time.
                     batch.since = if spent.tokens > 0 { batch.since.min(at) } else { batch.since };
                     let position = positions.entry(buckets.number).or_insert(usize::MAX);
@@ -105,7 +102,14 @@ impl Reporter {
                     }
                     let (report, _) = &mut batch.budgets[*position];
                     report.spent.push(spent);
-                    report.levels.extend(level);
+                    // A flooded bucket never fills, so a node that has missed something needs its level.
+                    if spent.refused > 0 {
+                        report.levels.extend(account.level_for_peers());
+                    }
+                    if regions.is_some_and(|regions| !regions.contains(here)) {
+                        report.asks_for_levels = Some(true);
+                        account.mark_approximate();
+                    }
                 }
             }
         }
@@ -181,11 +185,8 @@ impl Batch {
 }
 
 /// Takes what other nodes have not been told of a bucket, and returns it if they need to know.
-///
-/// A bucket that refuses requests may not be full for a long time, so its level goes along for nodes that have missed
-/// something. That of tokens does not, because it includes estimates.
-fn take_due(account: Account<'_>) -> Option<(Spent, Option<Level>)> {
-    let Account { limiter, client, now, .. } = account;
+fn take_due(account: Account<'_>) -> Option<Spent> {
+    let Account { limiter, client, .. } = account;
     account.find(|bucket| {
         account.compare_with_emptiest(bucket);
         let spending @ Spending { tokens, refused } = bucket.take_unreported();
@@ -194,11 +195,7 @@ fn take_due(account: Account<'_>) -> Option<(Spent, Option<Level>)> {
         }
         let urgency = bucket.weigh(account.terms(), spending, limiter.node.nodes());
         let is_contended = urgency == Urgency::Contended;
-        let level =
-            Level { client: client.0, full_in_micros: bucket.full_at().since(now).as_micros() as u64 };
-        let level = (refused > 0 && !limiter.budget.is_for_models()).then_some(level);
-        (urgency != Urgency::Quiet)
-            .then_some((Spent { client: client.0, tokens, refused, is_contended }, level))
+        (urgency != Urgency::Quiet).then_some(Spent { client: client.0, tokens, refused, is_contended })
     })?
 }
 

@@ -10,6 +10,7 @@ use graticule_node_shared::{Breaker, BreakerGuard, Bucket, BucketLevel, Moment, 
 use super::clients::{BucketKey, ClientId};
 use super::limiter::{Audience, Buckets, Change, Counter, Limiter};
 use super::meter::{Enforcement, Reading};
+use super::report::Level;
 
 /// One bucket of a limiter, at one time.
 #[derive(Debug, Clone, Copy)]
@@ -88,6 +89,14 @@ impl Account<'_> {
     pub(super) fn terms(self) -> Terms {
         let delay = if self.limiter.budget.local { Duration::ZERO } else { self.limiter.node.delay() };
         Terms { quota: self.buckets.quota, delay, now: self.now }
+    }
+
+    /// Returns the level for a report. Tokens of models have none, because estimates may be refunded while it is on the way.
+    pub(super) fn level_for_peers(self) -> Option<Level> {
+        let full_at = self
+            .find(|bucket| bucket.reported_full_at(self.terms()))
+            .filter(|_| !self.limiter.budget.is_for_models())?;
+        Some(Level { client: self.client.0, full_in_micros: full_at.since(self.now).as_micros() as u64 })
     }
 
     /// Remembers the client if no other has less left. All buckets of a limiter fill equally fast, so that holds until

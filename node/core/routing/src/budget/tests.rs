@@ -8,6 +8,10 @@ use http::Method;
 use super::testing::{Call, budgets};
 use super::*;
 
+mod fleet;
+mod ideal_bucket;
+mod sharing;
+
 fn admit<'b>(budgets: &'b Budgets, target: &str, client: u8) -> Result<Permits, Exceeded<'b>> {
     Call { client, target, ..Call::default() }.to(budgets)
 }

@@ -42,12 +42,15 @@ impl Contention {
     /// Takes the report of a node that contends for the bucket, and has `refused` requests.
     pub(super) fn handle_contender(&mut self, terms: Terms, refused: u32) {
         self.share_used_until = self.share_used_until.max(terms.now + HEARD_BACKLOG);
-        // A report usually takes half of the longest delay.
-        let rivals = self.rivals(terms) + f64::from(refused) / 2.0;
+        // In a flood, the bucket settles at the tokens of this time. It is at least the time that a report usually takes.
+        // With more, it matters less that the copies of nodes differ a little.
+        let window = (terms.delay + terms.refill_time(terms.quota.burst.into()).min(RESERVE_TIME_MAX)) / 2;
+        let weight = window.div_duration_f64(terms.delay.max(Duration::from_millis(1)));
+        let rivals = self.rivals(terms) + f64::from(refused) * weight;
         self.rivals_until = terms.now + terms.delay.mul_f64(rivals.ln_1p());
     }
 
-    /// Returns about how many requests other nodes have refused while their last reports were on the way.
+    /// Returns about how many requests other nodes have refused lately.
     #[inline]
     pub(super) fn rivals(self, terms: Terms) -> f64 {
         if self.rivals_until <= terms.now || terms.delay.is_zero() {
@@ -77,6 +80,7 @@ const HEARD_BACKLOG: Duration = Duration::from_secs(1);
 /// More than [`HEARD_BACKLOG`], so that nodes within their shares do not keep each other reporting.
 const CONTENDED_BACKLOG_MIN: Duration = Duration::from_millis(1_500);
 const BACKLOG_MAX: Duration = Duration::from_secs(2);
+const RESERVE_TIME_MAX: Duration = Duration::from_millis(500);
 /// Bounds the estimate when the delay has shrunk since it was stored.
 const RIVALS_LOG_MAX: f64 = 16.0;
 const SPAN_BITS: u32 = 12;

@@ -113,7 +113,11 @@ impl Fleet {
             match event {
                 Event::Report(at) => self.report(at),
                 Event::Delivery { from, to, report } => {
-                    self.links[from][to].inbox.handle(&report, &self.nodes[to].budgets, time);
+                    if let Some(answer) =
+                        self.links[from][to].inbox.handle(&report, &self.nodes[to].budgets, time)
+                    {
+                        self.send(to, from, Rc::new(answer));
+                    }
                 }
             }
         }
@@ -157,18 +161,22 @@ impl Fleet {
             let region = self.nodes[to].region;
             let reports = || batch.reports_for(region).into_iter().map(Rc::new).collect::<Vec<_>>();
             for report in by_region.entry(region).or_insert_with(reports) {
-                let link = &mut self.links[from][to];
-                let mut time = self.now + link.delay;
-                while self.random.random_bool(self.loss) {
-                    time = time + link.delay * 2 + ACKNOWLEDGEMENT_DELAY;
-                }
-                link.last_delivery = link.last_delivery.max(time);
-                let time = link.last_delivery;
-                self.add(time, Event::Delivery { from, to, report: Rc::clone(report) });
-                self.reports_sent += 1;
+                self.send(from, to, Rc::clone(report));
             }
         }
         self.wake(from);
+    }
+
+    fn send(&mut self, from: usize, to: usize, report: Rc<Report>) {
+        let link = &mut self.links[from][to];
+        let mut time = self.now + link.delay;
+        while self.random.random_bool(self.loss) {
+            time = time + link.delay * 2 + ACKNOWLEDGEMENT_DELAY;
+        }
+        link.last_delivery = link.last_delivery.max(time);
+        let time = link.last_delivery;
+        self.add(time, Event::Delivery { from, to, report });
+        self.reports_sent += 1;
     }
 
     fn add(&mut self, time: Moment, event: Event) {

@@ -5,13 +5,9 @@ use std::time::Duration;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant};
 use graticule_node_policy::policy::ClientCountry;
 
-use super::testing::Call;
-use super::{Enforcement, Peers};
-
-mod fleet;
-mod ideal_bucket;
-
-use fleet::Fleet;
+use super::fleet::Fleet;
+use crate::budget::testing::Call;
+use crate::budget::{Enforcement, Peers};
 
 /// Six nodes that are 50 ms apart.
 fn six_nodes(written: &str) -> Fleet {
@@ -83,6 +79,15 @@ fn restarted_node_learns_the_levels_from_a_peer() {
 }
 
 #[test]
+fn request_that_is_about_to_be_reported_does_not_count_twice_at_a_node_that_asks_for_levels() {
+    let mut fleet = six_nodes("all = { rate = '7/h' }, each = { rate = '7/h', per = 'address' }");
+    assert_eq!(admitted(&mut fleet, Call::default(), &[0], 3, 200), 3);
+    fleet.restart(1, 0);
+    fleet.wait_ms(200);
+    assert_eq!(admitted(&mut fleet, Call::default(), &[1], 9, 1), 4);
+}
+
+#[test]
 fn reports_that_a_stall_has_held_back_refuse_nobody() {
     for earlier_requests in [0, 100] {
         let mut fleet = six_nodes("a = { rate = '100/s', burst = 20 }");
@@ -96,6 +101,9 @@ fn reports_that_a_stall_has_held_back_refuse_nobody() {
 fn node_that_has_missed_reports_does_not_starve_the_others_in_a_flood() {
     let mut fleet = six_nodes("a = { rate = '100/s' }");
     fleet.stall(0, 1, Duration::from_secs(5));
+    admitted(&mut fleet, Call::default(), &[0], 300, 10);
+    admitted(&mut fleet, Call::default(), &[0, 1], 1_000, 2);
+    fleet.restart(1, 1);
     admitted(&mut fleet, Call::default(), &[0, 1], 10_000, 2);
     let mut counts = [0; 2];
     for node in [0, 1].repeat(2_500) {
@@ -201,6 +209,18 @@ fn only_regions_that_may_record_a_request_hear_of_its_client() {
         fleet.restart(2, 0);
         assert_eq!(left(&fleet, 2), [5, if rules == "allow = ['any']" { 2 } else { 5 }], "{rules}");
     }
+}
+
+#[test]
+fn node_abroad_learns_the_level_of_a_client_that_it_has_named_itself() {
+    let mut source = tenant("a", "allow = ['set:EU']\nreceive = 'any'");
+    let budget = "budgets.each = { rate = '7/h', per = 'address' }";
+    source.text = format!("{budget}\n{}", String::from_utf8_lossy(&source.text)).into();
+    let regions = ["de", "fr", "us", "us"];
+    let mut fleet = Fleet::new(loaded(&[source]).policy, &regions, |_, _| Duration::from_millis(50));
+    assert_eq!(admitted(&mut fleet, Call::default(), &[0], 9, 1_000), 7);
+    assert_eq!(admitted(&mut fleet, Call::default(), &[2, 3], 60, 1_000), 2, "one for each node abroad");
+    assert_eq!(admitted(&mut fleet, Call { client: 1, ..Call::default() }, &[2, 3, 0], 6, 1_000), 6);
 }
 
 #[test]

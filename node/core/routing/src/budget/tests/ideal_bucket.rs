@@ -169,7 +169,7 @@ fn flood_gets_about_what_an_ideal_bucket_admits() {
         ratios.len()
     );
     // What arrives at several nodes within the last delay is not paid back yet, and for a limit per second that can be much.
-    assert!(at(0).0 >= 90.0 && at(90).0 <= 105.0 && at(100).0 <= 120.0);
+    assert!(at(0).0 >= 95.0 && at(90).0 <= 105.0 && at(100).0 <= 120.0);
 }
 
 #[test]
