@@ -292,14 +292,20 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
             let shown = saas.command(&format!("tenant {misspelled}")).await.ended_with(2).stderr;
             assert!(shown.contains(&format!("nothing was {expected}")), "{shown}");
         }
-        let absent = saas.command("tenant remove bta --erase").await.succeeded().stdout;
+        for options in ["--erase", "--erase --require-all --json", "--erase --dry-run"] {
+            let shown = saas.command(&format!("tenant remove bta {options}")).await.ended_with(2).stderr;
+            assert!(shown.contains("has never had a tenant `bta`"), "{shown}");
+        }
+        let absent = saas.command("tenant remove bta").await.succeeded().stdout;
         assert_eq!(absent, "there is no tenant `bta`\n");
         let resolved = saas.command("tenant show acme --resolved").await.succeeded().stdout;
         assert!(resolved.contains("plans/pro.toml") && resolved.contains("acme.app.test"), "{resolved}");
 
         // Neither a directory without the tenants nor an outdated export changes them.
         let export = published.export(OTHER, "export").await;
-        saas.command("tenant remove beta --erase").await.succeeded();
+        for options in ["", " --erase", " --erase"] {
+            saas.command(&format!("tenant remove beta{options}")).await.succeeded();
+        }
         saas.command("tenant suspend acme").await.succeeded();
         saas.command("tenant add acme --plan pro --allow any").await.succeeded();
         for (directory, overwritten) in [(&published.fleet.documents(), 0), (&export, 2)] {

@@ -271,8 +271,14 @@ fn add(id: &TenantId, document: &Object, edit: &EditOptions) -> Result<(), Failu
 fn remove(id: &TenantId, erase: bool, report: Option<&Path>, change: &ChangeOptions) -> Result<(), Failure> {
     let call = |route| TenantCall::<Removal>::new(route, &[id.as_str()]);
     let save_report = || report.map_or(Ok(()), |path| super::evidence::final_report(id, path, &change.admin));
+    let removal = change.request(call(TenantRoute::DeleteTenant))?;
+    // A tenant that was removed or erased keeps a version.
+    if erase && !removal.existed && removal.rollout.version == 0 {
+        return Err(Failure::Failed(format!(
+            "nothing was erased: the fleet has never had a tenant `{id}`; check the spelling of the id"
+        )));
+    }
     if !erase || change.dry_run {
-        let removal = change.request(call(TenantRoute::DeleteTenant))?;
         let reported = change.report(id, &removal);
         // A node that is cut off does not keep the operator from saving the report.
         if !matches!(reported, Ok(()) | Err(Failure::Unenforced)) {
@@ -285,7 +291,6 @@ fn remove(id: &TenantId, erase: bool, report: Option<&Path>, change: &ChangeOpti
         }
         return if change.dry_run { Ok(()) } else { save_report().and(reported) };
     }
-    let removal = change.request(call(TenantRoute::DeleteTenant))?;
     if removal.existed {
         change.report_step(id, &removal)?;
     }
