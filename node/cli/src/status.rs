@@ -170,13 +170,19 @@ fn refused_by_peer(node: &Node) -> Option<String> {
     ))
 }
 
-/// Describes files that this node has refused, and with which it would not start.
+/// Describes files that this node has refused, and what a restart would do with them.
 fn refused(reload: &Reload) -> Option<String> {
     let seconds = reload.refused_for_ms? / 1_000;
     let what = &reload.what;
     let errors = reload.errors.join("\n");
+    // A node that reads copied files has no record of the versions that it has used before its start.
+    let consequence = if what == "documents" {
+        "may fail if a document is invalid, and would put the older document in force if its version is lower"
+    } else {
+        "would fail"
+    };
     Some(format!(
-        "\n{what}: refused for {seconds} s; the last good version stays in force. Correct this before a restart, which would fail:\n{errors}"
+        "\n{what}: refused for {seconds} s; the last good version stays in force. Correct this before a restart, which {consequence}:\n{errors}"
     ))
 }
 
@@ -299,5 +305,11 @@ eu-2  -             -              -";
         assert_eq!(refused(&reload(None)), None);
         let text = refused(&reload(Some(61_999))).unwrap();
         assert!(text.contains("geo: refused for 61 s") && text.ends_with("\nfirst\nsecond"), "{text}");
+        assert!(text.contains("a restart, which would fail:"), "{text}");
+        let text = refused(&Reload { what: "documents".to_owned(), ..reload(Some(0)) }).unwrap();
+        assert!(
+            text.contains("would put the older document in force") && !text.contains("would fail"),
+            "{text}"
+        );
     }
 }

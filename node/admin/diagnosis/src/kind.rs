@@ -134,7 +134,7 @@ kinds! {
     DomainMisconfigured: "domain-misconfigured", "domain-misconfigured",
         "Tell the owner of the domain; `graticule domains` shows the records to set.";
     FilesRefused: "files-refused", "invalid-document",
-        "Run `graticule check`, and correct the file before the node restarts.";
+        "Correct the file before a restart, which may fail, or put a document with a lower version in force.";
     HistoryImpaired: "history-impaired", "documents-cannot-be-changed",
         "Run `graticule voter list`, and read the logs of these nodes.";
     VoterSilent: "voter-silent", "voter-silent",
