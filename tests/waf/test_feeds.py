@@ -226,6 +226,8 @@ class Confirmations(Case):
                 failed = self.apply()
                 self.assertEqual(failed.returncode, 3, failed.stderr)
                 self.assertIn("cannot download the feed `drop`", failed.stderr)
+                self.assertIn("correct the feed's URL", failed.stderr)
+                self.assertNotRegex(failed.stderr, "is in force|graticule forget")
             self.assertEqual(self.statuses("shop", listed), {200})
             Lists.responses[path] = (200, text, None)
             eventually("the command succeeds", lambda: self.apply().returncode == 0)

@@ -8,6 +8,7 @@ use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_policy::document::LoadedDocuments;
 use graticule_node_policy::document::changes::{only_restricts_access, widens_or_opens};
+use graticule_node_policy::policy::FeedName;
 use graticule_node_reader::diagnostics::Diagnostic;
 
 use super::client::block_on;
@@ -161,7 +162,7 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
         force: options.force,
         batches: publication::batches(published, published.revisions(&key, &selection.differences)?)?,
     };
-    let result = block_on(comparison.publish(admin, revocations, publication))?;
+    let result = block_on(comparison.publish(admin, revocations, publication, &enforcement.feeds))?;
     options.publish.confirmation.after(admin.at(), result.map(|()| enforcement))
 }
 
@@ -376,12 +377,13 @@ impl Comparison {
         admin: &AdminOptions,
         revocations: Option<Publication>,
         publication: Publication,
+        feeds: &BTreeSet<FeedName>,
     ) -> Result<(), Failure> {
         if let Some(revocations) = revocations {
             print_error(
                 "revoking the removed API keys and users on all nodes, before the rest is rolled out",
             );
-            revocations.publish(admin, &self.published.history).await?;
+            revocations.publish(admin, &self.published.history, &BTreeSet::new()).await?;
         }
         let differences = self.selection.differences.iter();
         // Before the change is sent, so that a command after an interruption knows whose it is.
@@ -389,10 +391,10 @@ impl Comparison {
             differences.filter(|new| self.draft.texts.get(&new.path) == new.text.as_ref()).cloned().collect(),
         );
         for change in self.selection.joined.keys() {
-            publication::follow(admin, *change, &self.published.history, false).await?;
+            publication::follow(admin, *change, &self.published.history, false, feeds).await?;
         }
         if !publication.batches.is_empty() || !self.selection.joined.is_empty() {
-            publication.publish(admin, &self.published.history).await?;
+            publication.publish(admin, &self.published.history, feeds).await?;
             self.published = PublishedDocuments::get_confirmed(admin.at()).await?;
             self.record_base(Vec::new());
             publication::check_not_replaced(&self.replaced())?;

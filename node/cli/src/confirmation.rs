@@ -95,7 +95,13 @@ impl Confirmation {
         let Enforcement { permits_less, feeds } = published?;
         let committed = block_on(ask_with_feeds(admin, None, &feeds))?;
         self.report_entry(&committed)?;
-        if permits_less || committed.lacks_feeds {
+        if committed.lacks_feeds && committed.unconfirmed_nodes.is_some() {
+            print_error(
+                "the documents are published, but not in force at nodes that lack the list of a feed; correct the \
+                 feed's URL, or roll back to the earlier documents; after a long download, repeat the command",
+            );
+            Err(Failure::Unenforced)
+        } else if permits_less || committed.lacks_feeds {
             check_enforced(committed.unconfirmed_nodes.as_deref())
         } else {
             Ok(())
@@ -135,8 +141,8 @@ pub(super) fn check_enforced(unconfirmed: Option<&[UnconfirmedNode]>) -> Result<
         return Ok(());
     }
     print_error(format_args!(
-        "the documents are published, but {} may still permit what they forbid; remove the cause, or stop such a node \
-         and run `graticule forget NODE`",
+        "the documents are published, but {} may still permit what they forbid; remove the cause, or, if such a \
+         node is down or cut off, stop it and run `graticule forget NODE`",
         unconfirmed.map_or_else(|| "some nodes".to_owned(), names)
     ));
     Err(Failure::Unenforced)
@@ -160,7 +166,12 @@ pub(super) async fn ask_nodes(admin: Caller<'_>, index: Option<u64>) -> Committe
     ask_with_feeds(admin, index, &BTreeSet::new()).await
 }
 
-async fn ask_with_feeds(admin: Caller<'_>, index: Option<u64>, feeds: &BTreeSet<FeedName>) -> Committed {
+/// Like [`ask_nodes`], and also returns the nodes that lack the list of one of `feeds`.
+pub(super) async fn ask_with_feeds(
+    admin: Caller<'_>,
+    index: Option<u64>,
+    feeds: &BTreeSet<FeedName>,
+) -> Committed {
     let names: Vec<_> = feeds.iter().map(FeedName::as_str).collect();
     let query = UnconfirmedQuery { index, feeds: (!names.is_empty()).then(|| names.join(",")) };
     let asked = call_as(admin, &client::unconfirmed_nodes(&query)).await;

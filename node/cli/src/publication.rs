@@ -1,11 +1,13 @@
 //! Publishes signed documents, follows their rollout, and waits until the nodes use them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_api::history::{Committed, History, HistoryChange, NewChange, NewRevision, TextsQuery};
 use graticule_node_api::{UnconfirmedNode, client};
 use graticule_node_consensus::history::DocumentPath;
+use graticule_node_policy::policy::FeedName;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -29,8 +31,13 @@ pub(super) struct Publication {
 
 impl Publication {
     /// Publishes the documents, and reports their rollout until it has ended. `before` is the history that they were
-    /// compared with.
-    pub(super) async fn publish(self, admin: &AdminOptions, before: &History) -> Result<(), Failure> {
+    /// compared with, and `feeds` are those that they rely on.
+    pub(super) async fn publish(
+        self,
+        admin: &AdminOptions,
+        before: &History,
+        feeds: &BTreeSet<FeedName>,
+    ) -> Result<(), Failure> {
         let Self { note, now, force, batches } = self;
         let count = batches.len();
         for (done, revisions) in batches.into_iter().enumerate() {
@@ -39,7 +46,7 @@ impl Publication {
                 let call =
                     if force { client::force_documents(&change) } else { client::change_documents(&change) };
                 let committed = call_as(admin.at(), &call.without_waiting()).await?;
-                follow(admin, committed.index, before, now).await
+                follow(admin, committed.index, before, now, feeds).await
             };
             publishing.await.inspect_err(|_| {
                 if done > 0 {
@@ -59,6 +66,7 @@ pub(super) async fn follow(
     index: u64,
     before: &History,
     now: bool,
+    feeds: &BTreeSet<FeedName>,
 ) -> Result<(), Failure> {
     let unknown = |why: &str| {
         Failure::Failed(format!(
@@ -87,9 +95,10 @@ pub(super) async fn follow(
         if let Some(change) = &change {
             if change.state == ACTIVE {
                 Committed { unconfirmed_nodes, left_nodes, unconfirmed_archive, .. } =
-                    confirmation::ask_nodes(admin.at(), Some(index)).await;
+                    confirmation::ask_with_feeds(admin.at(), Some(index), feeds).await;
             }
-            let progress = Some(progress(change, now, unconfirmed_nodes.as_deref(), &left_nodes));
+            let progress =
+                Some(progress(change, now, !feeds.is_empty(), unconfirmed_nodes.as_deref(), &left_nodes));
             progress.iter().filter(|_| progress != last).for_each(print_error);
             last = progress;
         }
@@ -156,6 +165,7 @@ fn conclude(conclusion: &Conclusion<'_>, json: bool) -> Result<(), Failure> {
 fn progress(
     change: &HistoryChange,
     now: bool,
+    needs_feeds: bool,
     unconfirmed: Option<&[UnconfirmedNode]>,
     left: &[NodeName],
 ) -> String {
@@ -170,6 +180,8 @@ fn progress(
     let reason = change.reason.as_deref().unwrap_or_default();
     match change.state.as_str() {
         ROLLING if nodes.is_empty() => format!("change {index} is published"),
+        // These nodes may still lack a list.
+        ROLLING if needs_feeds => format!("change {index} has reached {nodes}"),
         ROLLING => format!("change {index} is in force on {nodes}"),
         ACTIVE if change.requests == 0 && !now && !change.documents.iter().all(|new| new.removed) => {
             format!("change {index} is {reach}; untested: no request used it during the rollout")
@@ -233,37 +245,41 @@ mod tests {
             progress(
                 &HistoryChange { reason: Some("5xx".to_owned()), ..change(4, state, nodes) },
                 false,
+                false,
                 None,
                 &[],
             )
         };
         assert_eq!(said("rolling", &[]), "change 4 is published");
         assert_eq!(said("rolling", &["eu-1", "us-1"]), "change 4 is in force on eu-1, us-1");
+        let with_feeds = progress(&change(4, "rolling", &["eu-1"]), false, true, None, &[]);
+        assert_eq!(with_feeds, "change 4 has reached eu-1");
         assert_eq!(said("halted", &["eu-1"]), "change 4 was halted and stays in force on eu-1: 5xx");
         assert_eq!(said("rolled-back", &[]), "change 4 was rolled back: 5xx");
     }
 
     #[test]
     fn change_is_in_force_on_all_nodes_only_if_all_have_confirmed() {
-        let said = |unconfirmed| progress(&change(4, "active", &[]), false, unconfirmed, &[]);
+        let said = |unconfirmed| progress(&change(4, "active", &[]), false, false, unconfirmed, &[]);
         let dead = [UnconfirmedNode { node: "us-1".parse().unwrap(), error: String::new() }];
         assert_eq!(said(Some(&dead[..0])), "change 4 is in force on all nodes");
         assert_eq!(said(Some(&dead[..])), "change 4 is published, but not confirmed by us-1");
         assert_eq!(said(None), "change 4 is rolled out");
-        let with_left = progress(&change(4, "active", &[]), false, Some(&[]), &["us-1".parse().unwrap()]);
+        let with_left =
+            progress(&change(4, "active", &[]), false, false, Some(&[]), &["us-1".parse().unwrap()]);
         assert_eq!(with_left, "change 4 is in force on all nodes that have not left");
     }
 
     #[test]
     fn change_is_untested_if_requests_could_have_used_it_and_none_did() {
         let mut change = change(4, "active", &[]);
-        assert!(!progress(&change, false, None, &[]).contains("untested"));
+        assert!(!progress(&change, false, false, None, &[]).contains("untested"));
         change.requests = 0;
-        assert!(progress(&change, false, None, &[]).contains("untested"));
-        assert!(!progress(&change, true, None, &[]).contains("untested"), "--now observes nothing");
+        assert!(progress(&change, false, false, None, &[]).contains("untested"));
+        assert!(!progress(&change, true, false, None, &[]).contains("untested"), "--now observes nothing");
         change.documents[0].removed = true;
         assert!(
-            !progress(&change, false, None, &[]).contains("untested"),
+            !progress(&change, false, false, None, &[]).contains("untested"),
             "no request can use a removed tenant"
         );
     }

@@ -100,15 +100,15 @@ async fn roll_back(options: &RollbackOptions) -> Result<Enforcement, Failure> {
         Some(version) => format!("rollback to version {version}"),
         None => "rollback".to_owned(),
     };
-    Publication { note, now: false, force: *force, batches }.publish(admin, &published.history).await?;
+    let feeds = feeds_of([&path], &[], &restored.policy);
+    Publication { note, now: false, force: *force, batches }
+        .publish(admin, &published.history, &feeds)
+        .await?;
     let published = PublishedDocuments::get_confirmed(admin.at()).await?;
     let replaced = differences
         .into_iter()
         .filter(|new| !published.is_settled(&new.path) || published.differs(&new.path, new.text.as_deref()));
     publication::check_not_replaced(&replaced.map(|new| new.path).collect::<Vec<_>>())?;
     publication::until_in_use(admin.at(), published).await?;
-    Ok(Enforcement {
-        permits_less: widens_or_opens(&restored, &current),
-        feeds: feeds_of([&path], &[], &restored.policy),
-    })
+    Ok(Enforcement { permits_less: widens_or_opens(&restored, &current), feeds })
 }

@@ -1,5 +1,7 @@
 //! `graticule history show --versions`, `--diff` and `--at`: the earlier texts of a document. Also erases those of a tenant.
 
+use std::collections::BTreeSet;
+
 use graticule_node_api::client;
 use graticule_node_api::history::{DocumentText, DocumentTexts, TextsQuery};
 use graticule_node_api::tenants::{TenantCall, TenantRoute};
@@ -121,7 +123,9 @@ pub(super) async fn erase(
     };
     let note = note.map_err(|obstacle| Failure::Failed(format!("`{tenant}` {obstacle}")))?.to_owned();
     let batches = publication::batches(&published, published.revisions(&key, &[Difference { path, text }])?)?;
-    Publication { note, now: true, force: false, batches }.publish(admin, &published.history).await
+    Publication { note, now: true, force: false, batches }
+        .publish(admin, &published.history, &BTreeSet::new())
+        .await
 }
 
 /// Gets the texts of a tenant from the tenant API, which tokens for that tenant may use too.
