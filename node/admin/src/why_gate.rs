@@ -1,6 +1,7 @@
 //! Explains what a tenant's request policies would do with a request.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_base::Reason;
@@ -10,7 +11,8 @@ use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_openapi::Mismatch;
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
 use graticule_node_policy::policy::{
-    ClaimName, ClientCountry, Consumer, Content, FeedLists, Gate, TenantIndex, TokenKeys, Waf, Whereabouts,
+    ClaimName, ClientCountry, Consumer, Content, FeedLists, FeedName, Gate, TenantIndex, TokenKeys, Waf,
+    Whereabouts,
 };
 use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::{
@@ -237,8 +239,12 @@ pub(super) fn explain(
         api.description.find(written.path_prefix.as_str(), method.as_str(), target.path()).err()
     });
     let waf = gate.waf(&routes).map(Cow::into_owned);
+    let networks = gate.restricting(&routes).flat_map(|route| &route.networks);
+    let denying = networks.flat_map(|networks| &networks.table.deny_feeds);
+    let unloaded: BTreeSet<_> =
+        denying.filter(|feed| feeds.get(feed).is_none() && !feeds.awaits(feed)).collect();
     Ok(GateExplanation {
-        stages: unavailable.into_iter().chain(stages).collect(),
+        stages: unavailable.into_iter().chain(unloaded.into_iter().map(lack_of_list)).chain(stages).collect(),
         refusal,
         undescribed_status: mismatch.map(|mismatch| match mismatch {
             Mismatch::Path => 404,
@@ -263,6 +269,18 @@ fn lack_of_keys(consumer: &Consumer, issuers: &IssuerKeys) -> Option<WhyStage> {
         result: "refuses".to_owned(),
         detail: format!("this edge has no keys of {}; its log says why", source.location.url()),
     })
+}
+
+/// Returns the stage of a feed in `deny` that lets all clients pass, because this node has no list of it.
+fn lack_of_list(feed: &FeedName) -> WhyStage {
+    WhyStage {
+        stage: "network".to_owned(),
+        route: None,
+        result: "passes".to_owned(),
+        detail: format!(
+            "this edge has no list of the feed `{feed}`, so it denies nobody; see `graticule status`"
+        ),
+    }
 }
 
 fn consumer<'g>(gate: Option<&'g Gate>, name: &str) -> Result<&'g Consumer, String> {

@@ -183,6 +183,15 @@ fn edge_that_may_not_serve_names_the_region_of_the_shared_pool_instead_of_its_ow
 }
 
 #[test]
+fn feed_in_deny_that_has_no_list_is_named() {
+    let fleet = format!("{FLEET}[feeds.drop]\nurl = 'https://lists.example/drop'\n");
+    let tenant = format!("networks.deny = ['feed:drop']{DOCUMENT}");
+    let loaded = load(&Source::new("fleet.toml", fleet), &[Source::new("shop.toml", tenant)]).unwrap();
+    let why = why_with(loaded.policy, "ip=192.0.2.1").unwrap();
+    assert!(why.stages.iter().any(|stage| stage.detail.contains("no list of the feed `drop`")), "{why:?}");
+}
+
+#[test]
 fn serving_node_without_an_engine_says_what_becomes_of_the_request() {
     let local = DOCUMENT.replace("country:US", "any").replace("pools.us", "pools.eu");
     for (waf, reason) in [("true", Some("waf-unavailable")), ("{ on_failure = 'allow' }", None)] {
