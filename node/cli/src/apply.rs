@@ -246,9 +246,11 @@ impl Comparison {
                 listed(&rolling)
             ));
         }
-        published.check_resumes_nothing(&selection.differences, |path, text| {
-            options.overwrite || base.as_ref().is_some_and(|base| base.knows(path, Some(text)))
-        })?;
+        published.check_resumes_nothing(
+            &selection.differences,
+            |path| draft.file_of(path),
+            |path, text| options.overwrite || base.as_ref().is_some_and(|base| base.knows(path, Some(text))),
+        )?;
         let corrected = published.keep_revocations(&mut selection.differences);
         if !corrected.is_empty() && !options.overwrite {
             published.check_revokes_nothing(&selection.differences, &corrected)?;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
@@ -79,6 +80,13 @@ pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
         serde_json::to_string(value).map_err(|error| Failure::with_cause("cannot write JSON", error))?;
     print(text);
     Ok(())
+}
+
+/// Returns a path as one word of a shell.
+pub(super) fn quote(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    // Only a NUL cannot be quoted, and no path has one.
+    shlex::try_quote(&text).unwrap_or_default().into_owned()
 }
 
 /// Returns the first items, separated by commas, and the number of the others.

@@ -27,6 +27,8 @@ pub(super) struct Draft {
     pub(super) is_whole: bool,
     /// The directory that their paths are relative to.
     pub(super) root: PathBuf,
+    /// The files of the tenants, which can have any name.
+    tenant_files: BTreeMap<DocumentPath, PathBuf>,
     pub(super) adoption: Adoption,
     /// The tenants of the tenant API that are to be published if the fleet lacks them.
     pub(super) restored: BTreeSet<DocumentPath>,
@@ -46,8 +48,13 @@ impl Draft {
                 let LocalDocuments { mut loaded, texts } = LocalDocuments::read_to_publish(directory)?;
                 loaded.warnings.retain(|warning| !warning.is_hazard());
                 let mesh = Some(loaded.policy.fleet.mesh.clone());
+                let tenants = loaded.documents.tenants.iter();
+                let tenant_files = tenants
+                    .map(|tenant| (DocumentPath::tenant(tenant.id()), PathBuf::from(tenant.file())))
+                    .collect();
                 Ok(Self {
                     texts,
+                    tenant_files,
                     is_whole: true,
                     root: directory.clone(),
                     warnings: loaded.warnings,
@@ -85,6 +92,11 @@ impl Draft {
     pub(super) fn desired(&self, path: &DocumentPath) -> Option<DesiredText<'_>> {
         let text = self.texts.get(path).map(String::as_str);
         (text.is_some() || self.is_whole).then_some(text)
+    }
+
+    /// Returns the file of a document, as a command in the working directory has to name it.
+    pub(super) fn file_of(&self, path: &DocumentPath) -> PathBuf {
+        self.tenant_files.get(path).cloned().unwrap_or_else(|| self.root.join(path.as_str()))
     }
 
     fn add(&mut self, file: &Path) -> Result<(), Failure> {
@@ -135,6 +147,7 @@ impl Draft {
             self.valid(check_tenant_with_files(&source, None, Some(self.documents().file_reader())))?;
         }
         self.add_present(file, tenant.named_files())?;
+        self.tenant_files.insert(DocumentPath::tenant(tenant.id()), file.to_owned());
         match self.texts.insert(DocumentPath::tenant(tenant.id()), text_of(file)?) {
             Some(other) if self.texts.get(&DocumentPath::tenant(tenant.id())) != Some(&other) => {
                 Err(Failure::with_cause(
@@ -183,4 +196,21 @@ fn root_of(file: &Path) -> PathBuf {
     let above_tenants = parent.parent().filter(|_| parent.ends_with("tenants") || parent.ends_with("plans"));
     let with_fleet = parent.ancestors().find(|directory| directory.join(starter::FLEET).exists());
     above_tenants.or(with_fleet).unwrap_or(parent).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::published::testing::{Directory, text};
+
+    #[test]
+    fn file_of_a_tenant_has_the_directory_and_the_name_that_it_was_read_with() {
+        let directory = Directory::new();
+        directory.write("tenants/customer.toml", &text("shop"));
+        let file = directory.path("tenants/customer.toml");
+        for argument in [directory.path(""), file.clone()] {
+            let draft = Draft::read(&[argument]).unwrap();
+            assert_eq!(draft.file_of(&"tenants/shop.toml".parse().unwrap()), file);
+        }
+    }
 }

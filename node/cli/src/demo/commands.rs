@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use graticule_local_fleet::Node;
 
 use super::fleet::Fleet;
+use crate::output::quote;
 
 /// Returns how to call this program.
 pub(super) fn graticule() -> String {
@@ -49,13 +50,6 @@ pub(super) fn end_incidents(fleet: &Fleet) -> Option<String> {
     let commands: Vec<_> =
         fleet.incidents.lasting().map(|staged| format!("  rm {}", quote(&staged.file))).collect();
     (!commands.is_empty()).then(|| format!("End an incident:\n{}", commands.join("\n")))
-}
-
-/// Returns a path as one word of a shell.
-pub(super) fn quote(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    // Only a NUL cannot be quoted, and no path has one.
-    shlex::try_quote(&text).unwrap_or_default().into_owned()
 }
 
 /// `cargo run` tells the node where its package is, and has built no other program.

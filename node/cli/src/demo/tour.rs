@@ -3,13 +3,13 @@
 use graticule_local_fleet::Node;
 
 use super::backend::Backend;
-use super::commands::{self, graticule, quote};
+use super::commands::{self, graticule};
 use super::fleet::Fleet;
 use super::models::{CHAT_BODY, CHAT_PATH, HOST};
 use super::plan::{REGIONS, TENANTS, ZONE};
 use super::portal::{ADMIN, DEVELOPER, Portal, TENANT};
 use super::shop;
-use crate::output::table;
+use crate::output::{quote, table};
 
 /// Returns tables of the nodes, tenants and backends.
 pub(super) fn introduction(fleet: &Fleet) -> String {

@@ -1,6 +1,7 @@
 //! Keeps a change from undoing revocations and suspensions, and finds the revocations that it makes itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use graticule_node_api::history::NewRevision;
 use graticule_node_consensus::history::{DocumentKind, DocumentPath};
@@ -10,6 +11,7 @@ use graticule_node_reader::source::Source;
 
 use super::{Difference, PublishedDocuments, named_files};
 use crate::Failure;
+use crate::output::quote;
 use crate::revoked_keys::{with_expiries, without_credentials};
 use crate::same_tenant::{has_same_keys, life_of};
 
@@ -122,6 +124,7 @@ impl PublishedDocuments {
     pub(crate) fn check_resumes_nothing(
         &self,
         differences: &[Difference],
+        file_of: impl Fn(&DocumentPath) -> PathBuf,
         may_replace: impl Fn(&DocumentPath, &str) -> bool,
     ) -> Result<(), Failure> {
         for (path, text) in new_texts(differences) {
@@ -134,7 +137,7 @@ impl PublishedDocuments {
                 let command = match path.tenant_id() {
                     Some(id) if is_managed(last.as_bytes()) => format!("graticule tenant resume {id}"),
                     _ if may_replace(path, last) => continue,
-                    _ => format!("graticule apply {path} --overwrite"),
+                    _ => format!("graticule apply {} --overwrite", quote(&file_of(path))),
                 };
                 return Err(Failure::Failed(format!(
                     "{path} is suspended, and your file may be older than that; nothing was published: add \
@@ -186,7 +189,8 @@ mod tests {
 
     /// Returns why acme cannot get this text, if that would end a suspension.
     fn refusal(published: &PublishedDocuments, text: &str, overwrites: bool) -> Option<String> {
-        match published.check_resumes_nothing(&[difference(ACME, text)], |_, _| overwrites) {
+        let file_of = |path: &DocumentPath| PathBuf::from("old copy").join(path.as_str());
+        match published.check_resumes_nothing(&[difference(ACME, text)], file_of, |_, _| overwrites) {
             Err(Failure::Failed(message)) => Some(message),
             _ => None,
         }
@@ -320,7 +324,7 @@ mod tests {
         let mut published = Directory::new().found();
         published.set(ACME, Some(&suspended));
         let message = refusal(&published, &text("acme"), false).unwrap();
-        assert!(message.contains("`graticule apply tenants/acme.toml --overwrite`"), "{message}");
+        assert!(message.contains("`graticule apply 'old copy/tenants/acme.toml' --overwrite`"), "{message}");
         assert_eq!(refusal(&published, &text("acme"), true), None);
         assert_eq!(refusal(&published, &format!("compression = true\n{suspended}"), false), None);
     }
