@@ -65,7 +65,6 @@ class Moves(PortalCase):
         tenant = self.sign_up(plan="open", residency=GERMANY)
         restricted = self.sign_up(plan="open", residency={"allow": ["any"]})
         self.use(tenant)
-        self.upload(tenant)
         self.american.kill()
         try:
             eventually("the dry run warns", lambda: "no node responds" in self.warnings(tenant, USA))
@@ -73,6 +72,7 @@ class Moves(PortalCase):
             self.use(tenant)
             eventually("both calls are logged", lambda: len(self.get(f"{tenant}/calls", self.german)["calls"]) == 2)
             self.change("PATCH", restricted, {"residency": USA})
+            self.upload(tenant)
             self.change("PATCH", f"{tenant}?force", {"residency": USA})
             eventually("the key is lost", lambda: self.get(f"{tenant}/certificate", self.german)["state"] == "key-lost")
             eventually("it is a problem", lambda: "uploaded-key-lost" in self.german.get("/v1/problems"))

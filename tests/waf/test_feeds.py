@@ -11,7 +11,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from harness import ANYWHERE, TIMEOUT_S, Case, Fleet, Node, backend, eventually, self_signed
-from harness.fleet import SETTINGS
+from harness.keys import new_signer
 
 LISTED, OTHER, EXCEPTED = "198.51.100.7", "203.0.113.7", "10.1.2.3"
 DROP = "; A list\r\n198.51.100.0/24 ; SBL1\r\n10.0.0.0/8 ; SBL2\r\n; EOF\r\n"
@@ -191,11 +191,11 @@ class Confirmations(Case):
 
     def setUp(self) -> None:
         super().setUp()
-        self.fleet = self.enterContext(Fleet(self.directory / self._testMethodName, "", ("eu-central", "us-east")))
-        settings = SETTINGS + 'ingress.trusted = ["127.0.0.0/8"]\nhistory.stage_time = "1s"\n'
-        settings += self.fleet.create_root_key(self.fleet.root_key.name)
-        for node in self.fleet:
-            node.configure(self.fleet, settings)
+        directory = self.directory / self._testMethodName
+        directory.mkdir()
+        settings = 'ingress.trusted = ["127.0.0.0/8"]\nadmin.signing_key = "../root.key"\nhistory.stage_time = "1s"\n'
+        settings += f'history.root = ["{new_signer(directory / "root.key")}"]\n'
+        self.fleet = self.enterContext(Fleet(directory, settings, ("eu-central", "us-east")))
         Lists.responses, Lists.statuses = {"drop": (503, "", None), "other": (503, "", None)}, []
         server = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 3444), Lists))
         threading.Thread(target=server.serve_forever, daemon=True).start()
