@@ -110,8 +110,10 @@ class Changes(Clocked):
         midnight = month_after(self.month)
         self.restart_at(midnight - timedelta(minutes=10))
         self.german.stop()
+        self.american.stop()
         self.set_clock_error(self.american, timedelta(minutes=11))
-        self.american.until("it has signed the hour", lambda: self.signed_until(self.american) > midnight.timestamp())
+        self.american.start()
+        self.american.until_ready()
         self.leave_germany(self.shop)
         with self.partition():
             self.german.start()
