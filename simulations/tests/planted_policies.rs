@@ -137,14 +137,13 @@ fn a_node_that_misses_a_rotation_is_detected() {
 }
 
 #[test]
-fn forwarded_keys_and_identities_are_detected() {
+fn forwarded_keys_are_detected() {
     let outcome = outcome(&[], |_, fleet| plant(fleet, &["eu-1", "us-1"], |shop, _| shop.gate = None));
     assert!(violated(&outcome).contains(&"backends-see-verified-identities"), "{:?}", violated(&outcome));
-    for leak in
-        ["API key to the backend in `x-api-key`", "API key to the backend in `authorization`", "client's own"]
-    {
+    for leak in ["API key to the backend in `x-api-key`", "API key to the backend in `authorization`"] {
         assert!(reports(&outcome, leak), "{leak}");
     }
+    assert!(!reports(&outcome, "client's own"), "nodes remove a client's own identity even without policies");
 }
 
 #[test]

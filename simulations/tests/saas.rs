@@ -220,14 +220,14 @@ async fn reconfigure(machine: &Machine, edit: impl FnOnce(&str) -> String) {
     machine.upgrade().await.unwrap();
 }
 
-/// Sends a DELETE request to the admin API, which must succeed.
+/// Sends a DELETE request to the admin API, which must accept it. While a node is down, the status is 202.
 async fn delete(machine: &Machine, path: &str) {
     let mut stream = machine.host().world().net.connect((Ipv4Addr::LOCALHOST, 9_901).into()).await.unwrap();
     let request = format!("DELETE {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
-    assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
+    assert!(response.starts_with("HTTP/1.1 20"), "{path}: {response}");
 }
 
 async fn erasure(fleet: &Fleet) -> Value {

@@ -20,6 +20,8 @@ CHAT_PORT = 8001
 EMBEDDINGS_PORT = 8002
 CHAT_SERVER_PORT = 8003
 QUESTION = "What is the capital of France?"
+# Its answer is longer than the lowest limit, however the prompt begins.
+LONG_QUESTION = "Describe the city of Paris in five sentences."
 MESSAGES = [{"role": "user", "content": QUESTION}]
 CITY = {"type": "object", "properties": {"city": {"type": "string", "enum": ["Rome", "Paris"]}}, "required": ["city"]}
 FORMATS = ["chat", "responses", "messages"]
@@ -131,7 +133,7 @@ class Llama(ModelCase):
     def test_text_of_each_client_in_each_format(self):
         for client, name, is_streamed in itertools.product([Chat, Responses, Messages], FORMATS, [False, True]):
             with self.subTest(client=client.__name__, format=name, is_streamed=is_streamed):
-                turn = client(self, f"only-{name}", is_streamed, limit=LIMIT_MIN).say(QUESTION).answer()
+                turn = client(self, f"only-{name}", is_streamed, limit=LIMIT_MIN).say(LONG_QUESTION).answer()
                 self.assertIn("Paris", turn.text)
                 self.assertEqual(turn.tokens[1], LIMIT_MIN)
 
