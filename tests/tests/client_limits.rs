@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 const LIMIT: Duration = Duration::from_mins(3);
+/// Each gets a fleet of its own, because the edges of one fleet count together.
+const EDGES: [&str; 2] = ["eu-central", "us-east"];
 
 /// Starts two regions, of which `eu-central` serves the tenant. It has the consumers `staff`, `free` and `gold`.
 async fn start(budgets: &str) -> (Fleet, Rc<Issuer>) {
@@ -34,11 +36,6 @@ async fn start(budgets: &str) -> (Fleet, Rc<Issuer>) {
     (fleet, issuer)
 }
 
-/// The second edge may not hear of the clients of the first, so every test finds full buckets there.
-fn edges(fleet: &Fleet) -> [SocketAddr; 2] {
-    ["eu-central", "us-east"].map(|region| fleet.edge(region))
-}
-
 fn key(consumer: &str) -> String {
     consumer.repeat(10)
 }
@@ -58,12 +55,15 @@ async fn four_statuses(edge: SocketAddr, request: &TestRequest) -> [u16; 4] {
 #[test]
 fn each_subject_has_its_own_limit_whichever_token_it_uses() {
     run_test(LIMIT, async {
-        let (fleet, issuer) = start("budgets.users = { per = 'subject', rate = '3/d', burst = 3 }").await;
-        let with_token = |subject: Value, id: u8| {
-            let bearer = issuer.bearer(1, &json!({ "sub": subject, "jti": id.to_string() }));
-            TestRequest::get("acme.test", "/").header("authorization", &bearer).from([192, 0, 2, id].into())
-        };
-        for edge in edges(&fleet) {
+        for region in EDGES {
+            let (fleet, issuer) = start("budgets.users = { per = 'subject', rate = '3/d', burst = 3 }").await;
+            let with_token = |subject: Value, id: u8| {
+                let bearer = issuer.bearer(1, &json!({ "sub": subject, "jti": id.to_string() }));
+                TestRequest::get("acme.test", "/")
+                    .header("authorization", &bearer)
+                    .from([192, 0, 2, id].into())
+            };
+            let edge = fleet.edge(region);
             assert_eq!(four_statuses(edge, &with_token(json!("alice"), 1)).await, [200, 200, 200, 429]);
             assert_eq!(four_statuses(edge, &with_token(json!("alice"), 2)).await, [429; 4]);
             for other in [json!("bob"), json!(1001), json!(1002)] {
@@ -76,12 +76,13 @@ fn each_subject_has_its_own_limit_whichever_token_it_uses() {
 #[test]
 fn excepted_consumer_has_a_higher_limit_and_an_excepted_network_none() {
     run_test(LIMIT, async {
-        let (fleet, _issuer) = start(
+        for region in EDGES {
+            let (fleet, _issuer) = start(
             "budgets.gold = { consumer = 'gold', per = 'consumer', rate = '3/d', burst = 3 }
             budgets.others = { per = 'consumer', rate = '1/d', except = { consumers = ['gold'], networks = ['192.0.2.9'] } }",
         )
         .await;
-        for edge in edges(&fleet) {
+            let edge = fleet.edge(region);
             assert_eq!(four_statuses(edge, &with_key("free", 9)).await, [200; 4]);
             assert_eq!(four_statuses(edge, &with_key("free", 1)).await, [200, 429, 429, 429]);
             assert_eq!(four_statuses(edge, &with_key("gold", 1)).await, [200, 200, 200, 429]);
@@ -92,12 +93,13 @@ fn excepted_consumer_has_a_higher_limit_and_an_excepted_network_none() {
 #[test]
 fn wrong_keys_use_up_only_the_budget_that_counts_refused_requests() {
     run_test(LIMIT, async {
-        let (fleet, _issuer) = start(
-            "budgets.attempts = { per = 'address', rate = '2/d', burst = 2, count = 'all' }
+        for region in EDGES {
+            let (fleet, _issuer) = start(
+                "budgets.attempts = { per = 'address', rate = '2/d', burst = 2, count = 'all' }
             budgets.calls = { per = 'address', rate = '1/d' }",
-        )
-        .await;
-        for edge in edges(&fleet) {
+            )
+            .await;
+            let edge = fleet.edge(region);
             assert_eq!(four_statuses(edge, &with_key("none", 1)).await, [401, 401, 429, 429]);
             // The right key gets the same response, so further guesses reveal nothing.
             for consumer in ["none", "gold"] {
@@ -115,9 +117,11 @@ fn wrong_keys_use_up_only_the_budget_that_counts_refused_requests() {
 #[test]
 fn budget_for_refused_requests_never_limits_valid_keys() {
     run_test(LIMIT, async {
-        let (fleet, _issuer) =
-            start("budgets.failures = { per = 'address', rate = '2/d', burst = 2, count = 'refused' }").await;
-        for edge in edges(&fleet) {
+        for region in EDGES {
+            let (fleet, _issuer) =
+                start("budgets.failures = { per = 'address', rate = '2/d', burst = 2, count = 'refused' }")
+                    .await;
+            let edge = fleet.edge(region);
             assert_eq!(four_statuses(edge, &with_key("gold", 1)).await, [200; 4]);
             assert_eq!(four_statuses(edge, &with_key("none", 1)).await, [401, 401, 429, 429]);
             assert_eq!(four_statuses(edge, &with_key("gold", 1)).await, [200; 4]);
@@ -128,12 +132,13 @@ fn budget_for_refused_requests_never_limits_valid_keys() {
 #[test]
 fn admitted_requests_are_told_how_many_remain() {
     run_test(LIMIT, async {
-        let (fleet, _issuer) = start(
-            "budgets.each = { per = 'consumer', rate = '3/45m', burst = 3, expose = true }
+        for region in EDGES {
+            let (fleet, _issuer) = start(
+                "budgets.each = { per = 'consumer', rate = '3/45m', burst = 3, expose = true }
             budgets.hidden = { per = 'address', rate = '100/s' }",
-        )
-        .await;
-        for edge in edges(&fleet) {
+            )
+            .await;
+            let edge = fleet.edge(region);
             for (status, remaining) in [(200, 2), (200, 1), (200, 0), (429, 0)] {
                 let response = ask(edge, &with_key("free", 1)).await;
                 assert_eq!(response.status, status);

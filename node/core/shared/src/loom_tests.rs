@@ -1,6 +1,7 @@
 //! Checks every interleaving of workers and the control runtime on shared state. Run by `.ci/suite loom`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use loom::sync::atomic::{AtomicBool, Ordering};
 use loom::thread;
