@@ -5,7 +5,7 @@ use std::sync::Arc;
 use graticule_node_control::peer_calls::CallRouter;
 use graticule_node_control::{
     current_rules, disks, feeds, history_position, history_use, key_uses, missing_endpoints, placements,
-    snapshots,
+    snapshots, weights,
 };
 
 use super::{
@@ -37,6 +37,7 @@ pub fn call_router(state: &Arc<AdminState>) -> CallRouter {
     key_uses::add_calls(&mut router, shared);
     missing_endpoints::add_calls(&mut router, shared, Arc::clone(&state.background));
     placements::add_calls(&mut router, &state.tenants.placements);
+    weights::add_calls(&mut router, shared);
 
     graticule_node_tenant_api::add_calls(&mut router, &state.tenants);
     graticule_node_calls::fleet::add_calls(&mut router, &state.tenants.calls);

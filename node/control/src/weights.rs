@@ -1,5 +1,6 @@
 //! Publishes the weights of degraded regions, which follow from the samples of the workers.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,14 +8,33 @@ use graticule_node_routing::health_monitor::Monitor;
 use graticule_node_routing::spill::Weights;
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::{HealthReports, NodeState};
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
+use crate::peer_calls::Peers;
+
+mod neighbours;
+
+pub use neighbours::add_calls;
+
 /// Runs until the future is dropped. A node without requests that could be spilled does nothing.
-pub async fn run(shared: Arc<NodeState>, clock: Arc<dyn Clock>) {
-    let mut monitor = Monitor::default();
+pub async fn run(shared: Arc<NodeState>, clock: Arc<dyn Clock>, peers: Peers) {
+    let monitor = RefCell::new(Monitor::default());
+    let doubt = Notify::new();
+    let adopt = |verdicts: &[u8]| {
+        monitor.borrow_mut().adopt_verdicts(verdicts, &shared.snapshot(), clock.now());
+        shared.health.arrived.notify_one();
+    };
+    tokio::join!(
+        judge(&shared, &*clock, &monitor, &doubt),
+        neighbours::consult(&shared, &peers, &doubt, adopt)
+    );
+}
+
+async fn judge(shared: &NodeState, clock: &dyn Clock, monitor: &RefCell<Monitor>, doubt: &Notify) {
     loop {
-        if monitor.is_idle() {
+        if monitor.borrow().is_idle() {
             shared.health.arrived.notified().await;
         } else {
             sleep(HealthReports::until_tick(clock.now()) + HANDOVER_TIME).await;
@@ -23,18 +43,22 @@ pub async fn run(shared: Arc<NodeState>, clock: Arc<dyn Clock>) {
         for batch in shared.health.take() {
             for reports in batch.chunks(STEP_REPORTS_MAX) {
                 for report in reports {
-                    monitor.handle_report(report, now);
+                    monitor.borrow_mut().handle_report(report, now);
                 }
                 yield_now().await;
             }
         }
         let weights = loop {
-            if let Some(weights) = monitor.poll_tick(&shared.snapshot(), now) {
+            if let Some(weights) = monitor.borrow_mut().poll_tick(&shared.snapshot(), now) {
                 break weights;
             }
             yield_now().await;
         };
-        publish(&shared, weights);
+        publish(shared, weights);
+        shared.health.verdicts.store(Arc::new(monitor.borrow().encode_verdicts()));
+        if monitor.borrow_mut().take_doubt() {
+            doubt.notify_one();
+        }
     }
 }
 
@@ -56,4 +80,4 @@ fn publish(shared: &NodeState, weights: Weights) {
 
 /// The time that workers have to hand over the reports of a tick. Later ones count in the next.
 const HANDOVER_TIME: Duration = Duration::from_millis(10);
-const STEP_REPORTS_MAX: usize = 512;
+const STEP_REPORTS_MAX: usize = 256;

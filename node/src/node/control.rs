@@ -180,7 +180,10 @@ impl LocalTasks {
             policies.subscribe(),
             activation,
         ));
-        tasks.push(task::spawn("weights", weights::run(Arc::clone(&shared), Arc::clone(&world.clock))));
+        tasks.push(task::spawn(
+            "weights",
+            weights::run(Arc::clone(&shared), Arc::clone(&world.clock), self.admin.peers.clone()),
+        ));
         tasks.push(task::spawn("discovery", discovery::run(discovery, service_changes)));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
         tasks.push(task::spawn("cache", {

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use graticule_node_routing::spill::{Report, TICK};
 use graticule_node_shared::Moment;
 use tokio::sync::Notify;
@@ -13,6 +14,8 @@ pub struct HealthReports {
     batches: Mutex<Vec<Vec<Report>>>,
     /// Notified with every batch.
     pub arrived: Notify,
+    /// What this node tells its neighbours about the pools that it avoids.
+    pub verdicts: ArcSwap<Vec<u8>>,
 }
 
 impl HealthReports {

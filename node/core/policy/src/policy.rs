@@ -153,12 +153,14 @@ impl Policy {
 
     /// Returns whether both policies are the same. The digest alone covers neither signers nor lives, and is
     /// the same for the default `response_timeout` and for 30 s, for the default `redirect_http` and for `false`, for
-    /// the default `receive` and for `"any"`, and for the default `burst` and for the [former one](Budget::former_burst).
+    /// the default `receive` and for `"any"`, for the default `spill` and for `true`, and for the default `burst`
+    /// and for the [former one](Budget::former_burst).
     pub fn is_same_as(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|policy| {
             policy.tenants.iter().map(|tenant| {
                 let life = (&tenant.life, tenant.is_life_written, tenant.succession);
-                (&tenant.backend_networks, life, tenant.redirect_http, &tenant.residency, &tenant.routes)
+                let switches = (tenant.redirect_http, tenant.is_interchangeable);
+                (&tenant.backend_networks, life, switches, &tenant.residency, &tenant.routes)
             })
         });
         let [own_timeouts, other_timeouts] =

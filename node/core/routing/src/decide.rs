@@ -35,7 +35,7 @@ mod two_choices;
 pub use decision::{Decision, ExplainedDecision};
 pub use primary::{PrimaryUse, cookie_after_write};
 pub use rationale::{Candidate, Rationale, Verdict};
-pub use request::{ClientTransport, RelayedRequest, Request};
+pub use request::{ClientTransport, RelayedRequest, Repeat, Request};
 pub use routing::{ServedRequest, spill_regions};
 pub use snapshot::{LocalNode, Snapshot};
 
@@ -501,6 +501,7 @@ impl<'a> Request<'a> {
             is_client_hidden: false,
             tried: RegionSet::EMPTY,
             declined: RegionSet::EMPTY,
+            repeat: None,
             listener: None,
             // The middle of the range gives the result that most requests get.
             random: u32::MAX / 2,

@@ -1,5 +1,6 @@
 //! Limits retries to one for every five successful requests.
 
+use crate::Moment;
 use crate::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// The retry budget of one tenant at one node.
@@ -8,10 +9,15 @@ use crate::atomic::{AtomicU32, AtomicU64, Ordering};
 /// retries, which are available from the beginning. So in any period, retries that are not given back <=
 /// successes / 5 + `RETRIES_SAVED_MAX`. During an outage, nothing is added, so there are only that many
 /// retries in total, however long it lasts.
+///
+/// A few more are reserved for repeating reads in another region, which retries within a failing pool would otherwise
+/// crowd out. A repeat is paid only if it fails, and one in each second is always permitted.
 #[derive(Debug)]
 pub struct RetryBudget {
     /// In fifths of a retry.
     saved: AtomicU32,
+    /// The second from which the next repeat needs no savings.
+    free_repeat_s: AtomicU64,
     taken: AtomicU64,
     denied: AtomicU64,
     served_by_neighbours: AtomicU64,
@@ -34,6 +40,7 @@ impl RetryBudget {
     pub fn new() -> Self {
         Self {
             saved: AtomicU32::new(FULL),
+            free_repeat_s: AtomicU64::new(0),
             taken: AtomicU64::new(0),
             denied: AtomicU64::new(0),
             served_by_neighbours: AtomicU64::new(0),
@@ -59,8 +66,27 @@ impl RetryBudget {
 
     /// Takes one retry. Returns `false` if none is saved.
     pub fn take(&self) -> bool {
-        let less = |saved: u32| saved.checked_sub(Self::SUCCESSES_PER_RETRY);
-        let taken = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok();
+        let less = |saved: u32| saved.checked_sub(Self::SUCCESSES_PER_RETRY).filter(|rest| *rest >= RESERVE);
+        self.count(self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok())
+    }
+
+    /// Returns whether a read may be repeated in another region. Call [`repeat_failed`](Self::repeat_failed) if that fails.
+    pub fn permits_repeat(&self, now: Moment) -> bool {
+        let second = now.as_micros() / 1_000_000;
+        let next = |from: u64| (from <= second).then_some(second + 1);
+        let is_saved = self.saved.load(Ordering::Relaxed) >= Self::SUCCESSES_PER_RETRY;
+        self.count(
+            is_saved || self.free_repeat_s.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok(),
+        )
+    }
+
+    pub fn repeat_failed(&self) {
+        let less = |saved: u32| Some(saved.saturating_sub(Self::SUCCESSES_PER_RETRY));
+        // Cannot fail.
+        let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+    }
+
+    fn count(&self, taken: bool) -> bool {
         let counter = if taken { &self.taken } else { &self.denied };
         counter.fetch_add(1, Ordering::Relaxed);
         taken
@@ -68,7 +94,7 @@ impl RetryBudget {
 
     /// Returns the number of saved retries.
     pub fn saved(&self) -> u32 {
-        self.saved.load(Ordering::Relaxed) / Self::SUCCESSES_PER_RETRY
+        self.saved.load(Ordering::Relaxed).saturating_sub(RESERVE) / Self::SUCCESSES_PER_RETRY
     }
 
     /// Returns the number of retries taken so far.
@@ -92,7 +118,8 @@ impl RetryBudget {
     }
 }
 
-const FULL: u32 = RetryBudget::RETRIES_SAVED_MAX * RetryBudget::SUCCESSES_PER_RETRY;
+const RESERVE: u32 = 5 * RetryBudget::SUCCESSES_PER_RETRY;
+const FULL: u32 = RESERVE + RetryBudget::RETRIES_SAVED_MAX * RetryBudget::SUCCESSES_PER_RETRY;
 
 #[cfg(all(test, not(loom)))]
 mod tests {
@@ -106,6 +133,17 @@ mod tests {
         let retries = (0..10_000).filter(|_| budget.take()).count();
         assert_eq!(retries, RetryBudget::RETRIES_SAVED_MAX as usize);
         assert_eq!((budget.saved(), budget.taken(), budget.denied()), (0, 10, 9_990));
+    }
+
+    #[test]
+    fn repeats_outlast_retries_and_have_a_floor() {
+        let budget = RetryBudget::new();
+        while budget.take() {}
+        let repeats_in = |second: u64| {
+            let now = Moment::from_millis(second * 1_000);
+            (0..100).filter(|_| budget.permits_repeat(now)).map(|_| budget.repeat_failed()).count()
+        };
+        assert_eq!([0, 0, 1, 9].map(repeats_in), [6, 0, 1, 1]);
     }
 
     #[test]

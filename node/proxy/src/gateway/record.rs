@@ -83,6 +83,8 @@ pub(crate) struct RequestRecord {
     scope: Scope,
     /// Whether a serving node has the request in its call log.
     is_answered_by_peer: bool,
+    /// Whether another node has counted the request as usage, for a response that the client does not get.
+    pub(crate) is_already_counted: bool,
     evidence: evidence::Witnessed,
 }
 
@@ -108,6 +110,7 @@ pub(crate) struct Attempts {
     last: Option<BackendAttempt>,
     is_refused: bool,
     is_answered_by_peer: bool,
+    is_already_counted: bool,
     waf: Option<Rc<RefCell<WafOutcome>>>,
 }
 
@@ -170,6 +173,7 @@ impl RequestRecord {
             has_span: None,
             scope: Scope::Everything,
             is_answered_by_peer: false,
+            is_already_counted: false,
             evidence: evidence::Witnessed::default(),
         })
     }
@@ -321,6 +325,7 @@ impl RequestRecord {
             last: self.last_attempt.get(),
             is_refused: self.outcome.reason.is_some(),
             is_answered_by_peer: self.is_answered_by_peer,
+            is_already_counted: self.is_already_counted,
             waf: self.waf.get().cloned(),
         }
     }
@@ -333,12 +338,28 @@ impl RequestRecord {
             self.scope = Scope::CountedByPeer;
         }
         self.is_answered_by_peer |= attempts.is_answered_by_peer;
+        self.is_already_counted |= attempts.is_already_counted;
         self.decision = attempts.decision;
         self.outcome.attempts = attempts.count;
         self.last_attempt.set(attempts.last);
         if let Some(waf) = attempts.waf {
             self.waf = waf.into();
         }
+    }
+
+    /// Sets the last attempt aside, although it has a response, because the request is repeated.
+    pub(crate) fn set_attempt_aside(&mut self) -> Attempts {
+        let attempts = self.attempts();
+        self.is_already_counted |= std::mem::take(&mut self.is_answered_by_peer);
+        attempts
+    }
+
+    /// Returns to an attempt that was [set aside](Self::set_attempt_aside), whose response the client gets after all.
+    pub(crate) fn return_to(&mut self, attempts: Attempts) {
+        self.is_already_counted |=
+            std::mem::replace(&mut self.is_answered_by_peer, attempts.is_answered_by_peer);
+        self.decision = attempts.decision;
+        self.last_attempt.set(attempts.last);
     }
 
     /// Counts the request as usage here, because the serving node of the [adopted](Self::adopt) fetch was told not to.
@@ -411,7 +432,7 @@ impl RequestRecord {
             || self.scope == Scope::InPlaceOfPeer;
         let tenant = self.tenant().filter(|_| is_from_here && self.outcome.reason.is_none())?;
         let requests = match self.scope {
-            Scope::Everything | Scope::InPlaceOfPeer => 1,
+            Scope::Everything | Scope::InPlaceOfPeer => u64::from(!self.is_already_counted),
             Scope::CountedByPeer => 0,
             Scope::Unbilled | Scope::Nothing => return None,
         };

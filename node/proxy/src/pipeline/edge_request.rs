@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers;
 use graticule_node_policy::gate::EdgeCaching;
@@ -78,9 +79,16 @@ impl EdgeRequest {
             destination: rationale.destination?,
             index: rationale.tenant?,
             tenant: routed.tenant()?,
-            source: Source::new(self.record.slot().client().number(), self.facts.path()),
+            source: self.source(),
+            headers: &self.facts.request.headers,
             upload: self.body.stream.traffic(),
         })
+    }
+
+    #[inline]
+    pub(super) fn source(&self) -> Source {
+        let client = self.facts.client.map_or_else(|| self.record.slot().client(), ClientKey::of);
+        Source::new(client.number(), &self.facts.request.method, self.facts.path())
     }
 
     /// Records a decision although the request is not sent anywhere now.
@@ -100,6 +108,12 @@ impl EdgeRequest {
         if let Some(span) = self.record.span() {
             headers::set_trace_parent(&mut Rc::make_mut(&mut self.facts.request).headers, span);
         }
+        self.bind_record();
+    }
+
+    /// Subjects the request to later documents, on the terms of the attempt in its record.
+    #[inline]
+    pub(super) fn bind_record(&self) {
         self.record.bind(self.facts.origin());
         // Requests of other consumers may wait for a fetch of the cache.
         if self.record.consumer.is_some()

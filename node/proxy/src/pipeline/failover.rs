@@ -4,7 +4,7 @@ use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{PeerUse, SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide::{
-    Decision, ExplainedDecision, Request, Snapshot, awaited_until, decide, peers,
+    Decision, ExplainedDecision, Repeat, Request, Snapshot, awaited_until, decide, peers,
 };
 use graticule_node_routing::retry::{
     Alternative, Attempt, Cost, Failure, Outcome, Replay, Retries, Step, Target,
@@ -24,6 +24,8 @@ pub(super) struct Failover {
     tried_regions: RegionSet,
     /// The regions that have declined the request when it was spilled to them.
     declined: RegionSet,
+    /// The response that a read has, while another region is sought for it.
+    pub(super) repeat: Option<Repeat>,
     /// The other nodes that the request was sent to.
     tried_peers: SmallVec<[PeerId; 4]>,
     /// Whether this node's own pool has failed, so that the other nodes of its region take its place.
@@ -44,6 +46,7 @@ impl Failover {
         Self {
             tried_regions: RegionSet::EMPTY,
             declined: RegionSet::EMPTY,
+            repeat: None,
             tried_peers: SmallVec::new(),
             has_tried_here: false,
             was_held: false,
@@ -244,6 +247,15 @@ impl Failover {
         }
     }
 
+    /// Records that a node of `region` has had no room for a failover. Its neighbours probably have none either, so one of
+    /// them is asked only instead of a refusal.
+    pub(super) fn note_full(&mut self, gateway: &Gateway, facts: &RequestFacts, region: RegionIndex) {
+        if self.declined.contains(region) || self.has_other_region(gateway, facts, region) {
+            self.tried_regions.insert(region);
+        }
+        self.declined.insert(region);
+    }
+
     /// Records that the request waits for its tenant's primary. It may then go to any node again.
     pub(super) fn note_hold(&mut self) {
         self.was_held = true;
@@ -320,6 +332,7 @@ impl Failover {
             is_client_hidden: facts.is_client_hidden,
             tried,
             declined: self.declined,
+            repeat: self.repeat,
             random: self.random,
         }
     }

@@ -2,7 +2,8 @@
 
 use graticule_node_base::Reason;
 use graticule_node_routing::decide::Decision;
-use graticule_node_routing::retry::{Alternative, Step};
+use graticule_node_routing::retry::{Alternative, Failure, Step};
+use graticule_node_routing::spill::Placement;
 
 use super::authenticate::authenticate;
 use super::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
@@ -11,6 +12,7 @@ use super::{AttemptResult, idempotency};
 
 mod attempt;
 mod relay;
+mod repeat;
 mod spilled;
 mod to_primary;
 
@@ -42,7 +44,10 @@ pub(super) async fn forward(edge: &mut EdgeRequest, routed: &mut Routed, caching
         } else {
             edge.record_attempt(routed);
             let observation = edge.observe(routed);
-            result = if let Some(destination) = routed.explained.rationale.spilled_to() {
+            result = if let Some(destination) = routed.explained.rationale.destination
+                && destination.placement != Placement::FirstChoice
+                && routed.is_forwarded()
+            {
                 Box::pin(spilled::attempt(edge, routed, destination, caching)).await
             } else if has_options(edge, routed) {
                 Box::pin(attempt_with_options(edge, routed, caching)).await
@@ -66,6 +71,9 @@ pub(super) async fn forward(edge: &mut EdgeRequest, routed: &mut Routed, caching
 
         let step = next_step(edge, routed, &result);
         let pause = match (result, step) {
+            (Ok(response), _) if repeat::is_considered(edge, routed, &response) => {
+                return Box::pin(repeat::elsewhere(edge, routed, caching, response)).await;
+            }
             (Ok(mut response), _) => {
                 edge.body
                     .complete_upgrade(edge.facts.upgrade.as_ref(), &mut response)
@@ -118,6 +126,11 @@ fn next_step(edge: &mut EdgeRequest, routed: &Routed, result: &AttemptResult) ->
     let step = edge.failover.next_step(&edge.gateway, &routed.snapshot, &edge.facts, body, decision, result);
     if let Step::Retry { .. } = step {
         body.end_reader();
+        if routed.explained.rationale.placement() == Placement::Failover
+            && matches!(result, Err(failure @ Failure { reason: Reason::Overloaded, .. }) if failure.is_unprocessed())
+        {
+            edge.failover.note_full(&edge.gateway, &edge.facts, routed.region());
+        }
         if let Decision::Local { .. } = decision {
             edge.record.slot().leave_pool();
         }

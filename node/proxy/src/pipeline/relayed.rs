@@ -163,7 +163,12 @@ impl RelayedRequest {
             index: self.tenant,
             tenant: self.snapshot.policy.tenant(self.tenant)?,
             destination,
-            source: Source::new(self.record.slot().client().number(), self.request.target.path()),
+            source: Source::new(
+                self.record.slot().client().number(),
+                &self.request.method,
+                self.request.target.path(),
+            ),
+            headers: &self.request.headers,
             upload: self.body.traffic(),
         })
     }
@@ -186,8 +191,8 @@ impl RelayHandler for Gateway {
     fn admit(self: &Rc<Self>, head: &RequestHead, edge: &EdgeNode) -> Result<AdmittedRelay, Reason> {
         admit::relayed(self, head, edge).inspect_err(|reason| {
             let tenant = |snapshot: &Snapshot| snapshot.policy.tenant_by_id(&head.tenant);
-            // A declined request returns to its first region, and a held one waits. Neither must raise an alarm.
-            let is_declined = *reason == Reason::Overloaded && spill::is_announced(&head.headers);
+            // A declined request goes to another region, and a held one waits. Neither must raise an alarm.
+            let is_declined = *reason == Reason::Overloaded && spill::announced(&head.headers).is_guest();
             if !is_declined && *reason != Reason::PrimaryHeld {
                 self.recorder.record_early_refusal(Protocol::Tunnel, tenant, *reason);
             }

@@ -19,8 +19,8 @@ use super::tenant::{
 };
 use crate::policy::{
     Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PermittedCountries, PoolIndex, PoolName,
-    PoolShare, Portal, Primary, Receive, Receiving, Residency, Route, SimilarPaths, Tenant, TenantSettings,
-    TrafficSplit, UnknownLocation, WrittenResidency,
+    PoolShare, Portal, Primary, Receive, Receiving, Residency, Route, SimilarPaths, SpillScope, Tenant,
+    TenantSettings, TrafficSplit, UnknownLocation, WrittenResidency,
 };
 
 mod model_budgets;
@@ -148,7 +148,8 @@ impl Resolver<'_> {
             informational: document.informational,
             listener: document.listener,
             idempotency_keys: document.idempotency_keys,
-            spill: document.spill,
+            spill: document.spill.unwrap_or(SpillScope::Tier),
+            is_interchangeable: document.spill.is_some_and(|scope| scope != SpillScope::Off),
             primary: document.primary.as_ref().map(|written| {
                 Box::new(Primary {
                     region: self.index(&written.region.value),

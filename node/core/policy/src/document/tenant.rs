@@ -355,10 +355,11 @@ impl TenantDocument {
     }
 
     /// Returns whether both documents mean the same. The default `response_timeout` has the digest of 30 s, the default
-    /// `redirect_http` that of `false`, and the default `burst` that of the former one.
+    /// `redirect_http` that of `false`, the default `spill` that of `true`, and the default `burst` that of the former one.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         self.digest == other.digest
             && self.redirect_http == other.redirect_http
+            && self.spill == other.spill
             && self.has_residency_of(other)
             && self.response_timeouts().eq(other.response_timeouts())
             && self.budgets.iter().zip(other.budgets.iter()).all(|(own, other)| own.limit == other.limit)

@@ -134,7 +134,7 @@ pub struct Backend {
     pub weight: u32,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BackendHost {
     Address(IpAddr),
     /// All addresses that a DNS name resolves to.

@@ -89,6 +89,8 @@ pub struct TenantSettings {
     /// Whether its backends recognise repeated requests by their `Idempotency-Key`, so that those are safe to repeat.
     pub idempotency_keys: bool,
     pub spill: SpillScope,
+    /// Whether its document has written `spill`, and so says that any region can serve its sessions and writes.
+    pub is_interchangeable: bool,
     pub primary: Option<Box<Primary>>,
     /// The limits for each of its requests.
     pub limits: RequestLimits,
@@ -193,6 +195,7 @@ impl Tenant {
             informational: false,
             idempotency_keys: false,
             spill: SpillScope::Tier,
+            is_interchangeable: false,
             primary: None,
             limits: RequestLimits::default(),
             budgets: Arc::default(),

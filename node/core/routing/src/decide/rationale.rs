@@ -47,7 +47,13 @@ impl Rationale {
     /// Returns the destination if it is not the request's first choice, because that is degraded.
     #[inline]
     pub fn spilled_to(&self) -> Option<Destination> {
-        self.destination.filter(|destination| destination.placement != Placement::FirstChoice)
+        self.destination.filter(|destination| matches!(destination.placement, Placement::SpilledFrom(_)))
+    }
+
+    /// Returns why the request goes to its region.
+    #[inline]
+    pub fn placement(&self) -> Placement {
+        self.destination.map_or(Placement::FirstChoice, |destination| destination.placement)
     }
 
     /// Returns the region that the request goes to, if any.

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use graticule_node_base::RegionSet;
+use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::{ClientCountry, Content, ListenerName, Mode, TenantId};
 use http::Method;
@@ -34,9 +34,20 @@ pub struct Request<'a> {
     pub tried: RegionSet,
     /// Regions that it is not spilled to. They still get it if its first choice fails.
     pub declined: RegionSet,
+    /// The response after which a read asks for another region.
+    pub repeat: Option<Repeat>,
     /// A random number, uniform over all values. Selects among regions when one sheds load, and among
     /// several pools.
     pub random: u32,
+}
+
+/// A response that another region might improve on. The read is repeated if the decision [spills](super::Rationale::spilled_to) it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Repeat {
+    pub from: RegionIndex,
+    pub status: u16,
+    /// Whether the read was a [probe](crate::spill::Placement::Probe).
+    pub is_probe: bool,
 }
 
 /// The security of the connection on which a client sent a request.

@@ -118,7 +118,7 @@ fn assess(
         obstacle.is_none()
             && choose_among(input, |other| other != region && !is_cordoned(input, other)).is_some()
     };
-    let shift = spill::weight(input, region).and_then(|weight| weight.shift).filter(|_| can_move());
+    let shift = spill::shift(input, region).filter(|_| can_move());
     let dial_percent =
         Some(dial::percent(input, region)).filter(|percent| *percent > 0 && can_move()).unwrap_or(0);
     Candidate { region, tier, cost, verdict: verdict.unwrap_or(Verdict::CostsMore), shift, dial_percent }

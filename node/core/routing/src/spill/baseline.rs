@@ -1,12 +1,18 @@
 //! How long an endpoint usually takes in a region, and from when its response is late.
 
+use minicbor::{Decode, Encode};
+
 /// The mean and the mean deviation of latency, in seconds, as TCP keeps them for round trips.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Encode, Decode)]
 pub(super) struct Baseline {
+    #[n(0)]
     mean_s: f32,
+    #[n(1)]
     deviation_s: f32,
+    #[n(2)]
     samples: u16,
     /// The latest responses in a row that took longer than usual.
+    #[n(3)]
     slow_streak: u8,
 }
 
@@ -30,6 +36,12 @@ impl Baseline {
         self.samples < YOUNG_SAMPLES
     }
 
+    /// Returns whether a peer's baseline is one that [`learn`](Self::learn) can lead to.
+    pub(super) fn is_plausible(self) -> bool {
+        let range = 0.0..=PLAUSIBLE_S_MAX;
+        range.contains(&self.mean_s) && range.contains(&self.deviation_s) && self.samples <= SAMPLES_MAX
+    }
+
     pub(super) fn learn(&mut self, latency_s: f32) {
         let thresholds = self.thresholds();
         let is_slow = thresholds.is_some_and(|thresholds| latency_s > thresholds.usual_s);
@@ -44,6 +56,9 @@ impl Baseline {
 }
 
 impl Thresholds {
+    /// For requests without an answer in a region that has never given one.
+    pub(super) const UNKNOWN: Self = Self { usual_s: 1.0, late_s: 5.0 };
+
     /// Returns 0 for a usual latency, 1 for a late one, and a proportional value in between.
     pub(super) fn strain(self, latency_s: f32) -> f32 {
         ((latency_s - self.usual_s) / (self.late_s - self.usual_s)).clamp(0.0, 1.0)
@@ -54,6 +69,7 @@ impl Thresholds {
 const JITTER_S: f32 = 0.05;
 /// A shorter delay is not worth the way to another continent.
 const DELAY_S_MIN: f32 = 0.4;
+const PLAUSIBLE_S_MAX: f32 = 3_600.0;
 const SAMPLES_MIN: u16 = 4;
 const YOUNG_SAMPLES: u16 = 32;
 const SAMPLES_MAX: u16 = 512;

@@ -1,4 +1,4 @@
-//! The state machine that derives the [`Weight`] of one tenant's pool in one region from the samples of one node.
+//! The state machine that derives the [`Weight`] of some requests in one region from the samples of one node.
 //!
 //! ```text
 //! healthy --bad results--> suspect --another region does better--> spilling --the share is back at 100 %--> healthy
@@ -10,35 +10,34 @@ use graticule_node_base::RegionIndex;
 use graticule_node_base::backoff::Backoff;
 use graticule_node_shared::Moment;
 
-use super::baseline::Baseline;
-use super::sample::{Progress, Sample};
+use super::admission::Admission;
+use super::incident::Incident;
+use super::latency::{Latencies, grade};
+use super::sample::{Kind, Progress, Sample};
 use super::throttle::Throttle;
 use super::trial::{GRACE, Standing, Trial};
-use super::weight::{Cause, Shift, Weight};
-use super::window::{AGE_MAX, Grade, Tally, Window};
+use super::weight::{Cause, Probes, Shift, Weight, percent};
+use super::window::{AGE_MAX, Grade, Tallies, Tally, Window};
 
-/// The health of a pool. Pass it the samples of a tick, and then call [`handle_tick`](Self::handle_tick) with the same time.
+mod verdict;
+
+pub(crate) use verdict::Verdict;
+
+/// Pass it the samples of a tick, and then call [`handle_tick`](Self::handle_tick) with the same time.
 #[derive(Debug)]
-pub(crate) struct RegionHealth {
+pub(super) struct RegionHealth {
     phase: Phase,
     window: Window,
-    /// By the hash of the endpoint, each with the tick in which it has last learned.
-    baselines: [(Baseline, Moment); BASELINES],
-    /// Of all endpoints. A region without traffic of its own must notice a queue before it knows each of them.
-    overall: Baseline,
-    /// When a response last took no longer than usual, which shows that there was no queue.
-    unqueued_at: Moment,
-    /// The results since the region became suspect.
-    incident: Tally,
+    latencies: Latencies,
+    incident: Incident,
     /// The smoothed wait of late requests.
     late_wait_s: f32,
-    /// The smoothed share of [rejections](Progress::Rejected) among the responses that are no failures.
-    rejected_share: f32,
     trials: Vec<Trial>,
-    /// Limits the requests that are spilled to this region, with the time of the last one.
-    admission: Option<(Throttle, Moment)>,
-    /// The smoothed number of graded requests, including those that were spilled to other regions.
-    per_s: f32,
+    admission: Option<Admission>,
+    /// The kind of request that trials and probes use.
+    witness: Kind,
+    /// The smoothed number of graded requests of each kind, including those that were spilled to other regions.
+    rates: [f32; 3],
     /// How often the region has lost nearly all of its traffic since it was last healthy for long.
     collapses: u32,
     /// Since when a pool that was busy has had no usable backend.
@@ -58,6 +57,10 @@ pub(crate) struct PoolFacts {
     pub(crate) usable: f32,
     /// Whether other tenants use it, too.
     pub(crate) is_shared: bool,
+    /// Whether writes and sessions may move for mere slowness.
+    pub(crate) is_interchangeable: bool,
+    /// Whether bad results may raise a suspicion. Across tenants, several must agree.
+    pub(crate) is_credible: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -74,12 +77,16 @@ struct Suspicion {
     bad_ticks: u32,
     /// Since when some requests are spilled to compare other regions.
     trial_since: Option<Moment>,
+    /// How much larger the trial's share is than usual, because the clients in it have sent nothing.
+    widening: f32,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Spill {
     throttle: Throttle,
     cause: Cause,
+    /// Whether the region has failed or hung at some time, so that all requests move. They stay away if it becomes merely slow.
+    has_failed: bool,
     is_collapsed: bool,
     /// When another region has last served a spilled request.
     relieved_at: Moment,
@@ -88,19 +95,17 @@ struct Spill {
 }
 
 impl RegionHealth {
-    pub(crate) fn new(now: Moment) -> Self {
+    pub(super) fn new(now: Moment) -> Self {
         Self {
             phase: Phase::Healthy,
             window: Window::default(),
-            baselines: Default::default(),
-            overall: Baseline::default(),
-            unqueued_at: now,
-            incident: Tally::default(),
+            latencies: Latencies::default(),
+            incident: Incident::default(),
             late_wait_s: 0.0,
-            rejected_share: 0.0,
             trials: Vec::new(),
             admission: None,
-            per_s: 0.0,
+            witness: Kind::Read,
+            rates: [0.0; 3],
             collapses: 0,
             down_since: None,
             created_at: now,
@@ -110,46 +115,50 @@ impl RegionHealth {
         }
     }
 
-    /// Handles a sample of a request that was sent to this region. `is_spilled` says that its first choice was another one.
-    pub(crate) fn handle_sample(&mut self, sample: Sample, is_spilled: bool, now: Moment) {
-        if is_spilled {
-            self.admission.get_or_insert((Throttle::new(1.0, now), now)).1 = now;
+    /// Returns the health of some of these requests, which begins with what is usual for all.
+    pub(super) fn of_part(&self, now: Moment) -> Self {
+        let (latencies, incident) = (self.latencies.clone(), self.incident.of_part());
+        Self { latencies, incident, created_at: self.created_at, ..Self::new(now) }
+    }
+
+    /// Handles a sample of a request that was sent to this region, and returns whether it is a bad result.
+    pub(super) fn handle_sample(&mut self, sample: Sample, is_guest: bool, now: Moment) -> bool {
+        if is_guest {
+            self.admission.get_or_insert_with(|| Admission::new(now)).note_guest(now);
         }
-        let thresholds = self.baselines[baseline_of(sample)].0.thresholds();
-        let thresholds = thresholds.or_else(|| self.admission.and(self.overall.thresholds()));
+        let thresholds = self.latencies.thresholds(sample, self.admission.is_some());
+        let late_s = thresholds.map(|thresholds| thresholds.late_s);
         let waited_s = sample.waited.map(|waited| waited.as_secs_f32());
         let strain = thresholds.zip(waited_s).map_or(0.0, |(thresholds, s)| thresholds.strain(s));
-        if let Some(grade) = grade(sample, thresholds.map(|thresholds| thresholds.late_s), strain) {
+        let grade = grade(sample, late_s, strain);
+        if let Some(grade) = grade {
             self.window.push(sample.source, grade, now);
-            self.count(now);
+            self.count(sample, now);
         }
-        if sample.progress.is_answered() {
-            let is_rejected = sample.progress == Progress::Rejected;
-            self.rejected_share += (f32::from(is_rejected) - self.rejected_share) * SMOOTHING / 2.0;
+        if !self.window.is_outlier(sample.source) {
+            self.incident.handle_sample(sample, late_s, strain);
+            self.note_wait(sample, late_s);
         }
-        let Some(waited_s) = waited_s else { return };
-        if strain >= 1.0 && !self.window.is_outlier(sample.source) {
-            self.late_wait_s += (waited_s - self.late_wait_s) * SMOOTHING;
+        // Rejections are quick, and set the standard only where they are the usual response.
+        let is_typical = sample.progress == Progress::Succeeded
+            || sample.progress == Progress::Rejected
+                && self.incident.usual_rejections(sample.source.kind()) > 0.5;
+        if is_typical && let Some(waited_s) = waited_s {
+            self.learn(sample, waited_s, now);
         }
-        if sample.progress == Progress::Succeeded {
-            if self.overall.thresholds().is_none_or(|overall| overall.strain(waited_s) == 0.0) {
-                self.unqueued_at = now;
-            }
-            self.learn(baseline_of(sample), waited_s, now);
-        }
+        grade.is_some_and(Grade::is_bad)
     }
 
     /// Handles a sample of a request that was spilled from this region to `region`.
-    pub(crate) fn handle_spilled(&mut self, sample: Sample, region: RegionIndex, now: Moment) {
+    pub(super) fn handle_spilled(&mut self, sample: Sample, region: RegionIndex, now: Moment) {
         // A distant region may be late by the standards of this one, and yet twice as fast.
-        let thresholds = self.baselines[baseline_of(sample)].0.thresholds();
+        let thresholds = self.latencies.thresholds(sample, false);
         let late_s = thresholds.map(|own| (self.late_wait_s / 2.0).clamp(own.late_s, 3.0 * own.late_s));
-        let is_about_errors = self.cause() == Cause::Errors;
+        let is_about_errors = self.incident.cause() == Cause::Errors;
         let late_s = if is_about_errors { late_s.map(|late_s| 3.0 * late_s) } else { late_s };
         let strain =
             thresholds.zip(sample.waited).map_or(0.0, |(own, waited)| own.strain(waited.as_secs_f32()));
         let grade = match (&mut self.phase, sample.progress) {
-            (Phase::Healthy, _) => None,
             (Phase::Suspect(_), Progress::Declined) => Some(Grade::Failed),
             (Phase::Spilling(spill), Progress::Succeeded | Progress::Rejected) => {
                 spill.relieved_at = now;
@@ -163,8 +172,9 @@ impl RegionHealth {
             _ => grade(sample, late_s, strain),
         };
         let Some(grade) = grade else { return };
-        self.count(now);
-        if self.window.is_outlier(sample.source) {
+        self.count(sample, now);
+        if self.is_healthy() || self.window.is_outlier(sample.source) || sample.source.kind() != self.witness
+        {
             return;
         }
         // Successes are known sooner than late responses, and would win every trial if they counted at once.
@@ -178,98 +188,185 @@ impl RegionHealth {
             self.trials.push(Trial::new(region, now));
             self.trials.len() - 1
         });
+        let usual_rejections = self.incident.usual_rejections(self.witness);
+        let is_failing = self.is_failing();
         let trial = &mut self.trials[at];
-        if let Some(grade) = trial.weigh_rejection(sample.progress, grade, self.rejected_share) {
+        if let Some(grade) = trial.weigh_rejection(sample, grade, usual_rejections, is_failing) {
             trial.push(grade, now + delay);
         }
     }
 
-    pub(crate) fn handle_tick(&mut self, pool: PoolFacts, now: Moment) {
-        let fresh = self.window.close_tick(now);
-        self.per_s *= 1.0 - TICK.as_secs_f32() / RATE_MEMORY_S;
+    pub(super) fn handle_tick(&mut self, pool: PoolFacts, now: Moment) {
+        let by_kind = self.window.close_tick(now);
+        let fresh = by_kind.total();
+        self.rates = self.rates.map(|rate| rate * (1.0 - TICK.as_secs_f32() / RATE_MEMORY_S));
         self.good_streak += fresh.all;
-        self.incident.absorb(fresh);
+        self.incident.results.absorb(by_kind);
         for trial in &mut self.trials {
-            trial.judge(self.incident, now);
+            trial.judge(self.incident.results.of(self.witness), now);
         }
         self.update_admission(fresh, now);
-        if now.since(self.created_at) < WARM_UP {
-            return;
+        if !self.is_spilling() {
+            self.incident.learn(fresh);
+            if now.since(self.created_at) < WARM_UP {
+                return;
+            }
         }
         self.phase = match (self.spill_for_backends(pool, fresh, now), self.phase) {
             (Some(spill), _) => Phase::Spilling(spill),
-            (None, Phase::Healthy) => self.after_healthy(fresh, now),
+            (None, Phase::Healthy) => self.after_healthy(pool, by_kind, now),
             (None, Phase::Suspect(suspicion)) => self.after_suspect(suspicion, pool, fresh, now),
             (None, Phase::Spilling(spill)) => self.after_spilling(spill, pool, fresh, now),
         };
+        if !self.is_healthy() {
+            self.witness =
+                if self.may_move_all(pool) { self.incident.witness(self.rates) } else { Kind::Read };
+        }
     }
 
-    pub(crate) fn weight(&self, now: Moment) -> Weight {
-        let admitted = self.admission.map(|(throttle, _)| percent(throttle.share()));
-        let healthy = Weight { accepted: admitted.unwrap_or(100), ..Weight::FULL };
-        let no_better = self.trials.iter().filter(|trial| trial.is_lost()).map(|trial| trial.region);
+    pub(super) fn weight(&self, pool: PoolFacts, now: Moment) -> Weight {
+        let [accepted, failovers_accepted] =
+            self.admission.as_ref().map_or([1.0; 2], Admission::shares).map(percent);
+        let healthy = Weight { accepted, failovers_accepted, ..Weight::FULL };
+        let unhealthy = || Weight {
+            has_errors: self.incident.cause() == Cause::Errors,
+            no_better: self.trials.iter().filter(|trial| trial.is_lost()).map(|trial| trial.region).collect(),
+            ..healthy
+        };
         match self.phase {
-            Phase::Healthy | Phase::Suspect(Suspicion { trial_since: None, .. }) => healthy,
-            Phase::Suspect(Suspicion { trial_since: Some(since), .. }) => {
-                let kept = percent(1.0 - self.trial_share());
-                let lacks_requests = now.since(since) >= STICKY_TRIAL_DELAY;
-                let kept_sticky = if lacks_requests { kept } else { 100 };
-                let accepted = admitted.unwrap_or(0);
-                Weight { kept, kept_sticky, accepted, no_better: no_better.collect(), shift: None }
+            Phase::Healthy => healthy,
+            Phase::Suspect(Suspicion { trial_since: None, .. }) => unhealthy(),
+            Phase::Suspect(suspicion) => {
+                let kept = percent(1.0 - self.trial_share(suspicion));
+                // A session can only be tried together with its login.
+                let moving = if self.witness == Kind::Read { Kind::Read } else { Kind::Write };
+                let accepted = if self.admission.is_some() { accepted } else { 0 };
+                Weight { kept, kept_sticky: kept, moving, accepted, ..unhealthy() }
             }
-            Phase::Spilling(Spill { throttle, cause, taken, .. }) => {
-                let share = throttle.share().max(self.floor());
-                let is_recovering = cause == Cause::Recovering;
-                Weight {
-                    kept: percent(share),
-                    kept_sticky: if is_recovering { 100 } else { percent(STICKY_FACTOR * share) },
-                    accepted: if is_recovering { percent(share).min(healthy.accepted) } else { 0 },
-                    no_better: no_better.collect(),
-                    shift: taken.map(|taken| Shift { percent: percent(taken * (1.0 - share)), cause }),
-                }
-            }
+            Phase::Spilling(spill) => self.spilling_weight(spill, pool, unhealthy(), now),
         }
+    }
+
+    pub(super) fn is_healthy(&self) -> bool {
+        matches!(self.phase, Phase::Healthy)
+    }
+
+    pub(super) fn is_spilling(&self) -> bool {
+        matches!(self.phase, Phase::Spilling(_))
+    }
+
+    pub(super) fn is_clean(&self, now: Moment) -> bool {
+        self.window.is_clean(now)
+    }
+
+    pub(super) fn has_bad_results(&self, now: Moment) -> bool {
+        self.window.latest(now, |tally| tally.bad() > 0.0).is_some()
+    }
+
+    pub(super) fn bad_share(&self) -> f32 {
+        let total = self.window.total();
+        total.bad() / (total.all + 2.0)
+    }
+
+    pub(super) fn per_s(&self) -> f32 {
+        self.rates.iter().sum()
     }
 
     /// Returns whether nothing worth keeping is known. If room is short, that includes pools with too few requests to judge.
-    pub(crate) fn is_dispensable(&self, is_room_short: bool, now: Moment) -> bool {
-        let is_quiet = self.per_s < 0.2 && matches!(self.phase, Phase::Healthy) && self.down_since.is_none();
+    pub(super) fn is_dispensable(&self, is_room_short: bool, now: Moment) -> bool {
+        let is_quiet = self.per_s() < 0.2 && self.is_healthy() && self.down_since.is_none();
         now.since(self.sampled_at) >= MEMORY || is_room_short && is_quiet
     }
 
-    /// Updates a baseline, unless a throttle keeps a queue short: then latency is what the throttle makes it.
-    fn learn(&mut self, position: usize, latency_s: f32, now: Moment) {
-        let (baseline, learned_at) = &mut self.baselines[position];
-        // One sample for each tick makes a baseline last for minutes at any rate.
-        if std::mem::replace(learned_at, now) == now && baseline.thresholds().is_some() {
-            return;
-        }
-        let is_unqueued = now.since(self.unqueued_at) <= TICK;
-        match self.phase {
-            Phase::Healthy if self.admission.is_none() || baseline.is_young() && is_unqueued => {}
-            Phase::Suspect(_) if baseline.thresholds().is_none() && is_unqueued => {}
-            Phase::Suspect(suspicion) if now.since(suspicion.since) > AGE_MAX => {}
-            _ => return,
-        }
-        baseline.learn(latency_s);
-        if self.admission.is_none() || self.overall.thresholds().is_none() {
-            self.overall.learn(latency_s);
+    fn spilling_weight(&self, spill: Spill, pool: PoolFacts, base: Weight, now: Moment) -> Weight {
+        // No client is left behind in a region that serves hardly anything.
+        let share = Some(spill.throttle.share()).filter(|share| *share >= COLLAPSED_LEVEL).unwrap_or(0.0);
+        let lacks_results = now.since(spill.throttle.updated_at()) >= SILENCE_MAX;
+        // A read that fails is repeated elsewhere, so it costs little.
+        let is_repeated = spill.has_failed && self.witness != Kind::Write;
+        let (per_s, share_max) = if is_repeated { REPEATED_PROBES } else { EXPOSED_PROBES };
+        let probes = Probes {
+            kind: self.witness,
+            percent: percent((per_s / self.rates[self.witness as usize]).clamp(FLOOR, share_max)),
+            timeout: is_repeated.then(|| self.latencies.late_everywhere()),
+        };
+        let moves_all = self.may_move_all(pool);
+        let movable = if moves_all {
+            1.0
+        } else {
+            self.rates[Kind::Read as usize] / self.per_s().max(f32::MIN_POSITIVE)
+        };
+        let is_recovering = spill.cause == Cause::Recovering;
+        Weight {
+            kept: percent(share),
+            kept_sticky: if is_recovering { 100 } else { percent(STICKY_FACTOR * share) },
+            moving: if moves_all { Kind::Write } else { Kind::Read },
+            probes: (share == 0.0 || lacks_results).then_some(probes),
+            accepted: if is_recovering { percent(share).min(base.accepted) } else { 0 },
+            shift: spill
+                .taken
+                .map(|taken| Shift { percent: percent(taken * movable * (1.0 - share)), cause: spill.cause }),
+            ..base
         }
     }
 
-    fn after_healthy(&mut self, fresh: Tally, now: Moment) -> Phase {
+    fn note_wait(&mut self, sample: Sample, late_s: Option<f32>) {
+        let Some((waited_s, late_s)) = sample.waited.map(|waited| waited.as_secs_f32()).zip(late_s) else {
+            return;
+        };
+        // A request without an answer only shows that the wait is at least so long.
+        if waited_s >= late_s && (sample.progress.is_answered() || waited_s > self.late_wait_s) {
+            self.late_wait_s += (waited_s - self.late_wait_s) * SMOOTHING;
+        }
+        let is_shed = sample.progress == Progress::Unavailable;
+        if let Some(admission) = &mut self.admission
+            && (is_shed || sample.progress.is_answered())
+        {
+            admission.note_response(waited_s / late_s, is_shed);
+        }
+    }
+
+    /// Updates a baseline, unless a throttle keeps a queue short: then latency is what the throttle makes it.
+    fn learn(&mut self, sample: Sample, latency_s: f32, now: Moment) {
+        let latencies = &mut self.latencies;
+        if latencies.overall.thresholds().is_none_or(|overall| overall.strain(latency_s) == 0.0) {
+            latencies.unqueued_at = now;
+        }
+        if !latencies.is_due(sample, now) {
+            return;
+        }
+        let baseline = latencies.baseline(sample);
+        let is_unqueued = now.since(latencies.unqueued_at) <= TICK;
+        let may_learn = match (self.phase, &self.admission) {
+            (Phase::Healthy, None) => true,
+            (Phase::Healthy, Some(admission)) => {
+                is_unqueued && (baseline.is_young() || !admission.is_limiting())
+            }
+            (Phase::Suspect(suspicion), admission) => {
+                baseline.thresholds().is_none() && is_unqueued
+                    || admission.is_none() && now.since(suspicion.since) > AGE_MAX
+            }
+            (Phase::Spilling(_), _) => latencies.overall.thresholds().is_none(),
+        };
+        if may_learn {
+            latencies.learn(sample, latency_s, self.admission.is_some());
+        }
+    }
+
+    fn after_healthy(&mut self, pool: PoolFacts, fresh: Tallies, now: Moment) -> Phase {
         if now.since(self.bad_at) >= MEMORY {
             self.collapses = 0;
             self.trials = Vec::new();
         }
-        if fresh.bad() == 0.0 || self.window.latest(now, is_alarming).is_none() {
+        if fresh.total().bad() == 0.0 || !pool.is_credible || self.window.latest(now, is_alarming).is_none() {
             return Phase::Healthy;
         }
         // The results that have raised the suspicion are selected for being bad, so most are left out of the comparison.
-        self.incident = fresh;
+        self.incident.results = fresh;
         self.note_bad(now);
-        self.trials.iter_mut().for_each(|trial| trial.reopen(now));
-        Phase::Suspect(Suspicion { since: now, bad_ticks: 1, trial_since: None })
+        let is_usual = self.incident.is_usual(self.window.total());
+        self.trials.iter_mut().for_each(|trial| trial.reopen(is_usual, now));
+        Phase::Suspect(Suspicion { since: now, bad_ticks: 1, trial_since: None, widening: 0.0 })
     }
 
     fn after_suspect(
@@ -279,35 +376,66 @@ impl RegionHealth {
         fresh: Tally,
         now: Moment,
     ) -> Phase {
-        let Tally { failed, late, all, .. } = self.incident;
+        let Tally { failed, late, all, .. } = self.incident.results.total();
         let has_faded = failed < FAILED_SHARE_MIN * all && late < LATE_SHARE_MIN * all * 0.75;
         let is_over = fresh.bad() == 0.0 && self.has_convincing_streak();
         if has_faded && all >= 16.0 || is_over || now.since(self.bad_at) >= AGE_MAX {
             return Phase::Healthy;
         }
+        let is_usual = self.incident.is_usual(self.window.total());
         for trial in self.trials.iter_mut().filter(|trial| trial.is_lost()) {
-            trial.reopen(now);
+            trial.reopen(is_usual, now);
             suspicion.trial_since = suspicion.trial_since.and(Some(now));
+        }
+        let is_proven = self.trials.iter().any(|trial| trial.standing == Standing::Better);
+        // A wide trial may have left no client here to confirm that the incident lasts.
+        if is_proven && (fresh.bad() > 0.0 || suspicion.widening > 0.0) {
+            self.note_bad(now);
+            let level = (1.0 - self.trial_share(suspicion)).clamp(FLOOR, PROVEN_LEVEL);
+            return self.after_spilling(Spill::new(level, self.incident.cause(), now), pool, fresh, now);
         }
         if fresh.bad() == 0.0 {
             return Phase::Suspect(suspicion);
         }
         self.note_bad(now);
-        if self.trials.iter().any(|trial| trial.standing == Standing::Better) {
-            let level = (1.0 - self.trial_share()).min(PROVEN_LEVEL);
-            return self.after_spilling(Spill::new(level, self.cause(), now), pool, fresh, now);
-        }
-        // A queue that others have caused is first left to fair sharing, or to the admission of spilled requests.
-        let may_be_others = self.cause() == Cause::Latency && (pool.is_shared || self.admission.is_some());
+        // A queue that others have caused is first left to fair sharing, or to the admission of guests.
+        let may_be_others =
+            self.incident.cause() == Cause::Latency && (pool.is_shared || self.admission.is_some());
         suspicion.bad_ticks = suspicion.bad_ticks.saturating_add(1);
         let has_traffic = || self.window.latest(now, |tally| tally.all >= RECENT_RESULTS_MIN).is_some();
-        if suspicion.bad_ticks >= BAD_TICKS_MIN
+        if !self.may_try(pool, is_usual) {
+            suspicion.trial_since = None;
+        } else if let Some(since) = suspicion.trial_since {
+            if now.since(since) >= SILENCE_MAX && self.trials.iter().all(Trial::is_empty) {
+                suspicion.widening += WIDENING_STEP;
+            }
+        } else if suspicion.bad_ticks >= BAD_TICKS_MIN
             && has_traffic()
             && (!may_be_others || now.since(suspicion.since) >= GRACE)
         {
-            suspicion.trial_since.get_or_insert(now);
+            suspicion.trial_since = Some(now);
         }
         Phase::Suspect(suspicion)
+    }
+
+    /// Returns whether a trial would show something, and is worth what it may cost the clients in it.
+    fn may_try(&self, pool: PoolFacts, is_usual: bool) -> bool {
+        if self.may_move_all(pool) {
+            return self.witness == Kind::Read || pool.is_interchangeable || !is_usual;
+        }
+        let reads = self.incident.results.of(Kind::Read);
+        reads.bad() >= 1.0 + LATE_SHARE_MIN / 2.0 * reads.all
+    }
+
+    fn may_move_all(&self, pool: PoolFacts) -> bool {
+        pool.is_interchangeable || self.is_failing()
+    }
+
+    fn is_failing(&self) -> bool {
+        match self.phase {
+            Phase::Spilling(spill) => spill.has_failed,
+            Phase::Healthy | Phase::Suspect(_) => self.incident.is_failing(),
+        }
     }
 
     fn after_spilling(&mut self, mut spill: Spill, pool: PoolFacts, fresh: Tally, now: Moment) -> Phase {
@@ -317,11 +445,16 @@ impl RegionHealth {
         let fresh = self.without_usual_failures(fresh, 0.04 + 2.0 * failed_elsewhere.unwrap_or(0.0));
         let hold = HOLD.delay(self.collapses.saturating_sub(1));
         let may_rise = !spill.is_collapsed || now.since(self.bad_at) >= hold && self.good_streak >= 3.0;
-        spill.throttle.update(fresh, self.floor(), may_rise, now);
+        spill.throttle.update(fresh, FLOOR, may_rise, now);
+        if spill.is_collapsed && may_rise && fresh.all > 0.0 && fresh.failed + fresh.strain == 0.0 {
+            // The first clients return, and take over from the probes.
+            spill.throttle.raise_to(FIRST_RETURN_LEVEL);
+        }
+        spill.has_failed |= fresh.bad() > 0.0 && self.incident.is_failing();
 
         if fresh.failed > 0.0 || fresh.strain > 0.0 && spill.throttle.is_strained() {
             self.note_bad(now);
-            spill.cause = if pool.has_lost_backends() { Cause::LostBackends } else { self.cause() };
+            spill.cause = if pool.has_lost_backends() { Cause::LostBackends } else { self.incident.cause() };
             if spill.throttle.share() < COLLAPSED_LEVEL && !spill.is_collapsed {
                 spill.is_collapsed = true;
                 self.collapses += 1;
@@ -339,7 +472,7 @@ impl RegionHealth {
     /// Returns a spill that needs no trial: a busy pool is back after an outage, or what is left of it has a queue.
     fn spill_for_backends(&mut self, pool: PoolFacts, fresh: Tally, now: Moment) -> Option<Spill> {
         if pool.usable == 0.0 {
-            if self.per_s >= BUSY_PER_S && self.down_since.is_none() {
+            if self.per_s() >= BUSY_PER_S && self.down_since.is_none() {
                 self.down_since = Some(now);
             }
             if self.down_since.is_some() {
@@ -351,16 +484,21 @@ impl RegionHealth {
             self.collapses += 1;
             self.note_bad(now);
             self.trials.clear();
+            self.incident.results = Tallies::default();
             // One short outage is a restart.
             let is_collapsed = self.collapses > 1;
-            let spill = Spill { is_collapsed, ..Spill::new(COLLAPSED_LEVEL, Cause::Recovering, now) };
+            let spill = Spill {
+                is_collapsed,
+                has_failed: true,
+                ..Spill::new(FIRST_RETURN_LEVEL, Cause::Recovering, now)
+            };
             return (is_collapsed || now.since(since) >= OUTAGE_MIN).then_some(spill);
         }
         let has_queue =
             |tally: Tally| tally.strain >= 2.0 + 0.25 * tally.all && tally.all > fresh.all.max(5.0);
         let is_needed = pool.has_lost_backends()
             && fresh.strain > 0.0
-            && !matches!(self.phase, Phase::Spilling(_))
+            && !self.is_spilling()
             && self.admission.is_none()
             && !self.trials.iter().any(Trial::is_lost)
             && self.window.latest(now, has_queue).is_some();
@@ -371,9 +509,12 @@ impl RegionHealth {
     }
 
     fn update_admission(&mut self, fresh: Tally, now: Moment) {
-        let Some((mut throttle, last_at)) = self.admission else { return };
-        throttle.update(self.without_usual_failures(fresh, FAILED_SHARE_MIN), FLOOR_MIN, true, now);
-        self.admission = (now.since(last_at) < AGE_MAX).then_some((throttle, last_at));
+        let Some(mut admission) = self.admission.take().filter(|admission| !admission.is_over(now)) else {
+            return;
+        };
+        let fresh = self.without_usual_failures(fresh, FAILED_SHARE_MIN);
+        admission.handle_tick(fresh, &self.window, self.incident.is_hanging(), now);
+        self.admission = Some(admission);
     }
 
     fn without_usual_failures(&self, fresh: Tally, usual_share: f32) -> Tally {
@@ -387,25 +528,17 @@ impl RegionHealth {
 
     /// Returns whether so many good results in a row would be unlikely if the incident lasted.
     fn has_convincing_streak(&self) -> bool {
-        let before = (self.incident.all - self.good_streak).max(self.incident.bad()) + 2.0;
-        self.good_streak * self.incident.bad() / before >= 6.0
+        let incident = self.incident.results.total();
+        let before = (incident.all - self.good_streak).max(incident.bad()) + 2.0;
+        self.good_streak * incident.bad() / before >= 6.0
     }
 
-    fn cause(&self) -> Cause {
-        if self.incident.failed > self.incident.strain { Cause::Errors } else { Cause::Latency }
+    fn trial_share(&self, suspicion: Suspicion) -> f32 {
+        (TRIAL_PER_S / self.rates[self.witness as usize]).clamp(FLOOR, TRIAL_SHARE_MAX) + suspicion.widening
     }
 
-    fn trial_share(&self) -> f32 {
-        (TRIAL_PER_S / self.per_s).clamp(FLOOR_MIN, TRIAL_SHARE_MAX)
-    }
-
-    /// Returns the share that stays in any case, so that a recovery is noticed.
-    fn floor(&self) -> f32 {
-        (FLOOR_PER_S / self.per_s).clamp(FLOOR_MIN, FLOOR_MAX)
-    }
-
-    fn count(&mut self, now: Moment) {
-        self.per_s += 1.0 / RATE_MEMORY_S;
+    fn count(&mut self, sample: Sample, now: Moment) {
+        self.rates[sample.source.kind() as usize] += 1.0 / RATE_MEMORY_S;
         self.sampled_at = now;
     }
 
@@ -420,6 +553,7 @@ impl Spill {
         Self {
             throttle: Throttle::new(level, now),
             cause,
+            has_failed: cause == Cause::Errors,
             is_collapsed: false,
             relieved_at: now,
             taken: None,
@@ -433,38 +567,13 @@ impl PoolFacts {
     }
 }
 
-/// Returns `None` if it is too early to tell, or if an earlier sample of the attempt was late. Its timeout may come
-/// long after the region has recovered.
-fn grade(sample: Sample, late_s: Option<f32>, strain: f32) -> Option<Grade> {
-    let is_late = |waited: Duration| late_s.is_some_and(|late_s| waited.as_secs_f32() >= late_s);
-    match sample.progress {
-        _ if is_late(sample.waited_before) => None,
-        Progress::Failed => Some(Grade::Failed),
-        _ if sample.waited.is_some_and(is_late) => Some(Grade::Late),
-        // With a short deadline, no request waits for long enough to be late.
-        Progress::Abandoned if strain > 0.0 => Some(Grade::Late),
-        Progress::Succeeded | Progress::Rejected => Some(Grade::Served(strain)),
-        Progress::Unanswered | Progress::Abandoned | Progress::Declined => None,
-    }
-}
-
 fn is_alarming(tally: Tally) -> bool {
     tally.failed >= FAILED_EXCESS_MIN + FAILED_SHARE_MIN * tally.all
         || tally.late >= LATE_EXCESS_MIN + LATE_SHARE_MIN * tally.all
 }
 
-fn baseline_of(sample: Sample) -> usize {
-    usize::from(sample.source.endpoint) % BASELINES
-}
-
-#[expect(clippy::cast_sign_loss, reason = "the share is clamped")]
-fn percent(share: f32) -> u8 {
-    (100.0 * share.clamp(0.0, 1.0)).round() as u8
-}
-
 /// How often workers hand their samples over, and weights change.
 pub const TICK: Duration = Duration::from_millis(250);
-const BASELINES: usize = 16;
 const SMOOTHING: f32 = 1.0 / 16.0;
 const RATE_MEMORY_S: f32 = 2.0;
 /// The first requests after a start meet cold caches and open connections.
@@ -482,16 +591,19 @@ const RECENT_RESULTS_MIN: f32 = 10.0;
 const BAD_TICKS_MIN: u32 = 3;
 const TRIAL_PER_S: f32 = 20.0;
 const TRIAL_SHARE_MAX: f32 = 0.4;
-/// After this time, a trial also uses requests with an affinity cookie, because there may be no others.
-const STICKY_TRIAL_DELAY: Duration = Duration::from_secs(3);
+/// After this time without results, the clients in a share are taken to be idle.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+const WIDENING_STEP: f32 = 0.05;
 const STICKY_FACTOR: f32 = 3.0;
 
 /// The most that a region keeps once another has proved better.
 const PROVEN_LEVEL: f32 = 0.6;
-const FLOOR_PER_S: f32 = 0.5;
-const FLOOR_MIN: f32 = 0.02;
-const FLOOR_MAX: f32 = 0.08;
+const FLOOR: f32 = 0.02;
+/// The probes that are wanted in a second, and their largest share.
+const REPEATED_PROBES: (f32, f32) = (1.0, 0.5);
+const EXPOSED_PROBES: (f32, f32) = (0.5, 0.08);
 const COLLAPSED_LEVEL: f32 = 0.1;
+const FIRST_RETURN_LEVEL: f32 = 0.12;
 /// How long a collapsed region must serve well before its share rises. It doubles with each collapse.
 const HOLD: Backoff = Backoff::new(Duration::from_secs(4), Duration::from_secs(256));
 /// A region is reported as recovering after this time and this many results without a bad one.

@@ -27,8 +27,20 @@ pub struct Destination {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Placement {
     FirstChoice,
+    /// Its client has moved, but it stays to show whether the region has recovered.
+    Probe,
     /// This node has spilled it from another region.
     SpilledFrom(RegionIndex),
     /// Its edge has spilled it to this node.
     SpilledByPeer,
+    /// A region that it would prefer is down, so it cannot return.
+    Failover,
+}
+
+impl Placement {
+    /// Returns whether the request is another region's. It then gets only the capacity that this one can spare.
+    #[inline]
+    pub fn is_guest(self) -> bool {
+        !matches!(self, Self::FirstChoice | Self::Probe)
+    }
 }

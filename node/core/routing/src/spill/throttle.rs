@@ -31,6 +31,16 @@ impl Throttle {
         self.level * (1.0 - PROPORTIONAL_GAIN * self.strain)
     }
 
+    /// Lets the level go on rising from `level`, if it is lower.
+    pub(super) fn raise_to(&mut self, level: f32) {
+        self.level = self.level.max(level);
+    }
+
+    /// Returns when it has last had results.
+    pub(super) fn updated_at(self) -> Moment {
+        self.updated_at
+    }
+
     pub(super) fn is_open(self) -> bool {
         self.level >= 1.0
     }

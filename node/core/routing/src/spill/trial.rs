@@ -1,7 +1,7 @@
 //! Whether another region serves the requests that are spilled to it better than their first region serves the rest.
 //!
-//! Requests are spilled at random, so both regions get the same mix. Whatever is caused by the requests themselves, or
-//! by something that the regions share, shows on both sides.
+//! Clients are spilled by a hash, and requests of one kind are compared, so both regions get the same mix. Whatever is
+//! caused by the requests themselves, or by something that the regions share, shows on both sides.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use graticule_node_base::RegionIndex;
 use graticule_node_base::backoff::Backoff;
 use graticule_node_shared::Moment;
 
-use super::sample::Progress;
+use super::sample::{Progress, Sample};
 use super::window::{Grade, Tally};
 
 /// A sequential probability ratio test of one other region.
@@ -25,6 +25,8 @@ pub(super) struct Trial {
     defeats: u32,
     /// How many more requests the region has lately rejected than the first region would have.
     surplus_rejections: f32,
+    /// The bits of the clients with cookies that the region has rejected once.
+    logged_out: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,21 +47,30 @@ impl Trial {
             supported_at: now,
             defeats: 0,
             surplus_rejections: 0.0,
+            logged_out: 0,
         }
     }
 
     /// Returns how a result counts. A standby with an old release or without the data answers 404 at once, and must not win by
     /// that. So a rejection proves nothing unless it is the usual response, and too many are failures.
+    ///
+    /// Clients that leave a failing region may have to log in again, so each is forgiven one rejection.
     pub(super) fn weigh_rejection(
         &mut self,
-        progress: Progress,
+        sample: Sample,
         grade: Grade,
         usual_share: f32,
+        is_failing: bool,
     ) -> Option<Grade> {
-        if !matches!(grade, Grade::Served(_)) {
+        if grade.is_bad() {
             return Some(grade);
         }
-        let is_rejected = progress == Progress::Rejected;
+        let is_rejected = sample.progress == Progress::Rejected;
+        let client = sample.source.client_bit();
+        if is_rejected && is_failing && sample.source.has_cookies && self.logged_out & client == 0 {
+            self.logged_out |= client;
+            return None;
+        }
         let surplus = self.surplus_rejections + f32::from(is_rejected) - usual_share - REJECTED_SHARE_MARGIN;
         self.surplus_rejections = surplus.clamp(0.0, 2.0 * SURPLUS_REJECTIONS_MAX);
         if is_rejected && surplus > SURPLUS_REJECTIONS_MAX {
@@ -72,6 +83,10 @@ impl Trial {
         if self.pending.len() < PENDING_MAX && !self.is_lost() {
             self.pending.push((counts_from, grade));
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.results.all == 0.0 && self.pending.is_empty() && self.logged_out == 0
     }
 
     pub(super) fn is_lost(&self) -> bool {
@@ -103,9 +118,10 @@ impl Trial {
         }
     }
 
-    /// Forgets the results, unless the trial was lost and its pause lasts.
-    pub(super) fn reopen(&mut self, now: Moment) {
-        if !matches!(self.standing, Standing::NoBetter(until) if until > now) {
+    /// Forgets the results, unless the trial was lost and its pause lasts. That is longer if the first region does as usual.
+    pub(super) fn reopen(&mut self, is_usual: bool, now: Moment) {
+        let extension = if is_usual { USUAL_PAUSE } else { Duration::ZERO };
+        if !matches!(self.standing, Standing::NoBetter(until) if until + extension > now) {
             *self = Self { defeats: self.defeats, ..Self::new(self.region, now) };
         }
     }
@@ -118,6 +134,7 @@ const DEFEAT_LOG_ODDS: f32 = -3.5;
 /// The time that a region needs to find out how many spilled requests it can take.
 pub(super) const GRACE: Duration = Duration::from_secs(8);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(160));
+const USUAL_PAUSE: Duration = Duration::from_mins(10);
 const REJECTED_SHARE_MARGIN: f32 = 0.25;
 const SURPLUS_REJECTIONS_MAX: f32 = 3.0;
 const PENDING_MAX: usize = 1_024;

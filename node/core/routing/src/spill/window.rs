@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_node_shared::Moment;
 
-use super::sample::Source;
+use super::sample::{Kind, Source};
 
 /// The results of as many whole ticks as it takes to have [`RESULTS_MIN`].
 #[derive(Debug, Default)]
@@ -24,23 +24,32 @@ pub(super) enum Grade {
     Served(f32),
     Late,
     Failed,
+    /// It has failed in the way in which backends shed load.
+    Shed,
 }
 
 /// The sums of some results.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
     pub(super) all: f32,
+    /// Includes `shed`.
     pub(super) failed: f32,
+    pub(super) shed: f32,
     pub(super) late: f32,
     /// Includes 1 for each late result.
     pub(super) strain: f32,
 }
+
+/// A tally for each [`Kind`] of request.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Tallies([Tally; 3]);
 
 #[derive(Debug, Clone, Copy)]
 struct Entry {
     tick: Moment,
     /// Indexed by [`CLIENT`] and [`ENDPOINT`].
     keys: [u16; 2],
+    kind: Kind,
     grade: Grade,
 }
 
@@ -48,7 +57,7 @@ impl Window {
     pub(super) fn push(&mut self, source: Source, grade: Grade, tick: Moment) {
         let keys = [source.client, source.endpoint];
         if self.results.len() < RESULTS_MAX {
-            self.results.push_back(Entry { tick, keys, grade });
+            self.results.push_back(Entry { tick, keys, kind: source.kind(), grade });
         }
         if let Grade::Served(_) = grade {
             for ([last, other], key) in self.successes.iter_mut().zip(keys) {
@@ -61,9 +70,10 @@ impl Window {
     }
 
     /// Finds the outliers, and returns the sums of the tick `now`.
-    pub(super) fn close_tick(&mut self, now: Moment) -> Tally {
+    pub(super) fn close_tick(&mut self, now: Moment) -> Tallies {
+        let mut fresh = Tallies::default();
         if self.results.back().is_none_or(|entry| entry.tick != now) {
-            return Tally::default();
+            return fresh;
         }
         let oldest = self.results[self.results.len().saturating_sub(RESULTS_MIN)].tick;
         self.results.drain(..self.results.partition_point(|entry| entry.tick < oldest));
@@ -74,7 +84,9 @@ impl Window {
                 self.outliers[by] = self.outliers[by].or_else(|| self.outlier(by, now));
             }
         }
-        let fresh = self.counted().take_while(|entry| entry.tick == now).collect();
+        for entry in self.counted().take_while(|entry| entry.tick == now) {
+            fresh.add(entry.kind, entry.grade);
+        }
         self.results.drain(..self.results.len().saturating_sub(RESULTS_MAX / 2));
         self.results.shrink_to(4 * self.results.len());
         fresh
@@ -99,6 +111,12 @@ impl Window {
             }
         }
         None
+    }
+
+    /// Returns whether the latest results, including those of outliers, are many, recent and good.
+    pub(super) fn is_clean(&self, now: Moment) -> bool {
+        let is_good = |entry: &&Entry| !entry.grade.is_bad() && now.since(entry.tick) < AGE_MAX / 2;
+        self.results.iter().rev().take(CLEAN_RESULTS).take_while(is_good).count() == CLEAN_RESULTS
     }
 
     /// Returns the results that count, the latest first.
@@ -129,10 +147,14 @@ impl Window {
 }
 
 impl Grade {
+    pub(super) fn is_bad(self) -> bool {
+        !matches!(self, Self::Served(_))
+    }
+
     fn harm(self) -> f32 {
         match self {
             Self::Served(strain) => strain,
-            Self::Late | Self::Failed => 1.0,
+            Self::Late | Self::Failed | Self::Shed => 1.0,
         }
     }
 }
@@ -156,16 +178,50 @@ impl Tally {
                 self.strain += 1.0;
             }
             Grade::Failed => self.failed += 1.0,
+            Grade::Shed => {
+                self.failed += 1.0;
+                self.shed += 1.0;
+            }
         }
     }
 
     /// Adds `fresh`, and lets the earlier results count as at most [`RESULTS_MIN`].
     pub(super) fn absorb(&mut self, fresh: Self) {
-        let kept = (RESULTS_MIN as f32 / self.all.max(1.0)).min(1.0);
-        self.all = self.all * kept + fresh.all;
-        self.failed = self.failed * kept + fresh.failed;
-        self.late = self.late * kept + fresh.late;
-        self.strain = self.strain * kept + fresh.strain;
+        *self = self.blend(self.kept_share(), fresh);
+    }
+
+    fn kept_share(self) -> f32 {
+        (RESULTS_MIN as f32 / self.all.max(1.0)).min(1.0)
+    }
+
+    fn blend(self, kept: f32, fresh: Self) -> Self {
+        Self {
+            all: self.all * kept + fresh.all,
+            failed: self.failed * kept + fresh.failed,
+            shed: self.shed * kept + fresh.shed,
+            late: self.late * kept + fresh.late,
+            strain: self.strain * kept + fresh.strain,
+        }
+    }
+}
+
+impl Tallies {
+    pub(super) fn of(self, kind: Kind) -> Tally {
+        self.0[kind as usize]
+    }
+
+    pub(super) fn total(self) -> Tally {
+        self.0.into_iter().fold(Tally::default(), |sum, tally| sum.blend(1.0, tally))
+    }
+
+    pub(super) fn add(&mut self, kind: Kind, grade: Grade) {
+        self.0[kind as usize].add(grade);
+    }
+
+    /// Like [`Tally::absorb`]. All kinds fade together, so that their mix is that of the latest results.
+    pub(super) fn absorb(&mut self, fresh: Self) {
+        let kept = self.total().kept_share();
+        self.0 = Kind::ALL.map(|kind| self.of(kind).blend(kept, fresh.of(kind)));
     }
 }
 
@@ -183,6 +239,7 @@ const CLIENT: usize = 0;
 const ENDPOINT: usize = 1;
 const RESULTS_MIN: usize = 64;
 const RESULTS_MAX: usize = 2_048;
+const CLEAN_RESULTS: usize = 8;
 const OUTLIER_FACTOR: f32 = 4.0;
 /// Older results raise no suspicion, so a few requests a minute never do.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(20);

@@ -67,6 +67,7 @@ pub(super) async fn attempt(
                 gate: &edge.gate,
                 slot: edge.record.slot(),
                 caching,
+                is_already_counted: edge.record.is_already_counted,
             };
             // Boxed, because it would enlarge the future of every request.
             let response = pinned_in_place(move || {

@@ -34,6 +34,8 @@ pub(super) struct RelayAttempt<'a> {
     pub(super) gate: &'a EdgeGate,
     pub(super) slot: &'a Slot,
     pub(super) caching: Caching,
+    /// Whether the request is a repeat of one that another node has counted as usage.
+    pub(super) is_already_counted: bool,
 }
 
 impl RelayAttempt<'_> {
@@ -140,12 +142,12 @@ impl RelayAttempt<'_> {
     fn has_announcements(&self, rationale: &Rationale) -> bool {
         self.facts.request.is_deduplicated
             || rationale.is_portal
-            || rationale.spilled_to().is_some()
+            || rationale.placement().is_guest()
             || self.facts.listener.is_some()
     }
 
     /// Tells the peer that the request is for the portal, that this node relies on its `Idempotency-Key`, that it is
-    /// spilled, or its listener.
+    /// spilled or fails over, or its listener.
     #[cold]
     fn announce(&self, rationale: &Rationale, outgoing: &mut Option<UpstreamRequest>) {
         let request = outgoing.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
@@ -157,8 +159,11 @@ impl RelayAttempt<'_> {
         if let Some(listener) = &self.facts.listener {
             tenant_header::add_listener(&mut request.headers, listener.as_str());
         }
-        if rationale.spilled_to().is_some() {
-            spill::announce(&mut request.headers);
+        if rationale.placement().is_guest() {
+            spill::announce(&mut request.headers, rationale.placement());
+        }
+        if self.is_already_counted {
+            spill::announce_counted(&mut request.headers);
         }
     }
 

@@ -1,4 +1,4 @@
-//! An attempt in another region than the request's first choice, which is degraded.
+//! An attempt while the request's first choice is degraded or down: in another region, or as a probe.
 
 use std::sync::atomic::Ordering;
 
@@ -7,19 +7,24 @@ use graticule_node_routing::decide::Decision;
 use graticule_node_routing::retry::{Failure, Replay};
 use graticule_node_routing::spill::{Destination, Placement};
 use graticule_node_shared::Breaker;
+use tokio::time::timeout;
 
 use super::attempt::attempt_with_options;
+use super::repeat;
 use crate::pipeline::AttemptResult;
 use crate::pipeline::edge_request::{Caching, EdgeRequest, Routed};
 use crate::pipeline::spill::Offer;
 
-/// Makes the attempt. Meanwhile, the request counts as demand for its first pool, which would otherwise never be scaled up.
+/// Makes the attempt. Meanwhile, a spilled request counts as demand for its first pool, which would otherwise never be scaled up.
 pub(super) async fn attempt(
     edge: &mut EdgeRequest,
     routed: &Routed,
     destination: Destination,
     caching: Caching,
 ) -> AttemptResult {
+    if destination.placement == Placement::Probe {
+        return probe(edge, routed, destination, caching).await;
+    }
     let snapshot = &routed.snapshot;
     let mut _demand = None;
     match routed.explained.decision {
@@ -30,6 +35,7 @@ pub(super) async fn attempt(
                 pool,
                 destination,
                 headers: &edge.facts.request.headers,
+                source: edge.source(),
                 has_long_body: false,
             };
             if !offer.is_accepted(&edge.gateway, snapshot) {
@@ -46,10 +52,28 @@ pub(super) async fn attempt(
         }
         _ => {}
     }
-    edge.record.is_spilled = true;
+    edge.record.is_spilled = destination.placement != Placement::Failover;
     let result = attempt_with_options(edge, routed, caching).await;
     edge.record.is_spilled = false;
     result
+}
+
+/// Does not let a read wait for a region that may still hang. After a timeout, it is retried like any other.
+async fn probe(
+    edge: &mut EdgeRequest,
+    routed: &Routed,
+    destination: Destination,
+    caching: Caching,
+) -> AttemptResult {
+    let weight = routed.tenant().and_then(|tenant| routed.snapshot.weights.get(tenant, destination.pool));
+    let limit = weight
+        .and_then(|weight| weight.of(edge.source()).probes?.timeout)
+        .filter(|_| repeat::is_plain_read(edge));
+    let attempting = attempt_with_options(edge, routed, caching);
+    match limit {
+        Some(limit) => timeout(limit, attempting).await.unwrap_or(Err(Failure::sent(Reason::BackendTimeout))),
+        None => attempting.await,
+    }
 }
 
 /// Counts the attempt, and returns whether the request is routed again as if it had not been spilled to that region.

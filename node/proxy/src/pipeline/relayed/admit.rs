@@ -123,8 +123,9 @@ pub(super) fn relayed(
         return Err(Reason::NoCompliantRegion);
     }
     let destination = spill::destination_of_relayed(&snapshot, document, &content, &head.headers);
-    if let Some(destination @ Destination { placement: Placement::SpilledByPeer, .. }) = destination
-        && !Offer::of_relayed(tenant, pool, destination, head).is_accepted(gateway, &snapshot)
+    if let Some(destination) = destination
+        && destination.placement.is_guest()
+        && !Offer::of_relayed(tenant, pool, destination, head, client_key).is_accepted(gateway, &snapshot)
     {
         return Err(Reason::Overloaded);
     }
@@ -133,6 +134,7 @@ pub(super) fn relayed(
     let mut record = RequestRecord::begin(&gateway.recorder, Protocol::Tunnel, slot);
     record.is_spilled =
         destination.is_some_and(|destination| destination.placement == Placement::SpilledByPeer);
+    record.is_already_counted = record.is_spilled && spill::is_counted(&head.headers);
     record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
     if let Some(witness) = &gateway.witness {
         let rule = AppliedRule::of(document, &path.path, head.client);

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::document::TenantDocument;
 use crate::document::tenant::ADDRESSES;
-use crate::policy::{AddressMask, ListenerName, ModelTarget, RequestLimits};
+use crate::policy::{AddressMask, ListenerName, ModelTarget, RequestLimits, SpillScope};
 
 /// Returns the differences between two versions of a tenant.
 pub(super) fn differences(
@@ -175,7 +175,7 @@ fn description(document: &TenantDocument) -> Part {
                     .map_or("by certificate", |is_set| if is_set { "true" } else { "false" }),
             ),
         )
-        .with("spill", value(document.spill.name()))
+        .with("spill", value(document.spill.map_or("the default", SpillScope::name)))
         .with("primary", primary)
         .with("limits", limits)
 }

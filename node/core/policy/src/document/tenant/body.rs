@@ -53,7 +53,7 @@ pub struct TenantBody {
     pub(in crate::document) forward_http: Option<PoolName>,
     pub(in crate::document) informational: bool,
     pub(in crate::document) idempotency_keys: bool,
-    pub(in crate::document) spill: SpillScope,
+    pub(in crate::document) spill: Option<SpillScope>,
     pub(in crate::document) primary: Option<Box<PrimaryDocument>>,
     pub(in crate::document) limits: RequestLimits,
     pub(in crate::document) budgets: Arc<[Budget]>,
@@ -131,6 +131,7 @@ impl TenantBody {
         own == others
             && own_portal == other_portal
             && self.redirect_http == other.redirect_http
+            && self.spill == other.spill
             && self.has_residency_of(other)
             && self.response_timeouts().eq(other.response_timeouts())
     }
@@ -214,8 +215,8 @@ impl TenantBody {
         if self.idempotency_keys {
             canonical = canonical.text("idempotency_keys");
         }
-        if self.spill != SpillScope::Tier {
-            canonical = canonical.text("spill").text(self.spill.name());
+        if let Some(scope) = self.spill.filter(|scope| *scope != SpillScope::Tier) {
+            canonical = canonical.text("spill").text(scope.name());
         }
         if let Some(primary) = &self.primary {
             canonical = canonical.text("primary").list([primary.canonical()]);

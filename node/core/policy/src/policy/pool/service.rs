@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// A system that knows the addresses and ports of services.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Registry {
     Kubernetes,
     Consul,
@@ -13,7 +13,7 @@ pub enum Registry {
 }
 
 /// A service in a registry. No part of it needs escaping in a URL.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Service {
     pub registry: Registry,
     /// For Kubernetes, `NAMESPACE/SERVICE`.

@@ -56,6 +56,7 @@ pub(in crate::decide) fn choose_after_loss(
         is_client_hidden: false,
         tried: RegionSet::from_iter([snapshot.here.region]),
         declined: RegionSet::EMPTY,
+        repeat: None,
         listener: None,
         random: served.random,
     };

@@ -1,23 +1,33 @@
-//! Moves a share of the requests of a degraded region to the next one that may and can serve them.
+//! Moves some of the requests of a degraded region to the next one that may and can serve them.
 
+use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_policy::policy::{Mode, Permission, SpillScope, Tenant, TrafficSplit};
 
-use super::{RoutingInput, choose_among, is_cordoned};
+use super::{RoutingInput, choose_among, is_cordoned, obstacle};
+use crate::decide::{Repeat, Verdict};
 use crate::pool::Session;
-use crate::spill::{Destination, Placement, RegionalPool, Weight};
+use crate::spill::{Destination, Placement, RegionalPool, Shift, Source, Ticket, Weight};
 
-/// Returns where a request goes whose first choice is `first`; `None` if such requests are never spilled.
+/// Returns where a request goes whose first choice is `first`; `None` if no other region could ever serve it instead.
 #[inline]
 pub(in crate::decide) fn destination(input: &RoutingInput<'_>, first: RegionIndex) -> Option<Destination> {
     let RoutingInput { document, permission, split, .. } = input;
     let pool = split.shares().first()?.pool;
-    let scope = spill_regions(document, permission, split, first)?;
-    let (region, placement) =
-        match weight(input, first).and_then(|weight| relief(input, first, weight, scope)) {
-            Some(region) => (region, Placement::SpilledFrom(first)),
-            None => (first, Placement::FirstChoice),
-        };
+    let is_graded = document.spill != SpillScope::Off
+        && document.mode == Mode::Http
+        && split.without_backends().is_none()
+        && permission.all.intersection(document.regions_of(pool)).len() >= 2;
+    if !is_graded {
+        return None;
+    }
+    let moved = match input.request.repeat {
+        Some(repeat) => repetition(input, repeat),
+        None => weight(input, first).and_then(|weight| relief(input, first, &weight)),
+    };
+    let (region, placement) = moved.unwrap_or_else(|| {
+        (first, if is_failover(input, first) { Placement::Failover } else { Placement::FirstChoice })
+    });
     Some(Destination { pool: RegionalPool { region, pool }, placement })
 }
 
@@ -40,36 +50,97 @@ pub fn spill_regions(
     (scope.len() >= 2).then_some(scope)
 }
 
+/// Returns the weight of a region for this request; `None` if its pool has the full weight.
 #[inline]
-pub(super) fn weight<'a>(input: &RoutingInput<'a>, region: RegionIndex) -> Option<&'a Weight> {
+pub(super) fn weight(input: &RoutingInput<'_>, region: RegionIndex) -> Option<Weight> {
     let pool = input.split.shares().first()?.pool;
-    input.snapshot.weights.get(input.document, RegionalPool { region, pool })
+    let weight = input.snapshot.weights.get(input.document, RegionalPool { region, pool })?;
+    Some(weight.of(ticket(input).source))
 }
 
-/// Returns the region of `scope` that the request is spilled to; `None` if it stays.
+/// Returns how much has left a region, if requests like this one are among it.
+pub(super) fn shift(input: &RoutingInput<'_>, region: RegionIndex) -> Option<Shift> {
+    weight(input, region).filter(|weight| ticket(input).source.kind() <= weight.moving)?.shift
+}
+
 #[cold]
-fn relief(
-    input: &RoutingInput<'_>,
-    first: RegionIndex,
-    own: &Weight,
-    scope: RegionSet,
-) -> Option<RegionIndex> {
-    let kept = match input.session_region {
-        Some(region) if region == first && is_bound_to_backend(input, first) => return None,
-        Some(region) if region == first => own.kept_sticky,
-        _ => own.kept,
-    };
-    // Other choices depend on the size of the random number, which says nothing about its last digits.
-    if input.request.random % 100 < u32::from(kept) || input.request.declined.len() >= DECLINES_MAX {
+fn ticket(input: &RoutingInput<'_>) -> Ticket {
+    let request = input.request;
+    // A client without an address is a new one each time. The typical request of `explain` stays in the middle.
+    let client = request.client.map(|address| ClientKey::of(address).number());
+    let mut source =
+        Source::new(client.unwrap_or(0), request.method, request.path).with_headers(request.headers);
+    if client.is_none() {
+        source.client = ((request.random % 100) << u16::BITS).div_ceil(100) as u16;
+    }
+    Ticket::new(input.document, source, request.random)
+}
+
+/// Returns `None` if the request stays with its first choice, as it would in a healthy region.
+#[cold]
+fn relief(input: &RoutingInput<'_>, first: RegionIndex, own: &Weight) -> Option<(RegionIndex, Placement)> {
+    let ticket = ticket(input);
+    if !own.moves(ticket, input.session_region == Some(first)) {
         return None;
     }
-    let others = scope.difference(own.no_better).difference(input.request.declined);
+    let region = next_region(input, first, own)?;
+    let is_probe = own.is_probe(ticket) && !is_failover(input, first);
+    Some(if is_probe { (first, Placement::Probe) } else { (region, Placement::SpilledFrom(first)) })
+}
+
+/// Returns where a read is sent again after a response; `None` if its client gets that response.
+#[cold]
+fn repetition(input: &RoutingInput<'_>, repeat: Repeat) -> Option<(RegionIndex, Placement)> {
+    let own = weight(input, repeat.from).unwrap_or(Weight::FULL);
+    // The client of a probe belongs to the other region by now, where it may have logged in.
+    let is_wanted = repeat.is_probe
+        || ticket(input).is_divisible
+            && (matches!(repeat.status, 502..=504) || repeat.status == 500 && own.has_errors);
+    is_wanted
+        .then(|| next_region(input, repeat.from, &own))?
+        .map(|region| (region, Placement::SpilledFrom(repeat.from)))
+}
+
+/// Returns the region that is offered a request which leaves `first`.
+fn next_region(input: &RoutingInput<'_>, first: RegionIndex, own: &Weight) -> Option<RegionIndex> {
+    let RoutingInput { document, permission, split, request, .. } = input;
+    let is_bound = input.session_region == Some(first) && is_bound_to_backend(input, first);
+    if is_bound || request.declined.len() >= DECLINES_MAX {
+        return None;
+    }
+    let others = spill_regions(document, permission, split, first)?
+        .difference(own.no_better)
+        .difference(request.declined);
     choose_among(input, |region| {
         region != first
             && others.contains(region)
             && !is_cordoned(input, region)
             && weight(input, region).is_none_or(|weight| weight.accepted > 0)
     })
+}
+
+/// Returns whether the request would go to another region than `chosen`, if that were able to serve it. A session belongs
+/// to the region that has it.
+#[inline]
+fn is_failover(input: &RoutingInput<'_>, chosen: RegionIndex) -> bool {
+    let RoutingInput { snapshot, permission, request, .. } = input;
+    let is_at_home =
+        chosen == snapshot.here.region && permission.tiers.first().is_some_and(|tier| tier.contains(chosen));
+    if is_at_home || input.session_region == Some(chosen) {
+        return false;
+    }
+    let is_down = |region| obstacle(input, region).is_some_and(|verdict| verdict != Verdict::NoPool);
+    for tier in permission.tiers.iter() {
+        if tier.contains(chosen) {
+            let is_nearer =
+                |region| region != chosen && snapshot.mesh.prefer(region, chosen, request.random) == region;
+            return tier.iter().any(|region| is_nearer(region) && is_down(region));
+        }
+        if tier.iter().any(is_down) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns whether the request names a session in a `session_header`, which no other backend knows.

@@ -1,11 +1,12 @@
-//! A seeded queueing model of two regions, whose nodes each have their own [`RegionHealth`].
+//! A seeded queueing model of two regions, whose nodes each have their own [`PoolHealth`].
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
 
 use super::*;
-use crate::spill::sample::Source;
+use crate::spill::sample::{Source, shorten};
+use crate::spill::{Placement, PoolHealth, PoolWeight, Ticket};
 
 /// The clients and backends of both regions.
 #[derive(Debug, Clone, Copy)]
@@ -17,7 +18,21 @@ pub(super) struct Fleet {
     /// The number of clients, and of endpoints.
     pub(super) sources: u64,
     pub(super) seconds: u32,
+    /// Each request has one of these, at random. With session reads, writes have cookies too.
+    pub(super) kinds: &'static [Kind],
+    pub(super) is_interchangeable: bool,
 }
+
+/// An API whose regions are interchangeable.
+pub(super) const API: Fleet = Fleet {
+    seed: 1,
+    nodes: 1,
+    per_s: [100.0, 0.0],
+    sources: 3,
+    seconds: 100,
+    kinds: &[Kind::Write],
+    is_interchangeable: true,
+};
 
 /// How a region treats a request.
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +45,8 @@ pub(super) struct Service {
     pub(super) patience_s: f64,
     /// Further requests queue, also if their clients give up.
     pub(super) capacity_per_s: f64,
+    /// A request that would queue for longer gets status 503.
+    pub(super) queue_s_max: f64,
     pub(super) usable: f32,
 }
 
@@ -39,6 +56,7 @@ pub(super) const WELL: Service = Service {
     rejections: 0.0,
     patience_s: 6.0,
     capacity_per_s: 1e9,
+    queue_s_max: 1e9,
     usable: 1.0,
 };
 
@@ -46,32 +64,51 @@ pub(super) const WELL: Service = Service {
 pub(super) struct Request {
     pub(super) at_s: f64,
     pub(super) region: usize,
+    /// From 0.
+    pub(super) client: u64,
     pub(super) source: Source,
 }
 
-/// For the clients of each region: when a request began, whether it has moved, and whether it failed or took over 1 s.
-pub(super) struct Outcomes([Vec<(f64, bool, bool)>; 2]);
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Outcome {
+    pub(super) request: Request,
+    pub(super) is_moved: bool,
+    /// Whether it failed or took over 1 s.
+    pub(super) is_bad: bool,
+}
+
+/// For the clients of each region.
+pub(super) struct Outcomes(pub(super) [Vec<Outcome>; 2]);
 
 impl Outcomes {
     pub(super) fn moved(&self, region: usize, seconds: Range<u32>) -> f64 {
-        self.percent(region, seconds, |(_, is_moved, _)| is_moved)
+        self.percent(region, seconds, |outcome| outcome.is_moved)
     }
 
     pub(super) fn bad(&self, region: usize, seconds: Range<u32>) -> f64 {
-        self.percent(region, seconds, |(_, _, is_bad)| is_bad)
+        self.percent(region, seconds, |outcome| outcome.is_bad)
     }
 
-    fn percent(&self, region: usize, seconds: Range<u32>, test: fn((f64, bool, bool)) -> bool) -> f64 {
-        let position = |second: u32| self.0[region].partition_point(|(at_s, ..)| *at_s < second.into());
+    pub(super) fn only(&self, test: impl Fn(Request) -> bool) -> Self {
+        Self(
+            self.0
+                .each_ref()
+                .map(|all| all.iter().copied().filter(|outcome| test(outcome.request)).collect()),
+        )
+    }
+
+    fn percent(&self, region: usize, seconds: Range<u32>, test: fn(&Outcome) -> bool) -> f64 {
+        let position =
+            |second: u32| self.0[region].partition_point(|outcome| outcome.request.at_s < second.into());
         let all = &self.0[region][position(seconds.start)..position(seconds.end)];
-        100.0 * all.iter().filter(|outcome| test(**outcome)).count() as f64 / all.len().max(1) as f64
+        100.0 * all.iter().filter(|outcome| test(outcome)).count() as f64 / all.len().max(1) as f64
     }
 }
 
 /// Who learns of an attempt: a node of the region that serves it, or the edge that has spilled it.
 #[derive(Clone, Copy)]
 enum Observer {
-    Serving { node: usize, is_spilled: bool },
+    Serving { node: usize, is_guest: bool },
     Spilling { node: usize },
 }
 
@@ -79,7 +116,7 @@ struct Model {
     fleet: Fleet,
     random: u64,
     /// Even positions are in the first region.
-    nodes: Vec<(RegionHealth, Weight)>,
+    nodes: Vec<(PoolHealth, PoolWeight)>,
     /// When each region has worked off its queue.
     free_at_s: [f64; 2],
     /// By the tick in which they are handed over.
@@ -90,7 +127,7 @@ struct Model {
 impl Fleet {
     pub(super) fn run(self, service: impl Fn(Request) -> Service) -> Outcomes {
         let nodes =
-            (0..2 * self.nodes).map(|_| (RegionHealth::new(Moment::default()), Weight::FULL)).collect();
+            (0..2 * self.nodes).map(|_| (PoolHealth::new(Moment::default()), Weight::FULL.into())).collect();
         let mut model = Model {
             fleet: self,
             random: self.seed,
@@ -105,8 +142,15 @@ impl Fleet {
         while let Some(Reverse((at, region))) =
             arrivals.pop().filter(|next| next.0.0.as_secs() < self.seconds.into())
         {
-            let [client, endpoint] = [(); 2].map(|()| (model.next() % self.sources) as u16);
-            let request = Request { at_s: at.as_secs_f64(), region, source: Source { client, endpoint } };
+            let [client, endpoint] = [(); 2].map(|()| model.next() % self.sources);
+            let kind = self.kinds[model.next() as usize % self.kinds.len()];
+            let source = Source {
+                client: shorten(client + 1_000 * region as u64),
+                endpoint: endpoint as u16,
+                is_write: kind == Kind::Write,
+                has_cookies: self.kinds.contains(&Kind::SessionRead) && kind != Kind::Read,
+            };
+            let request = Request { at_s: at.as_secs_f64(), region, client, source };
             while TICK * model.tick <= at {
                 model.close_tick([0, 1].map(|region| service(Request { region, ..request }).usable));
             }
@@ -119,20 +163,34 @@ impl Fleet {
 }
 
 impl Model {
-    fn send(&mut self, request: Request, service: impl Fn(Request) -> Service) -> (f64, bool, bool) {
+    fn send(&mut self, request: Request, service: impl Fn(Request) -> Service) -> Outcome {
         let [edge, peer] = [request.region, 1 - request.region]
             .map(|region| self.next() as usize % self.fleet.nodes * 2 + region);
-        let weight = self.nodes[edge].1;
-        let is_offered = weight.no_better.is_empty() && self.next() % 100 >= weight.kept.into();
-        let is_spilled = is_offered && self.next() % 100 < self.nodes[peer].1.accepted.into();
-        let node = if is_spilled || service(request).usable == 0.0 { peer } else { edge };
+        let is_divisible = self.fleet.is_interchangeable || !request.source.has_cookies;
+        let ticket = Ticket { source: request.source, is_divisible, random: self.next() as u32 };
+        let [own, other] = [edge, peer].map(|node| self.nodes[node].1.of(request.source));
+        let is_down = service(request).usable == 0.0;
+        let placement = if is_down { Placement::Failover } else { Placement::SpilledByPeer };
+        let is_offered =
+            is_down || own.no_better.is_empty() && own.moves(ticket, false) && !own.is_probe(ticket);
+        let ticket = Ticket { random: self.next() as u32, ..ticket };
+        let is_guest = is_offered && other.accepts(ticket, placement, RegionIndex::new(peer % 2).unwrap());
+        if is_down && !is_guest {
+            return Outcome { request, is_moved: false, is_bad: true };
+        }
+        let node = if is_guest { peer } else { edge };
 
         let region = node % 2;
         let service = service(Request { region, ..request });
         let start_s = self.free_at_s[region].max(request.at_s);
-        self.free_at_s[region] = start_s + 1.0 / service.capacity_per_s;
-        let latency_s = start_s - request.at_s + service.latency_s * (0.5 + self.uniform());
+        let is_shed = start_s - request.at_s > service.queue_s_max;
+        if !is_shed {
+            self.free_at_s[region] = start_s + 1.0 / service.capacity_per_s;
+        }
+        let latency_s =
+            if is_shed { 0.0 } else { start_s - request.at_s + service.latency_s * (0.5 + self.uniform()) };
         let end = match self.uniform() {
+            _ if is_shed => Progress::Unavailable,
             _ if latency_s > service.patience_s => Progress::Abandoned,
             draw if draw < service.errors => Progress::Failed,
             draw if 1.0 - draw <= service.rejections * (1.0 - service.errors) => Progress::Rejected,
@@ -141,14 +199,14 @@ impl Model {
         let latency_s = latency_s.min(service.patience_s);
 
         if self.uniform() * self.fleet.per_s[request.region] < SAMPLED_PER_S * self.fleet.nodes as f64 {
-            self.report(Observer::Serving { node, is_spilled }, request, latency_s, end);
-            if is_spilled {
+            self.report(Observer::Serving { node, is_guest }, request, latency_s, end);
+            if is_guest && !is_down {
                 self.report(Observer::Spilling { node: edge }, request, latency_s + ROUND_TRIP_S, end);
-            } else if is_offered {
+            } else if is_offered && !is_down {
                 self.report(Observer::Spilling { node: edge }, request, ROUND_TRIP_S, Progress::Declined);
             }
         }
-        (request.at_s, node != edge, end == Progress::Failed || latency_s > 1.0)
+        Outcome { request, is_moved: is_guest, is_bad: is_shed || end == Progress::Failed || latency_s > 1.0 }
     }
 
     fn report(&mut self, observer: Observer, request: Request, latency_s: f64, end: Progress) {
@@ -170,17 +228,24 @@ impl Model {
         let now = Moment::default() + TICK * self.tick;
         for (observer, sample) in self.samples.remove(&self.tick).unwrap_or_default() {
             match observer {
-                Observer::Serving { node, is_spilled } => {
-                    self.nodes[node].0.handle_sample(sample, is_spilled, now);
+                Observer::Serving { node, is_guest } => {
+                    self.nodes[node].0.handle_sample(sample, is_guest, None, now);
                 }
                 Observer::Spilling { node } => {
-                    self.nodes[node].0.handle_spilled(sample, RegionIndex::new(1 - node % 2).unwrap(), now);
+                    self.nodes[node].0.handle_spilled(
+                        sample,
+                        RegionIndex::new(1 - node % 2).unwrap(),
+                        None,
+                        now,
+                    );
                 }
             }
         }
         for (at, (health, weight)) in self.nodes.iter_mut().enumerate() {
-            health.handle_tick(PoolFacts { usable: usable[at % 2], is_shared: false }, now);
-            *weight = health.weight(now);
+            let is_interchangeable = self.fleet.is_interchangeable;
+            let facts =
+                PoolFacts { usable: usable[at % 2], is_shared: false, is_interchangeable, is_credible: true };
+            *weight = health.handle_tick(facts, now);
         }
         self.tick += 1;
     }

@@ -1,6 +1,7 @@
 //! Tests of graded health against the queueing model. Incidents last from second 20 to 100.
 
-use super::model::{Fleet, Outcomes, Request, Service, WELL};
+use super::model::{API, Fleet, Outcomes, Request, Service, WELL};
+use crate::spill::Kind;
 
 const FAILING: Service = Service { errors: 1.0, ..WELL };
 const HANGING: Service = Service { latency_s: 100.0, ..WELL };
@@ -8,7 +9,7 @@ const HANGING: Service = Service { latency_s: 100.0, ..WELL };
 /// Returns fleets of several sizes, whose second region is idle.
 fn fleets() -> impl Iterator<Item = Fleet> {
     [(20.0, 1), (100.0, 3), (400.0, 1)].into_iter().flat_map(|(per_s, nodes)| {
-        let fleet = move |sources| Fleet { seed: sources, nodes, per_s: [per_s, 0.0], sources, seconds: 100 };
+        let fleet = move |sources| Fleet { seed: sources, nodes, per_s: [per_s, 0.0], sources, ..API };
         [1, 3, 50].map(fleet)
     })
 }
@@ -67,7 +68,7 @@ fn usual_rejections_do_not_keep_traffic_in_a_failing_region() {
 #[test]
 fn one_request_a_second_is_enough() {
     for seed in 0..10 {
-        let fleet = Fleet { seed, nodes: 1, per_s: [1.0, 0.0], sources: 1, seconds: 100 };
+        let fleet = Fleet { seed, per_s: [1.0, 0.0], sources: 1, ..API };
         assert!(in_first_region(fleet, FAILING).moved(0, 60..100) >= 75.0, "{fleet:?}");
     }
 }
@@ -102,7 +103,7 @@ fn spilled_requests_take_only_spare_capacity() {
 #[test]
 fn traffic_returns_gradually_and_later_after_each_relapse() {
     for service in [FAILING, Service { usable: 0.0, ..WELL }] {
-        let fleet = Fleet { seed: 1, nodes: 1, per_s: [100.0, 0.0], sources: 3, seconds: 320 };
+        let fleet = Fleet { seconds: 320, ..API };
         let is_ill = |request: Request| request.region == 0 && (20.0..35.0).contains(&(request.at_s % 100.0));
         let outcomes = fleet.run(|request| if is_ill(request) { service } else { WELL });
         let half_back_after = [35, 135, 235].map(|end| {
@@ -175,21 +176,142 @@ fn fault_of_all_regions_moves_only_trials() {
     }
 }
 
+/// Returns the outcomes of an incident in the first region that concerns only some requests.
+fn for_some(fleet: Fleet, service: Service, is_hit: impl Fn(Request) -> bool) -> Outcomes {
+    during_incident(fleet, |request| if request.region == 0 && is_hit(request) { service } else { WELL })
+}
+
 #[test]
-fn one_client_or_endpoint_moves_nothing() {
-    let culprits: [fn(Request) -> u16; 2] =
-        [|request| request.source.client, |request| request.source.endpoint];
+fn one_client_moves_nothing() {
     for fleet in fleets().filter(|fleet| fleet.sources == 3) {
-        for (service, key) in
-            [FAILING, HANGING].into_iter().flat_map(|service| culprits.map(|key| (service, key)))
-        {
-            let is_hit = |request: Request| request.region == 0 && key(request) == 0;
-            let outcomes =
-                during_incident(
-                    Fleet { sources: 2, ..fleet },
-                    |request| if is_hit(request) { service } else { WELL },
-                );
+        for service in [FAILING, HANGING] {
+            let outcomes = for_some(Fleet { sources: 2, ..fleet }, service, |request| request.client == 0);
             assert!(outcomes.moved(0, 0..100) == 0.0, "{fleet:?} {service:?}");
+        }
+    }
+}
+
+#[test]
+fn endpoint_that_begins_to_fail_moves_alone() {
+    let is_hit = |request: Request| request.source.endpoint == 0;
+    for fleet in fleets().filter(|fleet| fleet.sources == 3) {
+        for service in [FAILING, HANGING] {
+            let outcomes = for_some(fleet, service, is_hit);
+            let moved =
+                [outcomes.only(is_hit).moved(0, 30..100), outcomes.only(|one| !is_hit(one)).moved(0, 0..100)];
+            assert!(moved[0] >= 90.0 && moved[1] == 0.0, "{fleet:?} {service:?} {moved:?}");
+        }
+    }
+}
+
+#[test]
+fn long_poll_moves_nothing() {
+    for fleet in fleets().filter(|fleet| fleet.sources == 3) {
+        let outcomes = fleet.run(|request| {
+            let waits = request.source.endpoint == 0 && (request.at_s * 1e6) % 2.0 < 1.0;
+            if waits { Service { latency_s: 20.0, patience_s: 60.0, ..WELL } } else { WELL }
+        });
+        assert!(outcomes.moved(0, 0..100) == 0.0, "{fleet:?}");
+    }
+}
+
+#[test]
+fn few_writes_do_not_hide_behind_reads() {
+    let mut kinds = [Kind::Read; 20];
+    kinds[0] = Kind::Write;
+    let fleet = Fleet { sources: 50, kinds: Vec::leak(kinds.to_vec()), is_interchangeable: false, ..API };
+    let is_write = |request: Request| request.source.is_write;
+    let outcomes = for_some(fleet, FAILING, is_write);
+    assert!(outcomes.only(is_write).moved(0, 30..100) >= 85.0);
+    assert!(outcomes.only(|one| !is_write(one)).moved(0, 0..100) == 0.0);
+}
+
+/// Returns web apps with default settings.
+fn sites() -> impl Iterator<Item = Fleet> {
+    let kinds = &[Kind::Read, Kind::SessionRead, Kind::SessionRead, Kind::Write];
+    fleets().filter(|fleet| fleet.sources == 50).map(|fleet| Fleet {
+        kinds,
+        is_interchangeable: false,
+        ..fleet
+    })
+}
+
+#[test]
+fn slowness_moves_only_reads_without_cookies() {
+    let is_read = |request: Request| request.source.kind() == Kind::Read;
+    for fleet in sites() {
+        for latency_s in [0.8, 3.0] {
+            let outcomes = in_first_region(fleet, Service { latency_s, ..WELL });
+            let moved = [
+                outcomes.only(is_read).moved(0, 40..100),
+                outcomes.only(|one| !is_read(one)).moved(0, 0..100),
+            ];
+            assert!(moved[0] >= 85.0 && moved[1] == 0.0, "{fleet:?} {latency_s} {moved:?}");
+        }
+    }
+}
+
+#[test]
+fn failure_moves_each_session_away_once_and_back_once() {
+    for fleet in sites() {
+        for service in [FAILING, HANGING] {
+            let outcomes =
+                in_first_region(Fleet { seconds: 170, ..fleet }, service).only(|one| one.source.has_cookies);
+            assert!(
+                outcomes.moved(0, 35..100) == 100.0 && outcomes.moved(0, 160..170) == 0.0,
+                "{fleet:?} {service:?}"
+            );
+            let mut is_away = [false; 50];
+            let switches = outcomes.0[0].iter().filter(|outcome| {
+                std::mem::replace(&mut is_away[outcome.request.client as usize], outcome.is_moved)
+                    != outcome.is_moved
+            });
+            // Nodes that are a little apart in their shares add some.
+            let limit = 50 * 2 * fleet.nodes * fleet.nodes;
+            let switches = switches.count();
+            assert!(switches <= limit, "{fleet:?} {service:?} {switches}");
+        }
+    }
+}
+
+#[test]
+fn errors_that_are_normal_everywhere_move_no_session() {
+    for fleet in sites() {
+        let fleet = Fleet { kinds: &[Kind::SessionRead, Kind::Write], seconds: 300, ..fleet };
+        for errors in [0.05, 0.15, 0.3] {
+            assert!(fleet.run(|_| Service { errors, ..WELL }).moved(0, 0..300) == 0.0, "{fleet:?} {errors}");
+        }
+    }
+}
+
+/// Returns the outcomes while the first region is down, and the second has half as many requests of its own.
+fn during_failover(fleet: Fleet, second: Service) -> Outcomes {
+    let fleet = Fleet { per_s: [fleet.per_s[0], fleet.per_s[0] / 2.0], ..fleet };
+    during_incident(fleet, |request| [Service { usable: 0.0, ..WELL }, second][request.region])
+}
+
+#[test]
+fn failover_leaves_a_small_region_to_its_own_clients_first() {
+    for fleet in fleets() {
+        for queue_s_max in [1e9, 0.1] {
+            let outcomes =
+                during_failover(fleet, Service { capacity_per_s: fleet.per_s[0], queue_s_max, ..WELL });
+            let figures = [outcomes.bad(1, 20..100), outcomes.moved(0, 40..100)];
+            assert!(figures[0] < 10.0 && figures[1] >= 25.0, "{fleet:?} {queue_s_max} {figures:?}");
+        }
+    }
+}
+
+#[test]
+fn failover_is_not_refused_for_what_it_has_not_caused() {
+    for fleet in fleets() {
+        for (service, from) in [
+            (Service { errors: 0.3, ..WELL }, 20),
+            (Service { latency_s: 0.3, ..WELL }, 20),
+            (Service { latency_s: 1.0, ..WELL }, 40),
+        ] {
+            let moved = during_failover(fleet, service).moved(0, from..100);
+            assert!(moved >= 95.0, "{fleet:?} {service:?} {moved}");
         }
     }
 }
@@ -221,7 +343,7 @@ fn cold_start_and_short_stalls_move_nothing() {
 #[test]
 fn few_requests_a_minute_move_nothing() {
     for seed in 0..10 {
-        let fleet = Fleet { seed, nodes: 1, per_s: [0.08, 0.0], sources: 1, seconds: 1_200 };
+        let fleet = Fleet { seed, per_s: [0.08, 0.0], sources: 1, seconds: 1_200, ..API };
         let outcomes = fleet.run(|request| if request.region == 0 { FAILING } else { WELL });
         assert!(outcomes.moved(0, 0..1_200) == 0.0, "{fleet:?}");
     }

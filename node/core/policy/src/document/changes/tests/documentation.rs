@@ -216,7 +216,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("idempotency_keys", "limits", "idempotency_keys = true\nlimits",
             &["idempotency_keys true instead of false"]),
         Case("spill", "limits", "spill = false\nlimits",
-            &["spill false instead of tier"]),
+            &["spill false instead of the default"]),
         Case("primary", "primary = {", "#", &["primary removed"]),
         Case("informational", "limits", "informational = true\nlimits",
             &["informational true instead of false"]),

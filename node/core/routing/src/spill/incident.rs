@@ -1,0 +1,109 @@
+//! What is wrong with a pool, and whether that is unusual for it.
+
+use super::sample::{Kind, Progress, Sample};
+use super::weight::Cause;
+use super::window::{Tallies, Tally};
+
+/// The latest results of a pool, beside what it usually does.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Incident {
+    /// Since the pool became suspect.
+    pub(super) results: Tallies,
+    /// Above 1, the pool hangs. See [`LOST`].
+    loss: f32,
+    usual_failures: Mean,
+    /// The share of [rejections](Progress::Rejected) among the answers, for each kind of request.
+    usual_rejections: [Mean; 3],
+}
+
+/// A moving average that begins as a plain one.
+#[derive(Debug, Clone, Copy, Default)]
+struct Mean {
+    value: f32,
+    samples: f32,
+}
+
+impl Incident {
+    /// Returns the state of a part of the pool that has not failed so far.
+    pub(super) fn of_part(&self) -> Self {
+        let usual_failures = Mean { value: 0.0, samples: FAILURE_MEMORY_TICKS };
+        Self { usual_failures, usual_rejections: self.usual_rejections, ..Self::default() }
+    }
+
+    pub(super) fn handle_sample(&mut self, sample: Sample, late_s: Option<f32>, strain: f32) {
+        let hang_s = late_s.map_or(f32::INFINITY, |late_s| HANG_S_MIN.max(2.0 * late_s));
+        let begins_to_hang = sample.waited_before.as_secs_f32() < hang_s
+            && sample.waited.is_some_and(|waited| waited.as_secs_f32() >= hang_s);
+        let loss = match sample.progress {
+            Progress::Succeeded | Progress::Rejected => {
+                let is_rejected = sample.progress == Progress::Rejected;
+                self.usual_rejections[sample.source.kind() as usize]
+                    .add(is_rejected.into(), REJECTION_MEMORY);
+                0.0
+            }
+            Progress::Abandoned | Progress::Failed | Progress::Unavailable if strain > 0.0 => LOST,
+            Progress::Unanswered if begins_to_hang => OVERDUE,
+            _ => return,
+        };
+        self.loss += (loss - self.loss) * LOSS_SMOOTHING;
+    }
+
+    /// Learns from the results of a tick in which the pool has had all its traffic.
+    pub(super) fn learn(&mut self, fresh: Tally) {
+        if fresh.all > 0.0 {
+            self.usual_failures.add(fresh.share(fresh.failed), FAILURE_MEMORY_TICKS);
+        }
+    }
+
+    pub(super) fn cause(&self) -> Cause {
+        let total = self.results.total();
+        if total.failed > total.strain { Cause::Errors } else { Cause::Latency }
+    }
+
+    /// Returns whether clients go without a useful response, and do not just wait for it.
+    pub(super) fn is_failing(&self) -> bool {
+        self.cause() == Cause::Errors || self.is_hanging()
+    }
+
+    pub(super) fn is_hanging(&self) -> bool {
+        self.loss > 1.0
+    }
+
+    /// Returns whether the incident consists of errors that the pool has had for minutes, or from the start.
+    pub(super) fn is_usual(&self, recent: Tally) -> bool {
+        let usual = (2.0 * self.usual_failures.value + FAILURE_MARGIN).min(USUAL_FAILURES_MAX);
+        self.cause() == Cause::Errors && recent.share(recent.failed) <= usual
+    }
+
+    pub(super) fn usual_rejections(&self, kind: Kind) -> f32 {
+        self.usual_rejections[kind as usize].value
+    }
+
+    /// Returns the most harmless kind of request that shows the incident. Without bad results, the `rates` decide.
+    pub(super) fn witness(&self, rates: [f32; 3]) -> Kind {
+        let has_bad = self.results.total().bad() > 0.0;
+        let amounts = if has_bad { Kind::ALL.map(|kind| self.results.of(kind).bad()) } else { rates };
+        let enough = WITNESS_SHARE_MIN * amounts.iter().sum::<f32>();
+        Kind::ALL.into_iter().find(|kind| amounts[*kind as usize] >= enough).unwrap_or(Kind::Write)
+    }
+}
+
+impl Mean {
+    fn add(&mut self, value: f32, memory: f32) {
+        self.samples = (self.samples + 1.0).min(memory);
+        self.value += (value - self.value) / self.samples;
+    }
+}
+
+/// A pool hangs if a third of its requests are given up or time out after an unusual wait.
+const LOST: f32 = 3.0;
+/// It also hangs if four fifths wait for very long. Fewer may be long polls.
+const OVERDUE: f32 = 1.25;
+const HANG_S_MIN: f32 = 10.0;
+const LOSS_SMOOTHING: f32 = 1.0 / 16.0;
+/// At least two minutes.
+const FAILURE_MEMORY_TICKS: f32 = 480.0;
+const FAILURE_MARGIN: f32 = 0.1;
+const USUAL_FAILURES_MAX: f32 = 0.75;
+const REJECTION_MEMORY: f32 = 32.0;
+const WITNESS_SHARE_MIN: f32 = 0.15;
