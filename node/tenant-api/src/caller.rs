@@ -24,6 +24,11 @@ impl Caller {
         self.may_hand_over() || self.owner_name() == owner || self.owner.is_none() && self.tenants.is_some()
     }
 
+    /// Returns whether its token lists tenants. The portal acts for one tenant too, but has no token.
+    pub(super) fn has_tenant_token(&self) -> bool {
+        self.role == AdminRole::Tenants && self.tenants.is_some()
+    }
+
     /// Returns whether it stands above all owners.
     pub(super) fn may_hand_over(&self) -> bool {
         self.role > AdminRole::Tenants

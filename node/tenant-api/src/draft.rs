@@ -398,7 +398,9 @@ impl Proposal<'_> {
         let Some(rights) = &self.history.rights else { return Ok(Vec::new()) };
         let path = &signed.path;
         let text = signed.contents.as_deref().unwrap_or_default();
-        let mut found = check_tenant_document_with(&self.history.catalogue, rights, signed, file);
+        let has_tenant_token = self.call.caller.has_tenant_token();
+        let mut found =
+            check_tenant_document_with(&self.history.catalogue, rights, signed, file, has_tenant_token);
         // Sign-ups and new keys do not wait for descriptions to be parsed. A plan is checked when it is published.
         let is_changed = |key: &str| old.and_then(|old| old.get(key)) != document.get(key);
         let concerns_fields = (document.contains_key("route") || document.contains_key("fields"))

@@ -29,6 +29,17 @@ impl Admissions<'_> {
         self.errors_with(self.plans_after, signed, tenant)
     }
 
+    /// Like [`errors`](Self::errors), for what a token that is limited to tenants may not ask the signer for.
+    pub(super) fn errors_of_tenant_token(
+        &self,
+        signed: &SignedDocument,
+        tenant: &TenantDocument,
+    ) -> Vec<Diagnostic> {
+        let signer = self.rights.listed(&signed.key);
+        let held: Vec<_> = in_force(self.catalogue, &signed.path).filter_map(|old| self.read(old)).collect();
+        Admission { signer, fleet: self.fleet, plans: self.plans_after }.errors_of_tenant_token(tenant, &held)
+    }
+
     /// Returns the first of [`errors`](Self::errors).
     pub(super) fn check(&self, signed: &SignedDocument, tenant: &TenantDocument) -> Result<(), String> {
         self.errors(signed, tenant).first().map_or(Ok(()), |error| Err(error.to_string()))

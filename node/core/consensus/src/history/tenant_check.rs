@@ -21,15 +21,17 @@ pub fn check_tenant_document(
     rights: &SignerRights,
     document: &SignedDocument,
 ) -> Vec<Diagnostic> {
-    check_tenant_document_with(catalogue, rights, document, None)
+    check_tenant_document_with(catalogue, rights, document, None, false)
 }
 
-/// Like [`check_tenant_document`], for a document that is published together with a `file`.
+/// Like [`check_tenant_document`], for a document that is published together with a `file`. With
+/// `has_tenant_token`, the limits of a token for certain tenants apply too. The leader does not know of these.
 pub fn check_tenant_document_with(
     catalogue: &Catalogue,
     rights: &SignerRights,
     document: &SignedDocument,
     file: Option<&SignedDocument>,
+    has_tenant_token: bool,
 ) -> Vec<Diagnostic> {
     let Some(source) = document.source() else { return Vec::new() };
     let exceeded = rights.exceeded_plan_limits(&document.key, &source);
@@ -45,6 +47,9 @@ pub fn check_tenant_document_with(
     {
         let admissions = Admissions { catalogue, rights, fleet, plans_before: &plans, plans_after: &plans };
         found.extend(admissions.errors(document, tenant));
+        if has_tenant_token {
+            found.extend(admissions.errors_of_tenant_token(document, tenant));
+        }
     }
     if let Some(Err(problem)) = tenant.map(|tenant| active.check_files(&tenant)) {
         let diagnostics = Diagnostics::new(&source.name);

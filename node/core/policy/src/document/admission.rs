@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located};
 
 use super::fleet::FleetDocument;
 use super::plans::Plans;
@@ -44,6 +44,38 @@ impl Admission<'_> {
         if document.is_managed || self.signer.is_some_and(|signer| signer.plans.is_some()) {
             check_closed(document, &held, &diagnostics);
             check_values(document, &held, &diagnostics);
+        }
+        diagnostics.into_diagnostics()
+    }
+
+    /// Returns the further errors if a token for certain tenants asks for the signature. Such a token may keep what the
+    /// tenant has, and use plans and shared pools. All else needs a signer that states what it may name.
+    pub fn errors_of_tenant_token(
+        &self,
+        document: &TenantDocument,
+        in_force: &[Arc<TenantDocument>],
+    ) -> Vec<Diagnostic> {
+        let held: Vec<_> = in_force.iter().map(|old| &**old).collect();
+        let diagnostics = document.diagnostics();
+        let refuse = |location, what: &str| {
+            let message = format!("a token that is limited to tenants cannot add {what}");
+            let help = "use what the tenant's plan has, or let an operator add it";
+            diagnostics.error_with(location, message, help);
+        };
+        if !self.signer.is_some_and(Signer::states_servers) {
+            let plan = document.plan().and_then(|name| self.plans.by_name.get(name));
+            let given = held.iter().copied().chain(plan.map(|plan| &*plan.specimen));
+            let known: BTreeSet<_> =
+                given.flat_map(servers_and_providers).map(|server| server.value).collect();
+            for server in servers_and_providers(document).filter(|server| !known.contains(&server.value)) {
+                refuse(server.location, &server.value);
+            }
+        }
+        if !self.signer.is_some_and(Signer::is_limited) {
+            let id = document.id();
+            for file in new_files(document, &held).filter(|file| !Signer::is_file_of(id, &file.value)) {
+                refuse(file.location, &format!("the file `{}`, which is not in `{id}/`", file.value));
+            }
         }
         diagnostics.into_diagnostics()
     }
@@ -115,7 +147,26 @@ fn check_servers(
     }
 }
 
-/// Reports the files that are not the tenant's own. Those of its plan are the choice of the plan's signer.
+/// Describes its backends, its issuers, and the providers of its models, which nodes call with the fleet's keys.
+fn servers_and_providers(document: &TenantDocument) -> impl Iterator<Item = Located<String>> {
+    let providers = document.models.iter().flat_map(|models| &models.providers);
+    let providers =
+        providers.map(|(name, at)| Located { value: format!("the provider `{name}`"), location: *at });
+    document.backends_and_issuers().chain(providers)
+}
+
+/// Returns the files that the document newly names. Those of its plan are the choice of the plan's signer.
+fn new_files<'d>(
+    document: &'d TenantDocument,
+    held: &'d [&'d TenantDocument],
+) -> impl Iterator<Item = &'d Located<Box<str>>> {
+    let own = |document: &'d TenantDocument| {
+        document.named_files.iter().filter(|file| !file.location.is_inherited())
+    };
+    own(document).filter(move |file| !held.iter().copied().flat_map(own).any(|old| old.value == file.value))
+}
+
+/// Reports the new files that are not the tenant's own.
 fn check_files(
     signer: &Signer,
     document: &TenantDocument,
@@ -123,13 +174,9 @@ fn check_files(
     diagnostics: &Diagnostics,
 ) {
     let id = document.id();
-    let was_named = |path: &str| {
-        let mut files = held.iter().flat_map(|old| &old.named_files);
-        files.any(|file| !file.location.is_inherited() && *file.value == *path)
-    };
-    for file in document.named_files.iter().filter(|file| !file.location.is_inherited()) {
+    for file in new_files(document, held) {
         let path = &file.value;
-        if !signer.may_name_file(id, path) && !was_named(path) {
+        if !signer.may_name_file(id, path) {
             diagnostics.error_with(
                 file.location,
                 format!("signer `{}` cannot name `{path}`, which is not a file of tenant `{id}`", signer.name),

@@ -100,10 +100,11 @@ impl Signer {
 
     /// Returns whether it is limited to certain tenants, but nothing says which servers are theirs.
     pub(crate) fn lacks_servers(&self) -> bool {
-        self.tenants.is_some()
-            && self.plans.is_none()
-            && self.backends.is_none()
-            && self.backend_networks.is_none()
+        self.tenants.is_some() && self.plans.is_none() && !self.states_servers()
+    }
+
+    pub(crate) fn states_servers(&self) -> bool {
+        self.backends.is_some() || self.backend_networks.is_some()
     }
 
     /// Returns whether its `backends` permit this one.
@@ -124,12 +125,18 @@ impl Signer {
 
     /// Returns whether it may make the document of `tenant` name the file at `path`.
     pub(crate) fn may_name_file(&self, tenant: &TenantId, path: &str) -> bool {
-        // These two directories have the documents of others, also if a tenant has their name.
-        let is_own = path.split_once('/').is_some_and(|(directory, _)| {
-            directory == tenant.as_str() && !matches!(directory, "tenants" | "plans")
-        });
         let grants = |granted: &str| granted == path || granted.ends_with('/') && path.starts_with(granted);
-        !self.is_limited() || is_own || self.files.iter().any(|granted| grants(granted))
+        !self.is_limited()
+            || Self::is_file_of(tenant, path)
+            || self.files.iter().any(|granted| grants(granted))
+    }
+
+    /// Returns whether a file is in the tenant's own directory.
+    pub(crate) fn is_file_of(tenant: &TenantId, path: &str) -> bool {
+        // These two directories have the documents of others, also if a tenant has their name.
+        path.split_once('/').is_some_and(|(directory, _)| {
+            directory == tenant.as_str() && !matches!(directory, "tenants" | "plans")
+        })
     }
 
     /// Returns the networks that the document is confined to in a fleet with these signers; `None` for all.

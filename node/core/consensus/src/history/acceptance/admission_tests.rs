@@ -4,8 +4,8 @@ use graticule_node_reader::diagnostics::Diagnostic;
 
 use super::*;
 use crate::history::Revision;
-use crate::history::check_tenant_document;
 use crate::history::testing::{Author, append, change, fleet, immediate, mesh, published};
+use crate::history::{check_tenant_document, check_tenant_document_with};
 
 const TEAM: &str = "tenants = ['a']\nbackend_networks = ['10.0.0.0/8']";
 const PLAN: &str = "pools = 'app'\naccess = 'anyone'\nmatch = [{ host = '{id}.app.example' }]\nresidency.allow = ['country:DE']";
@@ -83,6 +83,28 @@ fn leader_and_tenant_api_each_refuse_what_is_new() {
         let history = History::new(limit, "");
         assert!(history.refusal(history.revision(Some(keys), Some(""))).contains(expected), "{keys}");
         assert!(history.errors(keys).concat().contains(expected), "{keys}");
+    }
+}
+
+#[test]
+fn tenant_token_of_an_unrestricted_signer_keeps_backends_but_adds_none() {
+    let rights = |history: &History| SignerRights::new(mesh(), &[history.signer.key()], None);
+    for (held, keys, has_tenant_token, is_refused) in [
+        ("", FOREIGN, true, true),
+        ("", FOREIGN, false, false),
+        (FOREIGN, FOREIGN, true, false),
+        (FOREIGN, "", true, false),
+    ] {
+        let history = History::new("", held);
+        let document = history.revision(Some(keys), None).document;
+        let found = check_tenant_document_with(
+            &history.catalogue,
+            &rights(&history),
+            &document,
+            None,
+            has_tenant_token,
+        );
+        assert_eq!(found.iter().any(Diagnostic::is_error), is_refused, "{held} {keys}: {found:?}");
     }
 }
 

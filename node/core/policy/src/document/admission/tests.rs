@@ -30,6 +30,22 @@ impl Setup {
     /// Returns the errors of a tenant of `pro` whose versions in force have the keys `held`.
     #[track_caller]
     fn errors(&self, id: &str, keys: &str, held: &[&str]) -> String {
+        self.judge(id, keys, held, |admission, new, held| admission.errors(new, held))
+    }
+
+    #[track_caller]
+    fn token_errors(&self, keys: &str, held: &[&str]) -> String {
+        self.judge("acme", keys, held, |admission, new, held| admission.errors_of_tenant_token(new, held))
+    }
+
+    #[track_caller]
+    fn judge(
+        &self,
+        id: &str,
+        keys: &str,
+        held: &[&str],
+        errors: impl Fn(&Admission<'_>, &TenantDocument, &[Arc<TenantDocument>]) -> Vec<Diagnostic>,
+    ) -> String {
         let (fleet, found) = check_fleet(&self.fleet);
         let fleet = fleet.unwrap_or_else(|| panic!("{}", shown(&found)));
         let plans = Plans::read(self.plans.clone());
@@ -38,7 +54,7 @@ impl Setup {
             document.unwrap_or_else(|| panic!("{keys}: {}", shown(&found)))
         };
         let admission = Admission { signer: fleet.fleet().signers.first(), fleet: &fleet, plans: &plans };
-        shown(&admission.errors(&read(keys), &held.iter().map(|keys| read(keys)).collect::<Vec<_>>()))
+        shown(&errors(&admission, &read(keys), &held.iter().map(|keys| read(keys)).collect::<Vec<_>>()))
     }
 
     /// Checks the tenant `acme` with each of these keys. An empty text stands for no error.
@@ -98,6 +114,35 @@ fn limited_signer_names_only_files_of_the_tenant_and_granted_ones() {
     }
     setup.assert_all(&[(&NAMING[0].replace('$', "common.txt"), "")]);
     Setup::new("", &[PRO]).assert_all(&[(&NAMING[0].replace('$', "beta/a.txt"), "")]);
+}
+
+#[test]
+fn tenant_token_keeps_servers_and_files_but_adds_none() {
+    let setup = Setup::new("", &[PRO]);
+    for (keys, what) in [
+        ("pools.de.backends = ['10.0.0.2:80']", "the backend `10.0.0.2:80` in `de`"),
+        ("pools.fr.backends = ['10.0.0.1:80']", "the backend `10.0.0.1:80` in `fr`"),
+        ("named_pools.a.de.backends = ['bank.internal:80']", "the backend `bank.internal:80`"),
+        (
+            "consumers.app = { issuer = 'https://a.example', audience = ['a'] }",
+            "the issuer `https://a.example",
+        ),
+        ("networks.deny = ['file:beta/list.txt']", "the file `beta/list.txt`"),
+    ] {
+        let errors = setup.token_errors(keys, &[""]);
+        assert!(errors.contains(&format!("limited to tenants cannot add {what}")), "{keys}: {errors}");
+        assert_eq!(setup.token_errors(&format!("suspended = true\n{keys}"), &[keys]), "", "{keys}");
+    }
+}
+
+#[test]
+fn tenant_token_uses_plans_own_files_and_what_its_signer_states() {
+    let other = format!("{PRO}\npools.fr.backends = ['10.0.0.2:80']");
+    let setup = Setup::new("", &[PRO, &other]);
+    for keys in ["", "plan = 'other'", "networks.deny = ['file:acme/list.txt']"] {
+        assert_eq!(setup.token_errors(keys, &[]), "", "{keys}");
+    }
+    assert_eq!(Setup::new(NETWORKS, &[PRO]).token_errors("pools.de.backends = ['10.0.0.2:80']", &[]), "");
 }
 
 #[test]

@@ -77,17 +77,23 @@ impl TenantDocument {
 
     /// Describes each backend, shared pool and issuer that it makes nodes connect to.
     pub(in crate::document) fn servers(&self) -> impl Iterator<Item = Located<String>> {
-        let backends = self.all_pools().flat_map(|(_, pool)| {
-            let backends = pool.value.backends.iter();
-            backends
-                .map(|backend| Located { value: format!("the backend `{backend}`"), location: pool.location })
-        });
         let shared =
             self.shared_pools().map(|name| name.clone().map(|name| format!("the shared pool `{name}`")));
+        self.backends_and_issuers().chain(shared)
+    }
+
+    /// Describes its backends with their regions, because a private address is another machine in each, and its issuers.
+    pub(in crate::document) fn backends_and_issuers(&self) -> impl Iterator<Item = Located<String>> {
+        let backends = self.all_pools().flat_map(|(region, pool)| {
+            pool.value.backends.iter().map(move |backend| Located {
+                value: format!("the backend `{backend}` in `{region}`"),
+                location: pool.location,
+            })
+        });
         let issuers = self
             .issuer_urls()
             .map(|url| Located { value: format!("the issuer `{url}`"), location: Location::Document });
-        backends.chain(shared).chain(issuers)
+        backends.chain(issuers)
     }
 
     fn issuer_urls(&self) -> impl Iterator<Item = &str> {
