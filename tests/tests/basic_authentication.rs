@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
+use graticule_node_api::client;
 use graticule_tests::{
     Fleet, SingleBackendFleet, TestRequest, TestResponse, ask, eventually, raw_backend, read_head, run_test,
     run_timing_test,
@@ -80,6 +81,37 @@ fn new_password_ends_only_the_open_requests_of_its_user() {
         let ended =
             tokio::time::timeout(Duration::from_secs(2), streams[1].read_to_end(&mut Vec::new())).await;
         assert!(ended.is_err(), "the other user's request has ended");
+    });
+}
+
+#[test]
+fn old_copy_admits_no_removed_user_before_or_after_a_restart() {
+    run_test(Duration::from_mins(2), async {
+        let mut fleet = start().await;
+        let file = fleet.documents().join("tenants/shop.toml");
+        let old = fs::read_to_string(&file).unwrap();
+        let old_as = |version: u64| old.replace("version = 1", &format!("version = {version}"));
+        let until_status = async |fleet: &Fleet, expected: u16| {
+            eventually("the edge has decided about bob", Duration::from_secs(30), async || {
+                let status = get(fleet, "us-east", "/", "bob:secret").await.status;
+                if status == expected { Ok(()) } else { Err(status) }
+            })
+            .await;
+        };
+        fs::write(&file, old_as(2).replace(&format!("'bob:{APR1}', "), "")).unwrap();
+        for node in &fleet.nodes {
+            eventually("the node has seen the removal", Duration::from_secs(30), async || {
+                let version = node.call(&client::tenants()).await.unwrap()[0].version;
+                if version == 2 { Ok(()) } else { Err(version) }
+            })
+            .await;
+        }
+        for (version, expected) in [(1, 403), (2, 401), (3, 200)] {
+            fs::write(&file, old_as(version)).unwrap();
+            fleet.node_mut("us-east-1").restart().await;
+            fleet.until_connected().await;
+            until_status(&fleet, expected).await;
+        }
     });
 }
 

@@ -175,15 +175,12 @@ fn refused(reload: &Reload) -> Option<String> {
     let seconds = reload.refused_for_ms? / 1_000;
     let what = &reload.what;
     let errors = reload.errors.join("\n");
-    // A node that reads copied files has no record of the versions that it has used before its start.
     let consequence = if what == "documents" {
-        "may fail if a document is invalid, and would put the older document in force if its version is lower"
+        "Correct this before a restart, which may fail, or stop serving these tenants"
     } else {
-        "would fail"
+        "The last good version stays in force. Correct this before a restart, which would fail"
     };
-    Some(format!(
-        "\n{what}: refused for {seconds} s; the last good version stays in force. Correct this before a restart, which {consequence}:\n{errors}"
-    ))
+    Some(format!("\n{what}: refused for {seconds} s. {consequence}:\n{errors}"))
 }
 
 /// Returns the table of the addresses for clients, as far as the responding node knows them.
@@ -307,9 +304,6 @@ eu-2  -             -              -";
         assert!(text.contains("geo: refused for 61 s") && text.ends_with("\nfirst\nsecond"), "{text}");
         assert!(text.contains("a restart, which would fail:"), "{text}");
         let text = refused(&Reload { what: "documents".to_owned(), ..reload(Some(0)) }).unwrap();
-        assert!(
-            text.contains("would put the older document in force") && !text.contains("would fail"),
-            "{text}"
-        );
+        assert!(text.contains("a restart, which may fail, or stop serving these tenants:"), "{text}");
     }
 }

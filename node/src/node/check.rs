@@ -24,7 +24,7 @@ use graticule_node_tls::identity::Identity;
 use super::control::signing;
 use super::guarded_net::GuardedNet;
 use super::resources::certificates::{load_identity, read_certificates, unlisted};
-use super::{StartError, reload, warnings};
+use super::{StartError, lives, reload, warnings};
 
 /// Checks a configuration and the files that it names without writing files or listening. Returns
 /// errors that would prevent the start of the node or affect some of its clients, and warnings about
@@ -79,6 +79,9 @@ impl Check<'_> {
         let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
         errors
             .flat_map(|error| error.diagnostics(self.config))
+            .chain(
+                loaded.into_iter().flat_map(|loaded| lives::rollback_faults(self.world, self.config, loaded)),
+            )
             .chain(certificate_warnings)
             .chain(warnings)
             .chain(unnamed)

@@ -1,13 +1,14 @@
-//! Keeps the lives of tenants in the data directory, and finds out whose the secret files under an id are.
+//! Keeps the lives of tenants and the versions of copied files in the data directory, and finds out whose the secret
+//! files under an id are.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use graticule_node_config::config::NodeConfig;
 use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
-use graticule_node_policy::document::{Lives, LoadedDocuments, Publishing};
+use graticule_node_policy::document::{Documents, Lives, LoadedDocuments, Publishing};
 use graticule_node_policy::policy::{Life, Policy, Tenant, TenantId};
-use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_runtime::world::World;
@@ -40,9 +41,22 @@ impl LivesFile {
         Self { world: world.clone(), file, publishing, secrets: None, client_certificates: None, lives }
     }
 
-    /// Gives the tenants of the next documents their lives.
-    pub(super) fn follow(&mut self, loaded: &mut LoadedDocuments) {
+    /// Returns the errors with which a node does not start, because copied files are older than those that were in force.
+    pub(super) fn obstacles(&self, documents: &Documents) -> Vec<Diagnostic> {
+        match self.publishing {
+            Publishing::Directory => self.lives.obstacles(documents),
+            Publishing::History => Vec::new(),
+        }
+    }
+
+    /// Gives the tenants of the next documents their lives, and restricts those whose copied files go back. Returns an
+    /// error for each such document.
+    pub(super) fn follow(&mut self, loaded: &mut LoadedDocuments) -> Vec<Diagnostic> {
         let now_s = self.world.clock.wall_s();
+        let errors = match self.publishing {
+            Publishing::Directory => self.lives.hold_back(loaded, now_s),
+            Publishing::History => Vec::new(),
+        };
         for tenant in self.lives.follow(&loaded.documents, self.publishing, now_s) {
             for directory in self.directories(&tenant).filter(|directory| self.exists(directory)) {
                 let directory = directory.display();
@@ -51,6 +65,7 @@ impl LivesFile {
         }
         self.settle_files();
         self.lives.assign(&mut loaded.policy);
+        errors
     }
 
     /// Looks at the files that may be those of earlier tenants, and saves what has changed. Returns whether a tenant
@@ -116,6 +131,22 @@ impl LivesFile {
     fn exists(&self, path: &Path) -> bool {
         !self.world.disk.stamp(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     }
+}
+
+/// Returns the errors that a node would find if it started with these copied files. Changes no file.
+pub(super) fn rollback_faults(
+    world: &World,
+    config: &NodeConfig,
+    loaded: &LoadedDocuments,
+) -> Vec<Diagnostic> {
+    if config.history.is_some() {
+        return Vec::new();
+    }
+    let saved =
+        world.disk.read(&config.data.join(StoreKind::Lives.path()), Lives::BYTES_MAX).unwrap_or_default();
+    let mut lives = Lives::decode(&String::from_utf8_lossy(&saved)).unwrap_or_default();
+    let obstacles = lives.obstacles(&loaded.documents);
+    if obstacles.is_empty() { lives.hold_back(&mut loaded.clone(), world.clock.wall_s()) } else { obstacles }
 }
 
 /// The file in a tenant's directory with which an operator says whose the others are.

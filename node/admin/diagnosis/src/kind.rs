@@ -134,7 +134,7 @@ kinds! {
     DomainMisconfigured: "domain-misconfigured", "domain-misconfigured",
         "Tell the owner of the domain; `graticule domains` shows the records to set.";
     FilesRefused: "files-refused", "invalid-document",
-        "Correct the file before a restart, which may fail, or put a document with a lower version in force.";
+        "Correct the file before the node restarts; `graticule status` at that node shows how.";
     HistoryImpaired: "history-impaired", "documents-cannot-be-changed",
         "Run `graticule voter list`, and read the logs of these nodes.";
     VoterSilent: "voter-silent", "voter-silent",

@@ -120,28 +120,31 @@ impl DocumentFiles {
     /// Accepts the valid documents. Returns the new policy, if it differs, and which documents are
     /// refused, if any are.
     fn accept(&mut self, reloaded: ReloadedDocuments) -> (Option<Arc<Policy>>, Option<ReloadRefusal>) {
-        let refusal = ReloadRefusal {
-            kept: reloaded.kept,
-            absent: reloaded.absent,
-            ..self.refusal_of(&reloaded.diagnostics)
-        };
-        let is_refused = !(refusal.errors.is_empty() && refusal.kept.is_empty() && refusal.absent.is_empty());
-        let Some(mut loaded) = reloaded.loaded else {
+        let ReloadedDocuments { loaded, kept, absent, mut diagnostics } = reloaded;
+        let Some(mut loaded) = loaded else {
             if self.log_dedup.is_new("documents not reloaded") {
                 tracing::error!("documents not reloaded; the old ones stay");
             }
-            return (None, Some(ReloadRefusal { fleet_error: refusal.errors.first().cloned(), ..refusal }));
+            let refusal = self.refusal_of(&diagnostics);
+            let fleet_error = refusal.errors.first().cloned();
+            return (None, Some(ReloadRefusal { kept, absent, fleet_error, ..refusal }));
         };
         if let Err(reason) = own_region(&loaded.policy, &self.identity.own()) {
             return (None, Some(self.refuse_fleet(&reason)));
         }
         let is_new_fleet = loaded.documents.fleet.digest() != self.loaded.fleet.digest();
-        let fleet_error = self.error_caused_by_fleet(&reloaded.diagnostics, is_new_fleet);
-        self.lives.follow(&mut loaded);
+        let fleet_error = self.error_caused_by_fleet(&diagnostics, is_new_fleet);
+        let rollbacks = self.lives.follow(&mut loaded);
+        for diagnostic in rollbacks.iter().filter(|diagnostic| self.log_dedup.is_new(diagnostic)) {
+            tracing::error!(%diagnostic, "documents");
+        }
+        diagnostics.extend(rollbacks);
+        let refusal = ReloadRefusal { kept, absent, fleet_error, ..self.refusal_of(&diagnostics) };
+        let is_refused = !(refusal.errors.is_empty() && refusal.kept.is_empty() && refusal.absent.is_empty());
         removed::log(&self.policy, &loaded.policy);
         self.loaded = loaded.documents;
         let policy = (!loaded.policy.is_same_as(&self.policy)).then(|| Arc::new(loaded.policy));
-        (policy, is_refused.then_some(ReloadRefusal { fleet_error, ..refusal }))
+        (policy, is_refused.then_some(refusal))
     }
 
     /// Returns the first error of a document that was valid until the fleet document changed.

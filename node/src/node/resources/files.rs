@@ -71,6 +71,11 @@ impl Loader {
     ) -> Result<(Snapshot, LoadedFiles), StartError> {
         reload::worth_logging(&loaded.warnings).for_each(|warning| tracing::warn!(%warning, "documents"));
         let mut lives = LivesFile::open(&self.world, &self.config, &self.data);
+        let obstacles = lives.obstacles(&loaded.documents);
+        if !obstacles.is_empty() {
+            return Err(StartError::Documents(obstacles));
+        }
+        // The first reload finds the same errors, and reports them.
         lives.follow(&mut loaded);
         let databases = DatabaseFiles::watcher(&self.config.geo, &self.world);
         let snapshot = self.first_snapshot(&loaded)?;

@@ -234,6 +234,10 @@ impl FleetDocument {
         self.removals_max
     }
 
+    pub(super) fn file(&self) -> &str {
+        &self.file
+    }
+
     /// Returns the part that decisions use.
     pub fn fleet(&self) -> &Fleet {
         &self.fleet

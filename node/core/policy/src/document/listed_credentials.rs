@@ -30,11 +30,15 @@ impl ListedCredential {
 
     /// Parses `USER:HASH`, or a text that begins with the digest of a key.
     pub fn parse(entry: &str) -> Option<Self> {
-        let Ok(PasswordUser { name, hash }) = entry.parse::<PasswordUser>() else {
+        let Ok(user) = entry.parse::<PasswordUser>() else {
             return ApiKeyDigest::from_hex(entry.trim_start().get(..DIGEST_DIGITS)?).map(Self::Key);
         };
-        let fingerprint = Canonical::of("password/1").text(&name).text(hash.as_str()).digest().prefix();
-        Some(Self::Password { user: name, fingerprint })
+        Some(Self::of_user(&user))
+    }
+
+    pub(super) fn of_user(PasswordUser { name, hash }: &PasswordUser) -> Self {
+        let fingerprint = Canonical::of("password/1").text(name).text(hash.as_str()).digest().prefix();
+        Self::Password { user: name.clone(), fingerprint }
     }
 
     /// Returns the credential in a line of a file, unless the line has only a comment.

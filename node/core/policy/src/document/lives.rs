@@ -12,8 +12,11 @@ use crate::digest::Canonical;
 use crate::policy::{DocumentVersion, Life, Policy, Succession, Tenant, TenantId};
 
 mod format;
+mod record;
+mod rollback_guard;
 
 pub use format::LivesError;
+use rollback_guard::RollbackGuard;
 
 /// The lives that a node knows.
 #[derive(Debug, Default)]
@@ -24,6 +27,7 @@ pub struct Lives {
     documents: Vec<Arc<TenantDocument>>,
     /// The tenants that were in force when the node last ran, until it has its first documents.
     roster: Option<BTreeMap<TenantId, Trace>>,
+    guard: RollbackGuard,
     is_unsaved: bool,
 }
 
@@ -75,6 +79,10 @@ impl Lives {
 
     /// Notes which tenants have come and gone, and returns the ids whose life has ended.
     pub fn follow(&mut self, documents: &Documents, publishing: Publishing, now_s: u64) -> Vec<TenantId> {
+        if publishing == Publishing::History {
+            // A history orders its documents itself, and its erasures must leave nothing of the copied ones.
+            self.is_unsaved |= !std::mem::take(&mut self.guard).records.is_empty();
+        }
         let documents = &documents.tenants;
         let mut ended = self.end_missing_since_last_run(documents, now_s);
         let before = std::mem::replace(&mut self.documents, documents.clone());

@@ -319,6 +319,21 @@ impl Consumers {
         })
     }
 
+    /// Returns the same consumers with only some of their API keys and users.
+    pub(crate) fn filtered(
+        &self,
+        keeps_key: impl Fn(&ApiKeyDigest) -> bool,
+        keeps_user: impl Fn(&PasswordUser) -> bool,
+    ) -> Self {
+        let mut all = self.all.clone();
+        for consumer in &mut all {
+            if let Credential::Password(passwords) = &mut consumer.credential {
+                passwords.users = passwords.users.iter().filter(|user| keeps_user(user)).cloned().collect();
+            }
+        }
+        Self::new(all, self.keys.iter().filter(|(digest, _)| keeps_key(digest)).copied().collect())
+    }
+
     /// Limits the fetching of keys to servers in `networks`.
     pub(crate) fn confine_key_sources(&mut self, networks: &NetworkSet) {
         for consumer in &mut self.all {

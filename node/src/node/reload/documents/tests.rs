@@ -133,6 +133,24 @@ fn invalid_document_is_reported_until_fixed() {
 }
 
 #[test]
+fn old_file_of_keys_is_reported_and_admits_no_removed_key() {
+    let mut node = Reloading::new();
+    let [kept, removed] = ["ab", "cd"].map(|digits| digits.repeat(32));
+    node.put(
+        "tenants/acme.toml",
+        format!("access = 'consumers'\nconsumers.app.keys = ['file:keys']\n{}", acme(&["DE"])),
+    );
+    for keys in [format!("{kept}\n{removed}"), kept.clone()] {
+        node.put("keys", keys);
+        assert_eq!(node.refusal(), None);
+    }
+    node.put("keys", format!("{kept}\n{removed}"));
+    let refusal = node.refusal().unwrap();
+    assert!(refusal.errors[0].contains("cdcdcdcd.. was removed from tenant `acme`"), "{refusal:?}");
+    assert_eq!(node.files.policy.tenants[0].gate.as_ref().unwrap().consumers.keys().count(), 1);
+}
+
+#[test]
 fn fleet_document_is_blamed_only_for_the_documents_that_it_breaks() {
     let mut node = Reloading::new();
     let fleet =

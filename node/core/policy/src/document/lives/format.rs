@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::str::{FromStr, Split};
 
+use super::record::{Record, Revoked};
+use super::rollback_guard::{RollbackGuard, TENANT, key};
 use super::{Ending, Entry, Lives, Publishing, Trace};
 use crate::policy::{DocumentVersion, Succession, TenantId};
 
@@ -17,8 +19,9 @@ pub enum LivesError {
 }
 
 impl Lives {
-    /// The maximum length of the encoding: four lines for each of 100,000 tenants, all with the longest names.
-    pub const BYTES_MAX: usize = 96 << 20;
+    /// The maximum length of the encoding: six lines for each of 100,000 tenants, all with the longest names, and the
+    /// most fingerprints.
+    pub const BYTES_MAX: usize = 288 << 20;
 
     /// Returns an empty text if there is nothing to remember. A history needs no list of the tenants in force, because
     /// its documents name their lives.
@@ -37,6 +40,7 @@ impl Lives {
                 let Trace { version, fingerprint } = Trace::of(document);
                 let _ = writeln!(text, "tenant {} {version} {fingerprint}", document.id());
             }
+            self.guard.encode(&mut text);
         }
         if text.is_empty() { text } else { format!("{HEADER}\n{text}") }
     }
@@ -76,11 +80,39 @@ impl Lives {
                     Some(Ending { trace, at_s: words.parse()?, is_cleared: words.parse()?, recent: None });
             }
             "tenant" => {
-                roster.insert(words.parse()?, words.trace()?);
+                let id: TenantId = words.parse()?;
+                let trace = words.trace()?;
+                // Earlier releases write no line `document`, which follows and replaces this record.
+                let record = Record { version: trace.version, ..Record::default() };
+                self.guard.records.insert(key(TENANT, id.as_str()), record);
+                roster.insert(id, trace);
+            }
+            "fleet" => self.guard.fleet = Some((words.parse()?, words.parse()?)),
+            "document" => {
+                self.guard.records.insert(words.parse()?, words.record()?);
             }
             _ => {}
         }
         Some(kind)
+    }
+}
+
+impl RollbackGuard {
+    fn encode(&self, text: &mut String) {
+        if let Some((mesh, version)) = &self.fleet {
+            let _ = writeln!(text, "fleet {mesh} {version}");
+        }
+        let mut room = 0..FINGERPRINTS_MAX;
+        for (name, Record { version, residency, removed_s, listed, revoked, .. }) in &self.records {
+            let removed = removed_s.map_or_else(|| "present".to_owned(), |at_s| at_s.to_string());
+            let _ = write!(text, "document {name} {version} {residency} {removed}");
+            let revoked = revoked.iter().map(|one| ('-', one.fingerprint));
+            let signed = revoked.chain(listed.iter().map(|one| ('+', *one)));
+            for ((sign, fingerprint), _) in signed.zip(&mut room) {
+                let _ = write!(text, " {sign}{fingerprint:x}");
+            }
+            text.push('\n');
+        }
     }
 }
 
@@ -94,6 +126,24 @@ impl Words<'_> {
     fn trace(&mut self) -> Option<Trace> {
         Some(Trace { version: self.parse()?, fingerprint: self.parse()? })
     }
+
+    fn record(&mut self) -> Option<Record> {
+        let mut record = Record { version: self.parse()?, residency: self.parse()?, ..Record::default() };
+        record.removed_s = self.0.next()?.parse().ok();
+        let number = |digits: &str| u64::from_str_radix(digits, 16).ok();
+        for word in &mut self.0 {
+            match word.split_at_checked(1) {
+                Some(("+", digits)) => record.listed.push(number(digits)?),
+                Some(("-", digits)) => {
+                    record.revoked.push(Revoked { fingerprint: number(digits)?, final_s: 0 })
+                }
+                _ => {}
+            }
+        }
+        Some(record)
+    }
 }
 
 const HEADER: &str = "graticule-lives 1";
+/// The most keys and passwords that are saved, of all documents together.
+const FINGERPRINTS_MAX: usize = 8_000_000;

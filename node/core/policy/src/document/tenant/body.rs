@@ -13,9 +13,11 @@ use super::plan::PlanText;
 use super::primary::PrimaryDocument;
 use super::values::OwnValue;
 use super::{
-    ByRegion, GateDocument, PortalDocument, RawContentRule, RouteRules, Rules, TenantDocument, budgets, pool,
+    ByRegion, GateDocument, PortalDocument, RawContentRule, RouteRules, Rules, TableName, TenantDocument,
+    budgets, pool,
 };
 use crate::digest::Canonical;
+use crate::document::listed_credentials::ListedCredential;
 use crate::policy::{
     AddressMask, Budget, Digest, FixedResponse, GateRoute, ListenerName, Mode, Pool, PoolName, RequestLimits,
     SpillScope,
@@ -69,6 +71,8 @@ pub struct TenantBody {
     pub(in crate::document) signed_by: Option<SignedBy>,
     /// The files that the gate and the portal name.
     pub(super) files: Vec<Box<str>>,
+    /// Whether one of them does not exist, which only a file of credentials may.
+    pub(in crate::document) lacks_file: bool,
     /// The files that any key names.
     pub(in crate::document) named_files: Box<[Located<Box<str>>]>,
     /// The digest of all this, if there is a plan.
@@ -137,11 +141,27 @@ impl TenantBody {
 
     /// Returns whether the residency rules of both mean the same, which their digests do not show.
     pub(super) fn has_residency_of(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|body| {
-            let route = |route: &RouteRules| route.rules.meaning().text(route.path_prefix.value.as_str());
-            body.residency.meaning().set(body.routes.iter().map(route))
-        });
-        own == others
+        self.residency_meaning() == other.residency_meaning()
+    }
+
+    pub(in crate::document) fn residency_meaning(&self) -> Canonical {
+        let route = |route: &RouteRules| route.rules.meaning().text(route.path_prefix.value.as_str());
+        self.residency.meaning().set(self.routes.iter().map(route))
+    }
+
+    /// Returns the digest of each consumer's table, with its files.
+    pub(in crate::document) fn consumer_tables(&self) -> impl Iterator<Item = &(TableName, Digest)> {
+        let tables = self.gate.iter().flat_map(|written| &written.tables);
+        tables.filter(|(name, _)| matches!(name, TableName::Consumer(_)))
+    }
+
+    /// Returns the API keys and passwords of all consumers.
+    pub(in crate::document) fn credentials(&self) -> impl Iterator<Item = ListedCredential> {
+        self.gate.iter().map(|written| &written.gate.consumers).flat_map(|consumers| {
+            let keys = consumers.keys().map(|(digest, _)| ListedCredential::Key(*digest));
+            let passwords = consumers.all().iter().filter_map(|consumer| consumer.credential.passwords());
+            keys.chain(passwords.flat_map(|passwords| passwords.users.iter()).map(ListedCredential::of_user))
+        })
     }
 
     /// Returns whether it sends requests only to backends to which `other` sends them, and by the same rules.

@@ -160,6 +160,7 @@ pub(in crate::document) fn read(
             models,
             portal,
             files: files.keys().cloned().collect(),
+            lacks_file: files.values().any(Option::is_none),
             named_files: diagnostics.named_files(),
             digest: None,
         };

@@ -1,0 +1,203 @@
+//! Keeps old copies of files from undoing what a node has had in force, also after a restart.
+//!
+//! The node has only versions and hashes of what was in force. So it suspends the tenants of an older document, and takes
+//! revoked keys and passwords out of a document that has them again. A higher version ends both.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+
+use super::Lives;
+use super::record::{Record, Subject};
+use crate::digest::Canonical;
+use crate::document::{Documents, ListedCredential, LoadedDocuments};
+use crate::policy::{Fleet, Policy, TenantSettings};
+
+/// What a node with copied files has had in force.
+#[derive(Debug, Default)]
+pub(super) struct RollbackGuard {
+    /// The mesh and the version of the fleet document.
+    pub(super) fleet: Option<(String, u64)>,
+    /// By [`key`].
+    pub(super) records: BTreeMap<String, Record>,
+}
+
+/// What the tenants of a document do not get.
+struct Restriction {
+    is_older: bool,
+    withheld: BTreeSet<ListedCredential>,
+}
+
+impl Lives {
+    /// Returns an error for each older document with which a node must not start, because no suspension would make up
+    /// for it: the fleet document, and those with other residency rules.
+    pub fn obstacles(&self, documents: &Documents) -> Vec<Diagnostic> {
+        let fleet = documents.fleet.fleet();
+        if self.guard.is_of_other_mesh(fleet) {
+            return Vec::new();
+        }
+        let mut errors = Vec::new();
+        if let Some((_, highest)) = self.guard.fleet
+            && fleet.version.0 < highest
+        {
+            let problem = lower("the fleet document", fleet.version.0, highest);
+            errors.extend(error(documents.fleet.file(), problem, highest));
+        }
+        for subject in subjects(documents) {
+            if let Some(record) = self.guard.records.get(&key(subject.kind, subject.name))
+                && record.is_newer_than(&subject)
+                && record.residency != subject.residency()
+            {
+                let problem = format!("{}; its residency rules may differ", older(&subject, record));
+                errors.extend(error(subject.document.file(), problem, record.version));
+            }
+        }
+        errors
+    }
+
+    /// Takes note of copied documents, and restricts their policy where they go back. Returns an error for each that does.
+    pub fn hold_back(&mut self, loaded: &mut LoadedDocuments, now_s: u64) -> Vec<Diagnostic> {
+        let fleet = loaded.documents.fleet.fleet();
+        let mut before = std::mem::take(&mut self.guard.records);
+        if self.guard.is_of_other_mesh(fleet) {
+            before.clear();
+        }
+        let in_force = Some((fleet.mesh.to_string(), fleet.version.0));
+        self.is_unsaved |= self.guard.fleet != in_force;
+        self.guard.fleet = in_force;
+
+        let mut errors = Vec::new();
+        let mut restrictions = BTreeMap::new();
+        for subject in subjects(&loaded.documents) {
+            let key = key(subject.kind, subject.name);
+            let mut record = before.remove(&key).unwrap_or_default();
+            self.is_unsaved |= record.follow(&subject, now_s);
+            if let Some(problem) = problem(&subject, &record) {
+                errors.extend(error(subject.document.file(), problem, record.version));
+                let is_older = record.is_newer_than(&subject);
+                restrictions.insert(key.clone(), Restriction { is_older, withheld: record.withheld.clone() });
+            }
+            self.guard.records.insert(key, record);
+        }
+        self.keep_removed(before, now_s);
+        if !restrictions.is_empty() {
+            restrict(&mut loaded.policy, &restrictions);
+        }
+        errors
+    }
+
+    /// Keeps the credentials of the documents that were removed last, because an old copy may bring those back.
+    fn keep_removed(&mut self, removed: BTreeMap<String, Record>, now_s: u64) {
+        let mut removed: Vec<_> = removed.into_iter().collect();
+        for (_, record) in &mut removed {
+            self.is_unsaved |= record.removed_s.is_none();
+            record.removed_s = record.removed_s.or(Some(now_s));
+        }
+        removed.retain(|(_, record)| !record.listed.is_empty() || !record.revoked.is_empty());
+        removed.sort_by_key(|(_, record)| record.removed_s);
+        self.guard.records.extend(removed.into_iter().rev().take(Self::ENDED_MAX));
+    }
+}
+
+impl RollbackGuard {
+    fn is_of_other_mesh(&self, fleet: &Fleet) -> bool {
+        self.fleet.as_ref().is_some_and(|(mesh, _)| mesh != fleet.mesh.as_str())
+    }
+}
+
+/// Returns the name of a document's record.
+pub(super) fn key(kind: &str, name: &str) -> String {
+    format!("{kind}/{name}")
+}
+
+fn subjects(documents: &Documents) -> impl Iterator<Item = Subject<'_>> {
+    let plans = documents.plans.iter().map(|plan| Subject {
+        kind: PLAN,
+        name: plan.name().as_str(),
+        version: plan.version(),
+        document: &plan.specimen,
+        plan: None,
+    });
+    plans.chain(documents.tenants.iter().map(move |tenant| {
+        let plan = documents.plans.iter().find(|plan| Some(plan.name()) == tenant.plan());
+        Subject {
+            kind: TENANT,
+            name: tenant.id().as_str(),
+            version: tenant.version(),
+            document: tenant,
+            plan: plan.map(|plan| &*plan.specimen),
+        }
+    }))
+}
+
+fn restrict(policy: &mut Policy, restrictions: &BTreeMap<String, Restriction>) {
+    // Tenants that share their settings keep doing so, unless they have a restriction of their own.
+    let mut shared = BTreeMap::new();
+    for tenant in &mut policy.tenants {
+        let own = restrictions.get(&key(TENANT, tenant.id.as_str()));
+        let of_plan = tenant.plan.as_ref().and_then(|plan| restrictions.get(&key(PLAN, plan.as_str())));
+        if own.is_none() && of_plan.is_none() {
+            continue;
+        }
+        let group = (Arc::as_ptr(&tenant.settings), own.map(|_| tenant.id.clone()));
+        let settings = shared.entry(group).or_insert_with(|| {
+            let mut settings = TenantSettings::clone(&tenant.settings);
+            for restriction in own.into_iter().chain(of_plan) {
+                restriction.apply(&mut settings);
+            }
+            Arc::new(settings)
+        });
+        Arc::make_mut(tenant).settings = Arc::clone(settings);
+    }
+}
+
+impl Restriction {
+    fn apply(&self, settings: &mut TenantSettings) {
+        settings.suspended |= self.is_older;
+        let Some(gate) = settings.gate.as_mut().map(Arc::make_mut) else { return };
+        gate.consumers = gate.consumers.filtered(
+            |digest| !self.withheld.contains(&ListedCredential::Key(*digest)),
+            |user| !self.withheld.contains(&ListedCredential::of_user(user)),
+        );
+        // Caches of verified credentials are keyed by the digest.
+        let fingerprints = self.withheld.iter().map(ListedCredential::fingerprint);
+        gate.digest =
+            fingerprints.fold(Canonical::of("withheld").bytes(&gate.digest.0), Canonical::number).digest();
+    }
+}
+
+fn problem(subject: &Subject<'_>, record: &Record) -> Option<String> {
+    if record.is_newer_than(subject) {
+        return Some(format!("{}, so this node refuses its requests", older(subject, record)));
+    }
+    let first = record.withheld.first()?;
+    let more = match record.withheld.len() - 1 {
+        0 => String::new(),
+        count => format!(", like {count} more"),
+    };
+    Some(format!("{first} was removed from {} `{}`, and stays revoked{more}", subject.kind, subject.name))
+}
+
+fn older(subject: &Subject<'_>, record: &Record) -> String {
+    lower(&format!("{} `{}`", subject.kind, subject.name), subject.version.0, record.version)
+}
+
+fn lower(what: &str, version: u64, highest: u64) -> String {
+    format!("version {version} of {what} is lower than version {highest}, which was in force")
+}
+
+fn error(file: &str, problem: String, highest: u64) -> Vec<Diagnostic> {
+    let next = highest.saturating_add(1);
+    let help =
+        format!("copy the current files to this node; to go back on purpose, write `version = {next}`");
+    let diagnostics = Diagnostics::new(file);
+    diagnostics.error_with(Location::Document, problem, help);
+    diagnostics.into_diagnostics()
+}
+
+pub(super) const TENANT: &str = "tenant";
+const PLAN: &str = "plan";
+
+#[cfg(test)]
+mod tests;

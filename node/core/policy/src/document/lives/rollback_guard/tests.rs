@@ -1,0 +1,212 @@
+//! Tests that old copies of files undo nothing, and how an operator goes back on purpose.
+
+use bytes::Bytes;
+use graticule_node_reader::source::Source;
+
+use super::*;
+use crate::document::testing::{FLEET, key_digest, shown, tenant};
+use crate::document::{FileReader, Publishing, load_with_files};
+use crate::policy::Tenant;
+
+/// A node with copied files. Its documents may name the file `list`.
+struct Node {
+    lives: Lives,
+    fleet: String,
+    list: Option<String>,
+    now_s: u64,
+    errors: String,
+}
+
+/// The contents of the only file, unless it is missing.
+#[derive(Debug)]
+struct List(Option<String>);
+
+impl FileReader for List {
+    fn read(&self, _: &str, _: usize) -> Result<Bytes, String> {
+        self.0.clone().map(Bytes::from).ok_or_else(|| "not found".to_owned())
+    }
+
+    fn is_deleted(&self, _: &str) -> bool {
+        self.0.is_none()
+    }
+}
+
+impl Node {
+    fn new() -> Self {
+        Self {
+            lives: Lives::default(),
+            fleet: FLEET.to_owned(),
+            list: None,
+            now_s: 1_000,
+            errors: String::new(),
+        }
+    }
+
+    fn read(&self, sources: &[Source]) -> LoadedDocuments {
+        let files = List(self.list.clone());
+        load_with_files(&Source::new("fleet.toml", self.fleet.clone()), sources, Arc::new(files))
+            .unwrap_or_else(|found| panic!("{}", shown(&found)))
+    }
+
+    fn load(&mut self, sources: &[Source]) -> Vec<Arc<Tenant>> {
+        let mut loaded = self.read(sources);
+        self.errors = shown(&self.lives.hold_back(&mut loaded, self.now_s));
+        self.lives.follow(&loaded.documents, Publishing::Directory, self.now_s);
+        loaded.policy.tenants
+    }
+
+    /// Puts a key for each of the letters into `list`, and returns those that the first tenant then admits.
+    fn admitted(&mut self, sources: &[Source], letters: &str) -> String {
+        let digests: Vec<_> = letters.chars().map(|letter| key_digest(&letter.to_string())).collect();
+        self.list = Some(digests.join("\n"));
+        let tenants = self.load(sources);
+        let consumers = &tenants[0].gate.as_ref().unwrap().consumers;
+        letters.chars().filter(|letter| consumers.with_key(letter.to_string().as_bytes()).is_some()).collect()
+    }
+
+    fn obstacles(&self, sources: &[Source]) -> String {
+        shown(&self.lives.obstacles(&self.read(sources).documents))
+    }
+
+    fn restart(&mut self) {
+        self.lives = Lives::decode(&self.lives.encode(Publishing::Directory)).unwrap();
+    }
+}
+
+const KEYS: &str = "access = 'consumers'\nconsumers.app.keys = ['file:list']";
+
+fn acme(version: u64, keys: &str) -> [Source; 1] {
+    [acme_in("any", version, keys)]
+}
+
+fn acme_in(place: &str, version: u64, keys: &str) -> Source {
+    let text = String::from_utf8(tenant("acme", &format!("allow = ['{place}']")).text).unwrap();
+    let text = text.replace("version = 1", &format!("version = {version}"));
+    Source::new("tenants/acme.toml", format!("{keys}\n{text}"))
+}
+
+/// Returns a plan with the keys in `list`, and two tenants of it.
+fn with_plan(version: u64) -> Vec<Source> {
+    let plan = format!(
+        "version = {version}\nmatch = [{{ host = '{{id}}.app.example' }}]\nresidency.allow = ['country:DE']
+        pools.de.backends = ['10.0.0.1:80']\n{KEYS}\nconsumers.app.all_tenants = true"
+    );
+    let tenant =
+        |id| Source::new(format!("tenants/{id}.toml"), format!("version = 1\nid = '{id}'\nplan = 'pro'"));
+    vec![Source::new("plans/pro.toml", plan), tenant("a"), tenant("b")]
+}
+
+#[test]
+fn older_document_suspends_only_its_tenant_until_the_version_is_reached() {
+    let mut node = Node::new();
+    node.load(&acme(3, "suspended = true"));
+    for (version, is_suspended) in [(1, true), (2, true), (4, false)] {
+        node.restart();
+        let sources = [acme_in("any", version, ""), tenant("beta", "allow = ['any']")];
+        assert_eq!(node.obstacles(&sources), "");
+        let tenants = node.load(&sources);
+        assert_eq!([tenants[0].suspended, tenants[1].suspended], [is_suspended, false]);
+        assert_eq!(node.errors.contains("write `version = 4`"), is_suspended, "{}", node.errors);
+    }
+}
+
+#[test]
+fn older_residency_or_fleet_document_prevents_the_start_unless_the_mesh_is_another() {
+    let mut node = Node::new();
+    node.load(&[acme_in("set:EU", 2, "")]);
+    node.restart();
+    assert!(node.obstacles(&acme(1, "")).contains("version 1 of tenant `acme` is lower than version 2"));
+    node.fleet = FLEET.replace("version = 3", "version = 2");
+    assert!(node.obstacles(&acme(3, "")).contains("version 2 of the fleet document is lower than version 3"));
+    node.fleet = node.fleet.replace("\"test\"", "\"other\"");
+    assert_eq!(node.obstacles(&acme(1, "")), "");
+    assert!(!node.load(&acme(1, ""))[0].suspended);
+}
+
+#[test]
+fn removed_key_returns_only_with_a_higher_version() {
+    let mut node = Node::new();
+    node.admitted(&acme(1, KEYS), "ab");
+    node.admitted(&acme(1, KEYS), "a");
+    node.admitted(&acme(2, KEYS), "a");
+    for _ in 0..2 {
+        assert_eq!(node.admitted(&acme(2, KEYS), "abc"), "ac");
+        assert!(
+            node.errors.contains("stays revoked") && node.errors.contains("`version = 3`"),
+            "{}",
+            node.errors
+        );
+        node.restart();
+    }
+    assert_eq!(node.admitted(&acme(3, KEYS), "abc"), "abc");
+    assert_eq!(node.errors, "");
+}
+
+#[test]
+fn old_password_does_not_return_and_the_new_one_works_once_its_file_is_back() {
+    let [old, new] = ["ann:$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0", "ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI="];
+    let mut node = Node::new();
+    let mut digests = BTreeSet::new();
+    for (list, has_ann) in [(old, true), (new, true), (old, false), (new, true)] {
+        node.list = Some(list.to_owned());
+        let tenants = node.load(&acme(1, &KEYS.replace("app.keys", "app.users")));
+        let gate = tenants[0].gate.as_ref().unwrap();
+        assert_eq!(gate.consumers.passwords().unwrap().named("ann").next().is_some(), has_ann);
+        digests.insert(gate.digest.0);
+    }
+    assert_eq!(digests.len(), 3, "no cached verification outlasts the revocation");
+}
+
+#[test]
+fn missing_file_may_return_for_a_minute() {
+    for (absent_s, admitted) in [(59, "ab"), (60, "")] {
+        let mut node = Node::new();
+        node.admitted(&acme(1, KEYS), "ab");
+        node.list = None;
+        node.load(&acme(1, KEYS));
+        node.now_s += absent_s;
+        assert_eq!(node.admitted(&acme(1, KEYS), "ab"), admitted);
+    }
+}
+
+#[test]
+fn removed_tenant_returns_with_any_version_but_only_with_its_last_keys() {
+    let mut node = Node::new();
+    node.admitted(&acme(7, KEYS), "ab");
+    node.admitted(&acme(7, KEYS), "a");
+    node.load(&[]);
+    node.restart();
+    assert_eq!(node.admitted(&acme(1, KEYS), "abc"), "ac");
+    assert!(!node.load(&acme(1, KEYS))[0].suspended);
+}
+
+#[test]
+fn plan_is_held_back_for_all_its_tenants() {
+    let mut node = Node::new();
+    node.admitted(&with_plan(2), "ab");
+    node.admitted(&with_plan(2), "a");
+    node.restart();
+    assert_eq!(node.admitted(&with_plan(2), "ab"), "a");
+    assert_eq!(node.errors.matches("stays revoked").count(), 1, "{}", node.errors);
+    assert!(node.load(&with_plan(1)).iter().all(|tenant| tenant.suspended));
+    assert_eq!(node.admitted(&with_plan(3), "ab"), "ab");
+}
+
+#[test]
+fn versions_that_an_earlier_release_has_saved_count() {
+    let mut node = Node::new();
+    node.lives = Lives::decode("graticule-lives 1\ntenant acme 2 99\n").unwrap();
+    assert!(node.obstacles(&acme(1, "")).contains("write `version = 3`"));
+    assert_eq!(node.obstacles(&acme(2, "")), "");
+}
+
+#[test]
+fn history_leaves_nothing_of_copied_files() {
+    let mut node = Node::new();
+    node.admitted(&acme(2, KEYS), "a");
+    node.restart();
+    let documents = node.read(&acme(2, KEYS)).documents;
+    node.lives.follow(&documents, Publishing::History, node.now_s);
+    assert!(node.lives.take_unsaved());
+    assert_eq!(node.lives.encode(Publishing::History), "");
+}
