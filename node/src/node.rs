@@ -34,6 +34,7 @@ mod first_documents;
 mod generation;
 mod guarded_net;
 mod lives;
+mod missing_tenants;
 mod reload;
 mod resources;
 mod saved_buckets;

@@ -70,6 +70,8 @@ pub struct HistoryState {
     pub status: HistoryStatus,
     /// The documents that are not in force because of their signatures.
     pub rejected: Vec<RejectedDocument>,
+    /// Whether the node has started without the current version of a document, because it cannot load that.
+    pub has_stepped_back: bool,
     /// What this node tells others about it.
     pub progress: Progress,
     /// The signers and their rights; `None` before there is a history.

@@ -304,7 +304,7 @@ const QUEUE_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// The pause after a failed accept, which is mostly caused by a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A handshake waits at most 3 s for the key of a tenant that moves.
+/// A handshake waits at most 3 s for the key of a tenant that moves, or for missing documents.
 pub(crate) const KEY_CHECKS_MAX: usize = 60;
 pub(crate) const KEY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 

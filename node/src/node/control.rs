@@ -131,7 +131,9 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let shared = Arc::clone(&setup.resources.shared);
     let policies = watch::Sender::new(Arc::clone(&shared.snapshot().policy));
     if let Some(history) = fleet.history.clone() {
-        let waiting = first_documents::wait(shared, history, setup.reload, policies.subscribe());
+        let is_first_start = setup.resources.generations.previous.0 == 0;
+        let waiting =
+            first_documents::wait(shared, history, setup.reload, policies.subscribe(), is_first_start);
         tasks.push(task::spawn("first documents", waiting));
     }
     tasks.extend(local.start(setup.resources, setup.reloads, policies)?);

@@ -10,14 +10,17 @@ use graticule_node_state::NodeState;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
+use super::missing_tenants;
 use super::shutdown::until;
 
 /// Ends [`NodeState::outdated`]. `reload` requests that documents be read, whose policy is then in `policies`.
+/// Then it keeps track of missing tenants, and never ends.
 pub(super) async fn wait(
     shared: Arc<NodeState>,
     history: HistoryHandle,
     reload: mpsc::Sender<oneshot::Sender<()>>,
     policies: watch::Receiver<Arc<Policy>>,
+    is_first_start: bool,
 ) {
     history.started().await;
     let (done, is_read) = oneshot::channel();
@@ -27,8 +30,7 @@ pub(super) async fn wait(
     // Tenants with `unconfirmed_max` are refused until then. Those without must not wait for a leader that is gone.
     let _ = timeout(CONFIRMATION_WAIT_MAX, until_confirmed(&shared)).await;
     shared.readiness.outdated.send_replace(false);
-    // The supervisor treats a finished task as a failure.
-    std::future::pending::<()>().await;
+    missing_tenants::follow(&shared, &history, is_first_start).await;
 }
 
 async fn until_confirmed(shared: &NodeState) {

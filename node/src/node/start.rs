@@ -2,6 +2,7 @@
 //! prevent the start.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use graticule_node_admin::StartLog;
 use graticule_node_calls::CallLog;
@@ -43,6 +44,7 @@ pub(super) async fn start(
     let (phase, phases) = watch::channel(Phase::Serving);
     let has_history = resources.history.is_some();
     resources.shared.readiness.outdated.send_replace(has_history);
+    resources.shared.readiness.may_lack_tenants.store(has_history, Ordering::Release);
     if has_history {
         resources
             .shared

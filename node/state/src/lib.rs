@@ -152,6 +152,9 @@ pub struct Readiness {
     pub joining: watch::Sender<bool>,
     /// Whether the node has just started with documents that others may have replaced, and accepts no clients.
     pub outdated: watch::Sender<bool>,
+    /// Whether the history may have tenants or hosts that the snapshot lacks. The node stays ready, but does not decrypt
+    /// for unknown server names.
+    pub may_lack_tenants: AtomicBool,
     /// Whether the node has yet to copy the certificates of its peers.
     pub lacks_certificates: watch::Sender<bool>,
     /// Whether the node has just started, may have been cordoned in its absence, and accepts no clients.

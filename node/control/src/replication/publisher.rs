@@ -57,6 +57,7 @@ impl Publisher {
             progress,
             status,
             rejected: in_force.rejected.iter().chain(catch_up.rejected()).cloned().collect(),
+            has_stepped_back: in_force.has_stepped_back,
             rights,
             presentation: documents.presentation(),
         }));

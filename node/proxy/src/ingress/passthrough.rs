@@ -25,8 +25,13 @@ pub trait ConnectionHandler: 'static {
         self.terminates(listener, server_name, client)
     }
 
-    /// Returns whether a new connection should wait for a key that is on its way to this node.
-    fn expects_key(&self, _listener: Option<ListenerIndex>, _server_name: &str, _client: IpAddr) -> bool {
+    /// Returns whether a new connection should wait for a key or a document that is on its way to this node.
+    fn delays_handshake(
+        &self,
+        _listener: Option<ListenerIndex>,
+        _server_name: &str,
+        _client: IpAddr,
+    ) -> bool {
         false
     }
 

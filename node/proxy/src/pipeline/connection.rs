@@ -36,14 +36,17 @@ impl ConnectionHandler for Gateway {
 
     fn shakes_hands(&self, listener: Option<ListenerIndex>, server_name: &str, client: IpAddr) -> bool {
         let listener = self.settings.listener_name(listener);
-        matches!(
-            passthrough::termination(self, &self.snapshot(), listener, server_name, client),
-            Termination::Here
-        )
+        !passthrough::may_be_of_missing_tenant(self, listener, server_name)
+            && matches!(
+                passthrough::termination(self, &self.snapshot(), listener, server_name, client),
+                Termination::Here
+            )
     }
 
-    fn expects_key(&self, listener: Option<ListenerIndex>, server_name: &str, client: IpAddr) -> bool {
-        passthrough::expects_key(self, self.settings.listener_name(listener), server_name, client)
+    fn delays_handshake(&self, listener: Option<ListenerIndex>, server_name: &str, client: IpAddr) -> bool {
+        let listener = self.settings.listener_name(listener);
+        passthrough::may_be_of_missing_tenant(self, listener, server_name)
+            || passthrough::expects_key(self, listener, server_name, client)
     }
 
     async fn stops_terminating(&self, listener: Option<ListenerIndex>, server_name: &str, client: IpAddr) {
@@ -61,7 +64,12 @@ impl ConnectionHandler for Gateway {
     }
 
     fn serves_http3(&self, server_name: &str, client: IpAddr) -> bool {
-        termination::serves_http3(&self.snapshot(), server_name, passthrough::unless_proxy(self, client))
+        !passthrough::may_be_of_missing_tenant(self, None, server_name)
+            && termination::serves_http3(
+                &self.snapshot(),
+                server_name,
+                passthrough::unless_proxy(self, client),
+            )
             && !self.prefers_http1(None, server_name)
     }
 

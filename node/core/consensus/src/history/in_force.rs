@@ -28,6 +28,8 @@ pub struct DocumentsInForce {
     root: Vec<SignerKey>,
     /// The versions that are not in force because of their signatures.
     pub rejected: Vec<RejectedDocument>,
+    /// Whether [`step_back`](Self::step_back) has replaced or removed a document.
+    pub has_stepped_back: bool,
 }
 
 impl DocumentsInForce {
@@ -154,6 +156,7 @@ impl DocumentsInForce {
 
     /// Replaces a document by the version before it, or removes it if it is in force already or there is none.
     pub fn step_back(&mut self, path: &DocumentPath, catalogue: &Catalogue) {
+        self.has_stepped_back = true;
         let removed = self.position(path.as_str()).ok().map(|at| self.documents.remove(at));
         if let Some(previous) =
             catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_deref())

@@ -73,7 +73,7 @@ impl<H: Handler> Server<H> {
         let server_name = hello.server_name.as_deref();
         let client = connection.addresses.source.ip();
         for _ in 0..KEY_CHECKS_MAX {
-            if !server_name.is_some_and(|name| self.handler.expects_key(listener, name, client)) {
+            if !server_name.is_some_and(|name| self.handler.delays_handshake(listener, name, client)) {
                 break;
             }
             tokio::time::sleep(KEY_CHECK_INTERVAL).await;

@@ -52,6 +52,29 @@ pub(super) fn termination<'s>(
     by_rules
 }
 
+/// Returns whether a server name may belong to a tenant that this node does not know yet, and must not decrypt.
+pub(super) fn may_be_of_missing_tenant(
+    gateway: &Gateway,
+    listener: Option<ListenerName>,
+    server_name: &str,
+) -> bool {
+    // Before the snapshot, which has the tenants by the time that the flag is cleared.
+    if !gateway.shared.readiness.may_lack_tenants.load(Ordering::Acquire) || server_name.is_empty() {
+        return false;
+    }
+    let snapshot = gateway.snapshot();
+    let policy = &snapshot.policy;
+    // A node with tenants to serve must pass health checks. Unlike a wildcard's key, that of a single name is only
+    // where it may be used.
+    let may_be_of_health_check = || {
+        !policy.tenants.is_empty()
+            && gateway.settings.certificates.as_ref().is_some_and(|certificates| {
+                certificates.names_presented_for(listener, server_name).iter().any(|name| name == server_name)
+            })
+    };
+    policy.claims.at(listener).first_at_host(server_name).is_none() && !may_be_of_health_check()
+}
+
 /// Returns whether a connection can only be decrypted here, with a key that a move is about to bring.
 pub(super) fn expects_key(
     gateway: &Gateway,
