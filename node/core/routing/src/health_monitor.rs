@@ -221,6 +221,13 @@ impl Monitored {
         {
             weight = weight.following(of_backends);
         }
+        let state = snapshot
+            .pools
+            .pool(self.index, self.pool.pool)
+            .filter(|_| self.pool.region == snapshot.here.region);
+        if let Some(percent @ ..100) = state.map(|state| state.warm_percent(now)) {
+            weight = weight.warming(percent);
+        }
         if has_backends_verdict || !weight.is_full() {
             weights.insert(&self.tenant, self.pool, weight);
         }

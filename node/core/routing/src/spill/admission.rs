@@ -53,7 +53,9 @@ impl Admission {
             return;
         }
         self.spills.update(fresh, FLOOR, true, now);
-        let fresh = Tally { failed: fresh.shed.min(fresh.failed), ..fresh };
+        // A somewhat longer queue is better than refusals.
+        let strain = fresh.late + (fresh.strain - fresh.late) / 2.0;
+        let fresh = Tally { failed: fresh.shed.min(fresh.failed), strain, ..fresh };
         let excessive = Load::Excessive { throttle: Throttle::new(FIRST_LEVEL, now), starved: None };
         self.load = match self.load {
             Load::Bearable(_) if fresh.bad() == 0.0 || window.latest(now, is_overloaded).is_none() => {

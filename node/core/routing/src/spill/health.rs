@@ -115,14 +115,19 @@ impl RegionHealth {
         }
     }
 
-    /// Returns the health of some of these requests, which begins with what is usual for all.
-    pub(super) fn of_part(&self, now: Moment) -> Self {
-        let (latencies, incident) = (self.latencies.clone(), self.incident.of_part());
-        Self { latencies, incident, created_at: self.created_at, ..Self::new(now) }
+    /// Returns the health of some of these requests, which begins with what is known of all.
+    pub(super) fn of_part(&self, usual_failures: f32, now: Moment) -> Self {
+        Self {
+            window: self.window.of_part(),
+            latencies: self.latencies.clone(),
+            incident: self.incident.of_part(usual_failures),
+            created_at: self.created_at,
+            ..Self::new(now)
+        }
     }
 
-    /// Handles a sample of a request that was sent to this region, and returns whether it is a bad result.
-    pub(super) fn handle_sample(&mut self, sample: Sample, is_guest: bool, now: Moment) -> bool {
+    /// Handles a sample of a request that was sent to this region, and returns its grade, if it gets one.
+    pub(super) fn handle_sample(&mut self, sample: Sample, is_guest: bool, now: Moment) -> Option<Grade> {
         if is_guest {
             self.admission.get_or_insert_with(|| Admission::new(now)).note_guest(now);
         }
@@ -146,7 +151,7 @@ impl RegionHealth {
         if is_typical && let Some(waited_s) = waited_s {
             self.learn(sample, waited_s, now);
         }
-        grade.is_some_and(Grade::is_bad)
+        grade
     }
 
     /// Handles a sample of a request that was spilled from this region to `region`.
@@ -208,7 +213,7 @@ impl RegionHealth {
         self.update_admission(fresh, now);
         if !self.is_spilling() {
             self.incident.learn(fresh);
-            if now.since(self.created_at) < WARM_UP {
+            if !self.is_warm(now) {
                 return;
             }
         }
@@ -247,12 +252,20 @@ impl RegionHealth {
         }
     }
 
+    pub(super) fn is_warm(&self, now: Moment) -> bool {
+        now.since(self.created_at) >= WARM_UP
+    }
+
     pub(super) fn is_healthy(&self) -> bool {
         matches!(self.phase, Phase::Healthy)
     }
 
     pub(super) fn is_spilling(&self) -> bool {
         matches!(self.phase, Phase::Spilling(_))
+    }
+
+    pub(super) fn leaves_out(&self, endpoint: u16) -> bool {
+        self.window.leaves_out(endpoint)
     }
 
     pub(super) fn is_clean(&self, now: Moment) -> bool {
@@ -399,8 +412,11 @@ impl RegionHealth {
         }
         self.note_bad(now);
         // A queue that others have caused is first left to fair sharing, or to the admission of guests.
-        let may_be_others =
-            self.incident.cause() == Cause::Latency && (pool.is_shared || self.admission.is_some());
+        let patience = match self.incident.cause() {
+            Cause::Latency if pool.is_shared && !self.incident.is_hanging() => SHARING_TIME,
+            Cause::Latency if self.admission.is_some() => GRACE,
+            _ => Duration::ZERO,
+        };
         suspicion.bad_ticks = suspicion.bad_ticks.saturating_add(1);
         let has_traffic = || self.window.latest(now, |tally| tally.all >= RECENT_RESULTS_MIN).is_some();
         if !self.may_try(pool, is_usual) {
@@ -411,7 +427,7 @@ impl RegionHealth {
             }
         } else if suspicion.bad_ticks >= BAD_TICKS_MIN
             && has_traffic()
-            && (!may_be_others || now.since(suspicion.since) >= GRACE)
+            && now.since(suspicion.since) >= patience
         {
             suspicion.trial_since = Some(now);
         }
@@ -589,6 +605,8 @@ const LATE_EXCESS_MIN: f32 = 3.0;
 /// A few requests a minute do not reach this, even if they come in a cluster.
 const RECENT_RESULTS_MIN: f32 = 10.0;
 const BAD_TICKS_MIN: u32 = 3;
+/// Fair sharing takes several rounds to empty the queue that a flood has left in the backends.
+const SHARING_TIME: Duration = Duration::from_secs(16);
 const TRIAL_PER_S: f32 = 20.0;
 const TRIAL_SHARE_MAX: f32 = 0.4;
 /// After this time without results, the clients in a share are taken to be idle.

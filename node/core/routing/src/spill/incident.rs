@@ -24,9 +24,10 @@ struct Mean {
 }
 
 impl Incident {
-    /// Returns the state of a part of the pool that has not failed so far.
-    pub(super) fn of_part(&self) -> Self {
-        let usual_failures = Mean { value: 0.0, samples: FAILURE_MEMORY_TICKS };
+    /// Returns the state of a part of the pool.
+    pub(super) fn of_part(&self, usual_failures: f32) -> Self {
+        let usual_failures =
+            Mean { value: usual_failures.max(self.usual_failures.value), samples: FAILURE_MEMORY_TICKS };
         Self { usual_failures, usual_rejections: self.usual_rejections, ..Self::default() }
     }
 
@@ -72,19 +73,24 @@ impl Incident {
     /// Returns whether the incident consists of errors that the pool has had for minutes, or from the start.
     pub(super) fn is_usual(&self, recent: Tally) -> bool {
         let usual = (2.0 * self.usual_failures.value + FAILURE_MARGIN).min(USUAL_FAILURES_MAX);
-        self.cause() == Cause::Errors && recent.share(recent.failed) <= usual
+        self.cause() == Cause::Errors && recent.failed <= usual * recent.all + FAILURES_BY_CHANCE
     }
 
     pub(super) fn usual_rejections(&self, kind: Kind) -> f32 {
         self.usual_rejections[kind as usize].value
     }
 
-    /// Returns the most harmless kind of request that shows the incident. Without bad results, the `rates` decide.
+    /// Returns the most harmless kind of request that is frequent, by its `rates`, and shows the incident.
     pub(super) fn witness(&self, rates: [f32; 3]) -> Kind {
-        let has_bad = self.results.total().bad() > 0.0;
-        let amounts = if has_bad { Kind::ALL.map(|kind| self.results.of(kind).bad()) } else { rates };
-        let enough = WITNESS_SHARE_MIN * amounts.iter().sum::<f32>();
-        Kind::ALL.into_iter().find(|kind| amounts[*kind as usize] >= enough).unwrap_or(Kind::Write)
+        let bad_share = |kind| {
+            Some(self.results.of(kind)).filter(|tally| tally.all > 0.0).map(|tally| tally.bad() / tally.all)
+        };
+        let worst = Kind::ALL.into_iter().filter_map(bad_share).fold(0.0, f32::max);
+        let is_frequent = |kind: Kind| rates[kind as usize] >= WITNESS_SHARE_MIN * rates.iter().sum::<f32>();
+        let mut witnesses =
+            Kind::ALL.into_iter().filter(|kind| bad_share(*kind).is_none_or(|share| share >= worst / 2.0));
+        let rare = witnesses.clone().find(|kind| bad_share(*kind).is_some()).unwrap_or(Kind::Read);
+        witnesses.find(|kind| is_frequent(*kind)).unwrap_or(rare)
     }
 }
 
@@ -104,6 +110,7 @@ const LOSS_SMOOTHING: f32 = 1.0 / 16.0;
 /// At least two minutes.
 const FAILURE_MEMORY_TICKS: f32 = 480.0;
 const FAILURE_MARGIN: f32 = 0.1;
+const FAILURES_BY_CHANCE: f32 = 4.0;
 const USUAL_FAILURES_MAX: f32 = 0.75;
 const REJECTION_MEMORY: f32 = 32.0;
-const WITNESS_SHARE_MIN: f32 = 0.15;
+const WITNESS_SHARE_MIN: f32 = 0.1;

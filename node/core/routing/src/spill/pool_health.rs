@@ -8,6 +8,7 @@ use super::health::{PoolFacts, RegionHealth, Verdict};
 use super::sample::{Progress, Sample, Source, shorten};
 use super::weight::{Shift, Weight, percent};
 use super::weights::{Part, PoolWeight};
+use super::window::Grade;
 
 /// Pass it the samples of a tick, and then call [`handle_tick`](Self::handle_tick) with the same time.
 ///
@@ -17,15 +18,28 @@ use super::weights::{Part, PoolWeight};
 pub(crate) struct PoolHealth {
     whole: RegionHealth,
     parts: Vec<(Part, RegionHealth)>,
-    /// By [`Part::position`]: its successes in a row, which stay once they are [`PROVEN_SUCCESSES`].
-    successes: [u8; ENDPOINTS + 1],
+    /// By [`Part::position`].
+    records: [Record; ENDPOINTS + 1],
     clients: BusyClients,
+}
+
+/// How a part does outside of incidents.
+#[derive(Debug, Clone, Copy, Default)]
+struct Record {
+    results: u8,
+    /// The smoothed share of bad ones, in units of 1/65,535.
+    bad: u16,
 }
 
 impl PoolHealth {
     pub(crate) fn new(now: Moment) -> Self {
         let clients = BusyClients::default();
-        Self { whole: RegionHealth::new(now), parts: Vec::new(), successes: [0; ENDPOINTS + 1], clients }
+        Self {
+            whole: RegionHealth::new(now),
+            parts: Vec::new(),
+            records: [Record::default(); ENDPOINTS + 1],
+            clients,
+        }
     }
 
     /// Handles a sample of a request that was sent to this pool, and returns whether it is a bad result.
@@ -37,16 +51,17 @@ impl PoolHealth {
         now: Moment,
     ) -> bool {
         let sample = self.attribute(sample, tenant, now);
-        let is_bad = self.whole.handle_sample(sample, is_guest, now);
-        for part in [Part::Endpoint(sample.source.endpoint), Part::Writes] {
-            if !part.contains(sample.source) {
-                continue;
-            }
-            let successes = &mut self.successes[part.position()];
-            if *successes < PROVEN_SUCCESSES {
-                *successes = if is_bad { 0 } else { *successes + u8::from(sample.progress.is_answered()) };
-            } else if is_bad && !is_guest {
+        let grade = self.whole.handle_sample(sample, is_guest, now);
+        let is_bad = grade.is_some_and(Grade::is_bad);
+        let parts = [Part::Endpoint(sample.source.endpoint), Part::Writes];
+        for part in parts.into_iter().filter(|part| grade.is_some() && part.contains(sample.source)) {
+            if is_bad && !is_guest && self.whole.is_warm(now) && self.records[part.position()].is_good() {
                 self.follow(part, now);
+            }
+            let has_incident =
+                |(known, health): &(Part, RegionHealth)| *known == part && !health.is_healthy();
+            if self.whole.is_healthy() && !self.parts.iter().any(has_incident) {
+                self.records[part.position()].add(is_bad);
             }
         }
         for (_, health) in self.parts.iter_mut().filter(|(part, _)| part.contains(sample.source)) {
@@ -72,9 +87,17 @@ impl PoolHealth {
 
     pub(crate) fn handle_tick(&mut self, pool: PoolFacts, now: Moment) -> PoolWeight {
         self.whole.handle_tick(pool, now);
-        for (_, health) in &mut self.parts {
+        // While the whole is on trial, only a part that it leaves out needs a trial of its own.
+        let whole = &self.whole;
+        let is_apart = |part: Part| {
+            whole.is_healthy() || matches!(part, Part::Endpoint(endpoint) if whole.leaves_out(endpoint))
+        };
+        for (part, health) in &mut self.parts {
             // Lost backends concern the whole.
-            health.handle_tick(PoolFacts { usable: 1.0, ..pool }, now);
+            health.handle_tick(
+                PoolFacts { usable: 1.0, is_credible: pool.is_credible && is_apart(*part), ..pool },
+                now,
+            );
         }
         let is_whole_moving = self.whole.is_spilling();
         self.parts
@@ -87,7 +110,8 @@ impl PoolHealth {
                 percent: percent(share * f32::from(shift.percent) / 100.0).max(1),
                 ..shift
             };
-            (!health.is_healthy()).then(|| (*part, Weight { shift: weight.shift.map(of_all), ..weight }))
+            (health.is_spilling() || !health.is_healthy() && is_apart(*part))
+                .then(|| (*part, Weight { shift: weight.shift.map(of_all), ..weight }))
         };
         let mut weight = PoolWeight {
             whole: self.whole.weight(pool, now),
@@ -139,7 +163,7 @@ impl PoolHealth {
             let Some((at, _)) = least else { return };
             self.parts.remove(at);
         }
-        self.parts.push((part, self.whole.of_part(now)));
+        self.parts.push((part, self.whole.of_part(self.records[part.position()].bad_share(), now)));
     }
 
     fn attribute(&mut self, sample: Sample, tenant: Option<u64>, now: Moment) -> Sample {
@@ -148,6 +172,23 @@ impl PoolHealth {
         }
         let client = tenant.map_or(sample.source.client, shorten);
         Sample { source: Source { client, ..sample.source }, ..sample }
+    }
+}
+
+impl Record {
+    fn add(&mut self, is_bad: bool) {
+        self.results = (self.results + 1).min(RECORD_RESULTS_MAX);
+        let step = |distance: u16| distance.div_ceil(self.results.into());
+        self.bad = if is_bad { self.bad + step(u16::MAX - self.bad) } else { self.bad - step(self.bad) };
+    }
+
+    fn bad_share(self) -> f32 {
+        f32::from(self.bad) / f32::from(u16::MAX)
+    }
+
+    /// An endpoint that is often late anyway, such as a long poll, is not.
+    fn is_good(self) -> bool {
+        self.results >= RECORD_RESULTS_MIN && self.bad_share() < USUAL_BAD_SHARE_MAX
     }
 }
 
@@ -162,5 +203,6 @@ impl Part {
 
 const ENDPOINTS: usize = 256;
 const PARTS_MAX: usize = 6;
-/// An endpoint that is always late now and then, such as a long poll, does not get this far.
-const PROVEN_SUCCESSES: u8 = 16;
+const RECORD_RESULTS_MIN: u8 = 16;
+const RECORD_RESULTS_MAX: u8 = 128;
+const USUAL_BAD_SHARE_MAX: f32 = 0.15;

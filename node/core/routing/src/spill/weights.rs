@@ -7,7 +7,7 @@ use graticule_node_policy::policy::{Life, PoolIndex, Tenant, TenantId};
 use minicbor::{Decode, Encode};
 
 use super::backend_set::BackendSet;
-use super::sample::Source;
+use super::sample::{Kind, Source};
 use super::weight::{Shift, Weight};
 
 /// The weights that routing uses. Part of a snapshot, and empty in a healthy fleet.
@@ -95,6 +95,18 @@ impl PoolWeight {
         let failovers_accepted = self.whole.failovers_accepted.min(backends.whole.failovers_accepted);
         let chosen = if kept(&self) < kept(backends) { self } else { backends.clone() };
         Self { whole: Weight { accepted, failovers_accepted, ..chosen.whole }, ..chosen }
+    }
+
+    /// Leaves the pool at most `percent` of its clients, because its first backends are still warming up.
+    pub(crate) fn warming(self, percent: u8) -> Self {
+        let Weight { kept, accepted, .. } = self.whole;
+        let whole = Weight {
+            kept: kept.min(percent),
+            accepted: accepted.min(percent),
+            moving: Kind::Write,
+            ..self.whole
+        };
+        Self { whole, ..self }
     }
 
     /// Returns the largest share that has left.

@@ -54,6 +54,11 @@ struct Entry {
 }
 
 impl Window {
+    /// Returns a window for some of these results. It knows from the start that other clients succeed.
+    pub(super) fn of_part(&self) -> Self {
+        Self { successes: [self.successes[CLIENT], [None; 2]], ..Self::default() }
+    }
+
     pub(super) fn push(&mut self, source: Source, grade: Grade, tick: Moment) {
         let keys = [source.client, source.endpoint];
         if self.results.len() < RESULTS_MAX {
@@ -94,6 +99,10 @@ impl Window {
 
     pub(super) fn is_outlier(&self, source: Source) -> bool {
         self.excludes([source.client, source.endpoint])
+    }
+
+    pub(super) fn leaves_out(&self, endpoint: u16) -> bool {
+        self.outliers[ENDPOINT] == Some(endpoint)
     }
 
     pub(super) fn total(&self) -> Tally {

@@ -129,7 +129,9 @@ fn is_failover(input: &RoutingInput<'_>, chosen: RegionIndex) -> bool {
     if is_at_home || input.session_region == Some(chosen) {
         return false;
     }
-    let is_down = |region| obstacle(input, region).is_some_and(|verdict| verdict != Verdict::NoPool);
+    let is_down = |region| {
+        obstacle(input, region).is_some_and(|verdict| !matches!(verdict, Verdict::NoPool | Verdict::Standby))
+    };
     for tier in permission.tiers.iter() {
         if tier.contains(chosen) {
             let is_nearer =

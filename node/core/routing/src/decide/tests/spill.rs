@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_policy::policy::SpillScope;
+use graticule_node_policy::policy::{Policy, SpillScope};
 
 use super::*;
 use crate::health_monitor::Monitor;

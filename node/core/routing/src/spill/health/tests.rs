@@ -293,7 +293,7 @@ fn during_failover(fleet: Fleet, second: Service) -> Outcomes {
 #[test]
 fn failover_leaves_a_small_region_to_its_own_clients_first() {
     for fleet in fleets() {
-        for queue_s_max in [1e9, 0.1] {
+        for queue_s_max in [1e9, 0.2] {
             let outcomes =
                 during_failover(fleet, Service { capacity_per_s: fleet.per_s[0], queue_s_max, ..WELL });
             let figures = [outcomes.bad(1, 20..100), outcomes.moved(0, 40..100)];
