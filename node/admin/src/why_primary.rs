@@ -12,6 +12,9 @@ pub(super) fn stage(snapshot: &Snapshot, tenant: &Tenant, usage: Option<PrimaryU
     let region = region.map_or(unknown, |region| region.name.as_str());
     let cell = placement.pool.map_or_else(String::new, |pool| format!(", pool {pool}"));
     let hold = if placement.is_held { ", writes are held" } else { "" };
+    let retired = tenant.served_in().iter().filter(|index| snapshot.is_retired(tenant, *index));
+    let retired = retired.filter_map(|index| snapshot.policy.fleet.region(index));
+    let retired: Vec<_> = retired.map(|region| format!(", {} is retired", region.name)).collect();
     let (result, consequence) = match usage {
         Some(PrimaryUse::Write) if placement.is_held => {
             ("applies", "this write waits for a move or a release")
@@ -20,6 +23,7 @@ pub(super) fn stage(snapshot: &Snapshot, tenant: &Tenant, usage: Option<PrimaryU
         Some(PrimaryUse::Read | PrimaryUse::ReadAfterWrite) => ("applies", "this read goes only there"),
         None => ("passes", "this request need not go there"),
     };
-    let detail = format!("{region}{cell}, epoch {}{hold}; {consequence}", placement.epoch);
+    let detail =
+        format!("{region}{cell}, epoch {}{hold}{}; {consequence}", placement.epoch, retired.concat());
     Some(WhyStage { stage: "primary".to_owned(), route: None, result: result.to_owned(), detail })
 }

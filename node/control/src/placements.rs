@@ -21,6 +21,7 @@ use crate::peer_calls::Peers;
 
 mod exchange;
 mod keeper;
+mod lease;
 
 pub use exchange::add_calls;
 pub use keeper::record;

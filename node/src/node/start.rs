@@ -47,6 +47,7 @@ pub(super) async fn start(
         resources
             .shared
             .update(|snapshot| snapshot.placements = snapshot.placements.with_outdated(true).into());
+        resources.shared.placement_lease.set_expiry(None);
         resources
             .shared
             .confirmations

@@ -39,6 +39,7 @@ mod log_sender;
 mod outlook;
 mod password_checks;
 mod peer_reports;
+mod placement_lease;
 mod portal_queue;
 mod quota_control;
 mod recent_writers;
@@ -72,6 +73,7 @@ pub use log_sender::LogSender;
 pub use outlook::DemandOutlook;
 pub use password_checks::{PasswordChecks, PasswordResults};
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
+pub use placement_lease::PlacementLease;
 pub use portal_queue::{PortalQueue, PortalRequest, PortalResponder, PortalResponse};
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use recent_writers::RecentWriters;
@@ -110,6 +112,8 @@ pub struct NodeState {
     pub documents_in_use: DocumentsInUse,
     /// When the node has last confirmed that this is all.
     pub confirmations: RuleConfirmations,
+    /// Until when the node cannot have missed a failover.
+    pub placement_lease: PlacementLease,
     /// The tenants whose secret files may be those of a predecessor, each with what the operator can do.
     pub withheld_files: ArcSwap<Vec<(String, String)>>,
     /// The hazards of the documents in force, each as the name of its file and its message.
@@ -224,6 +228,7 @@ impl NodeState {
             reloads: Reloads::default(),
             documents_in_use: DocumentsInUse::default(),
             confirmations: RuleConfirmations::default(),
+            placement_lease: PlacementLease::default(),
             withheld_files: ArcSwap::default(),
             hazards: ArcSwap::default(),
             erasure: ErasureControl::default(),

@@ -89,9 +89,15 @@ async fn carry_out(state: &TenantApiState, call: &Call, body: Bytes) -> Result<R
     let change: PlacementChange = match call.route {
         _ if repetition.is_repeated() => Box::pin(coordinator.replay()).await?,
         TenantRoute::HoldTenant => Box::pin(coordinator.hold(hold_s(&parse(&body)?)?)).await?,
-        TenantRoute::ReleaseTenant => {
-            Box::pin(coordinator.release(parse::<NewRelease>(&body)?.force)).await?
-        }
+        TenantRoute::ReleaseTenant => match parse::<NewRelease>(&body)? {
+            NewRelease { region: None, force } => Box::pin(coordinator.release(force)).await?,
+            NewRelease { region: Some(region), force: false } => {
+                Box::pin(coordinator.readmit(&region)).await?
+            }
+            NewRelease { .. } => {
+                return Err(steps::invalid("/force", "readmitting a region needs a majority"));
+            }
+        },
         _ => Box::pin(moves::run(&coordinator, &parse(&body)?)).await?,
     };
     let response = respond(state, call, change.spread.clone(), change).await?;

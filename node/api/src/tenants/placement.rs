@@ -47,6 +47,9 @@ pub struct NewHold {
 pub struct NewRelease {
     /// Does without a majority of the voters.
     pub force: bool,
+    /// Instead of ending a hold, lets this region serve the tenant again after a failover or a forced move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
 }
 
 /// Moves the primary of a tenant. It needs `region` or `pool`.

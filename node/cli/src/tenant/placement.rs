@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Subcommand;
 use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{
-    Failover, MoveStep, NewMove, Parameter, PlacementChange, PlacementResource, PlacementSpread, TenantCall,
-    TenantRoute,
+    Failover, MoveStep, NewMove, NewRelease, Parameter, PlacementChange, PlacementResource, PlacementSpread,
+    TenantCall, TenantRoute,
 };
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::value_readers::parse_duration;
@@ -39,10 +39,13 @@ pub(crate) enum PlacementCommand {
     },
     /// Move the primary of a tenant to another region or cell; repeat the command after an interruption
     Move(MoveOptions),
-    /// End a hold without a move
+    /// End a hold without a move, or let a region serve again after a failover
     Release {
         /// The tenant
         id: TenantId,
+        /// Let this earlier primary serve the tenant's reads again, once its database is a replica
+        #[arg(long, value_name = "REGION", conflicts_with = "force")]
+        region: Option<RegionName>,
         /// Do without a majority of the voters
         #[arg(long)]
         force: bool,
@@ -121,9 +124,10 @@ pub(super) fn run(command: &PlacementCommand) -> Result<(), Failure> {
             show(&change, admin)
         }
         PlacementCommand::Move(options) => move_tenant(options),
-        PlacementCommand::Release { id, force, confirmation, admin } => {
+        PlacementCommand::Release { id, region, force, confirmation, admin } => {
+            let wanted = NewRelease { force: *force, region: region.as_ref().map(ToString::to_string) };
             let call = TenantCall::new(TenantRoute::ReleaseTenant, &[id.as_str()]);
-            let change: PlacementChange = get(admin, &call.with_body(&json!({ "force": force })))?;
+            let change: PlacementChange = get(admin, &call.with_body(&json!(wanted)))?;
             show(&change, admin)?;
             conclude(&change.spread, *confirmation, false)
         }
@@ -204,9 +208,12 @@ fn conclude(
     is_forced_move: bool,
 ) -> Result<(), Failure> {
     warn(spread);
+    if is_forced_move {
+        print_error("an earlier primary serves no reads until `graticule tenant release ID --region REGION`");
+    }
     if is_forced_move && !spread.unconfirmed_nodes.is_empty() {
         print_error(
-            "warning: nodes that are only cut off go on writing to the earlier primary; stop or fence its database",
+            "warning: cut-off nodes that clients still reach go on writing to the earlier primary; stop or fence its database",
         );
     }
     confirmation.report(Some(&spread.unconfirmed_nodes), &spread.left_nodes)

@@ -8,9 +8,9 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{Problem, UnconfirmedNode};
 use graticule_node_policy::policy::TenantId;
-use graticule_node_routing::placement::{Phase, PlacementOrder};
+use graticule_node_routing::placement::{AbsenceDetector, Phase, PlacementOrder};
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{PlacementStore, decode, encode};
 use crate::peer_calls::{
@@ -67,7 +67,7 @@ impl PlacementStore {
         self.ask_all(SPREAD_TIME_MAX, async |node| self.confirm_at(node, order).await).await
     }
 
-    /// Like [`spread`](Self::spread), but returns `None` if a node has a later order.
+    /// Like [`spread`](Self::spread), for a forced order. Returns `None` if a node has a later order.
     pub async fn spread_latest(&self, order: &PlacementOrder) -> Option<Vec<UnconfirmedNode>> {
         let is_latest = AtomicBool::new(true);
         let ask = async |node: &NodeName| {
@@ -75,7 +75,7 @@ impl PlacementStore {
             is_latest.fetch_and(!matches!(verdict, Ok(Verdict::Superseded)), Ordering::Relaxed);
             verdict
         };
-        let unconfirmed = self.ask_all(SPREAD_TIME_MAX, ask).await;
+        let unconfirmed = self.spread_by_force(ask).await;
         is_latest.into_inner().then_some(unconfirmed)
     }
 
@@ -85,7 +85,20 @@ impl PlacementStore {
         let ask = async |node: &NodeName| {
             if *node == call.0 { Ok(Verdict::Confirmed) } else { self.peers.ask(node, &call, None).await }
         };
-        self.ask_all(SPREAD_TIME_MAX, ask).await
+        self.spread_by_force(ask).await
+    }
+
+    /// Returns no sooner than a node that has not confirmed would notice its absence, if it came back.
+    async fn spread_by_force(
+        &self,
+        ask: impl AsyncFn(&NodeName) -> Result<Verdict, CallError>,
+    ) -> Vec<UnconfirmedNode> {
+        let noticed_at = Instant::now() + AbsenceDetector::ABSENCE_MIN + DETECTION_TIME;
+        let unconfirmed = self.ask_all(SPREAD_TIME_MAX, ask).await;
+        if !unconfirmed.is_empty() {
+            sleep_until(noticed_at).await;
+        }
+        unconfirmed
     }
 
     /// Waits until the nodes of the primary region have saved a hold and finished their writes. Returns those that have
@@ -274,6 +287,8 @@ impl PeerCall for CopyFrom {
 
 const STOPPED: &str = "it is stopped, and would accept writes if it started while cut off";
 const SPREAD_TIME_MAX: Duration = Duration::from_secs(10);
+/// The time that a node takes to suspect its peers, and to observe that.
+const DETECTION_TIME: Duration = Duration::from_secs(1);
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -43,6 +43,7 @@ impl PlacementStore {
                 Box::pin(store.follow_history(&history)),
                 Box::pin(store.follow_peers(&history, &world, started)),
                 Box::pin(store.lead(&history)),
+                Box::pin(store.keep_lease(&*world.clock)),
             );
         }))
     }
@@ -108,9 +109,12 @@ impl PlacementStore {
 
     /// Copies the orders of the live nodes, and returns those from which it has all within `time`.
     pub async fn copy_from_all(&self, time: Duration) -> Vec<NodeName> {
+        self.copy_from_nodes(self.live_peers(), time).await
+    }
+
+    pub(super) async fn copy_from_nodes(&self, nodes: Vec<NodeName>, time: Duration) -> Vec<NodeName> {
         let ask = |node: NodeName| async move { self.copy_from(&node).await };
-        let asking =
-            self.peers.ask_all(Audience::Nodes(self.live_peers()), Pace::Limited, Deadline::Total(time), ask);
+        let asking = self.peers.ask_all(Audience::Nodes(nodes), Pace::Limited, Deadline::Total(time), ask);
         asking.await.replies.into_iter().map(|(node, ())| node).collect()
     }
 

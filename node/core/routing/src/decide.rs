@@ -363,6 +363,9 @@ pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(Tenan
     let mut split = document.forward_http.as_ref().unwrap_or_else(|| document.split_for(&relayed.content));
     let in_cell;
     if document.primary.is_some() {
+        if snapshot.is_retired(document, snapshot.here.region) && split.without_backends().is_none() {
+            return Err(Reason::PolicySkew);
+        }
         in_cell = snapshot.in_cell(document, split);
         split = &in_cell;
     }

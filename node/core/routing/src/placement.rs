@@ -11,6 +11,11 @@ use graticule_node_base::RegionIndex;
 use graticule_node_policy::document::changes::Moves;
 use graticule_node_policy::policy::{Life, Policy, PoolIndex, PoolName, Tenant, TenantId};
 
+mod absence;
+mod retired;
+
+pub use absence::{AbsenceDetector, Signs};
+
 /// What applies to the writes of a tenant on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement<'s> {
@@ -42,7 +47,7 @@ pub struct PlacementOrder {
     pub life: Life,
     /// Rises with each move.
     pub epoch: u64,
-    /// Rises with each order.
+    /// Rises with each order of an epoch. It also says which regions the order [has retired](Self::has_retired).
     pub revision: u64,
     pub region: RegionName,
     pub pool: Option<PoolName>,
@@ -165,6 +170,7 @@ impl PlacementOrder {
     /// Returns the first order of the next epoch.
     pub fn moved(&self, region: RegionName, pool: Option<PoolName>) -> Self {
         Self { epoch: self.epoch.saturating_add(1), region, pool, ..self.in_phase(Phase::Open) }
+            .with_marks_of_new_epoch()
     }
 
     pub fn is_moving_or_moved(&self) -> bool {

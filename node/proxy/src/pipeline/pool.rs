@@ -11,6 +11,7 @@ use graticule_node_routing::fair::{Capacity, Ending};
 use graticule_node_routing::retry::Failure;
 use graticule_node_state::fair_queue::Place;
 
+use super::primary;
 use crate::body::Traffic;
 use crate::gateway::{Eviction, Gateway, Slot, UnlessEvicted};
 use crate::message::Response;
@@ -127,6 +128,9 @@ async fn send_now(
     if !slot.try_enter_pool(target) {
         // Boxed, because it would enlarge the future of every request.
         Box::pin(slot.queue_for_pool(target, may_wait())).await.map_err(Failure::not_sent)?;
+        if primary::is_fenced(gateway, slot) {
+            return Err(Failure::not_sent(Reason::PrimaryHeld));
+        }
     }
     if let Some(cause) = slot.objection() {
         return Err(Failure::not_sent(cause.reason()));
@@ -162,6 +166,10 @@ async fn send_to_shared(
     if let Some(cause) = slot.objection() {
         place.release(Ending::Failed);
         return Err(Failure::not_sent(cause.reason()));
+    }
+    if tenant.primary.is_some() && primary::is_fenced(gateway, slot) {
+        place.release(Ending::Failed);
+        return Err(Failure::not_sent(Reason::PrimaryHeld));
     }
     let traffic = outgoing.body.traffic();
     let awaited_before = traffic.map_or(Duration::ZERO, Traffic::upload_wait);

@@ -18,7 +18,8 @@ use crate::gateway::{Gateway, PrimaryTerms, RequestRecord, Slot};
 pub(super) enum Awaited {
     /// This node knows of the hold, and will learn of its end.
     Release,
-    /// A serving node has another placement, and either node may be behind. Or it is not ready yet after a hold.
+    /// A serving node has another placement, and either node may be behind. Or it is not ready yet after a hold,
+    /// or this node [may have missed a failover](may_be_replaced).
     Agreement,
 }
 
@@ -48,6 +49,25 @@ pub(super) fn attest(headers: &mut Headers, epoch: u64) {
 /// Returns whether a decision about a primary that was made with `decided` is still that of `newest`.
 pub(super) fn is_current(decided: &Snapshot, newest: &Snapshot) -> bool {
     Arc::ptr_eq(&decided.placements, &newest.placements) && Arc::ptr_eq(&decided.policy, &newest.policy)
+}
+
+/// Returns whether `decided` makes this region the tenant's primary, but the node may have missed a failover.
+#[inline]
+pub(super) fn may_be_replaced(gateway: &Gateway, decided: &Snapshot, tenant: &Tenant) -> bool {
+    tenant.primary.is_some()
+        && decided.placement(tenant).is_some_and(|placement| placement.region == Some(decided.here.region))
+        // The lease comes first, because it is renewed only after the snapshot has been replaced.
+        && (has_lease_expired(gateway) || !is_current(decided, &gateway.snapshot()))
+        && tenant.served_in().len() > 1
+}
+
+/// Returns whether a request that has waited for a pool is a write that has to be routed again, for the same reason.
+pub(super) fn is_fenced(gateway: &Gateway, slot: &Slot) -> bool {
+    slot.read_terms(|terms| Some(terms.is_write_here())) == Some(true) && has_lease_expired(gateway)
+}
+
+fn has_lease_expired(gateway: &Gateway) -> bool {
+    gateway.shared.placement_lease.has_expired(gateway.world.clock.now())
 }
 
 /// Returns whether a tenant without a primary in `decided` has got a placement since, which is held, has moved or is

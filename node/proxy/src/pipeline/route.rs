@@ -6,6 +6,7 @@ use graticule_node_routing::termination::{self, Termination};
 
 use super::edge_request::{EdgeRequest, Routed};
 use super::evidence;
+use super::primary::{self, Awaited};
 use crate::gateway::NotAuthorized;
 
 /// Decides where the request goes, with the newest snapshot and around what it has already tried.
@@ -13,6 +14,9 @@ use crate::gateway::NotAuthorized;
 pub(super) async fn route(edge: &mut EdgeRequest) -> Routed {
     let snapshot = edge.gateway.snapshot();
     let mut routed = Routed { explained: edge.failover.route(&snapshot, &edge.facts), snapshot };
+    if routed.snapshot.policy.has_primaries && may_have_missed_failover(edge, &routed) {
+        Box::pin(await_placements(edge, &mut routed)).await;
+    }
     if routed.explained.rationale.selected_by.is_some() {
         Box::pin(verify_selection(edge, &mut routed)).await;
     }
@@ -51,6 +55,25 @@ pub(super) async fn await_suspect(edge: &mut EdgeRequest, routed: &mut Routed) -
     gateway.snapshots.replaced(snapshot, until).await;
     *routed = route(edge).await;
     true
+}
+
+fn may_have_missed_failover(edge: &EdgeRequest, routed: &Routed) -> bool {
+    routed.tenant().is_some_and(|tenant| primary::may_be_replaced(&edge.gateway, &routed.snapshot, tenant))
+}
+
+/// Lets any request wait until the node knows whether its region is still the primary, because reads would be old too.
+/// If it cannot wait, a read goes on, and a write is refused at its attempt.
+async fn await_placements(edge: &mut EdgeRequest, routed: &mut Routed) {
+    while may_have_missed_failover(edge, routed) {
+        let EdgeRequest { gateway, facts, failover, record, deadline, .. } = &mut *edge;
+        let Some(tenant) = routed.tenant() else { return };
+        let waiting = primary::wait(gateway, &routed.snapshot, tenant, record, Awaited::Agreement, *deadline);
+        if waiting.await.is_err() {
+            return;
+        }
+        routed.snapshot = gateway.snapshot();
+        routed.explained = failover.route(&routed.snapshot, facts);
+    }
 }
 
 /// Verifies the credential that has selected the tenant, before anything depends on that tenant.

@@ -65,8 +65,9 @@ fn plan(
         let Some(current) = placements.order_for(policy, tenant).filter(|order| order.region == *from) else {
             continue;
         };
-        let candidates =
-            standbys.iter().map(|region| current.moved(region.clone(), current.pool.clone()).forced());
+        let candidates = standbys
+            .iter()
+            .map(|region| current.moved(region.clone(), current.pool.clone()).forced().retiring(from));
         let possible: Vec<_> = candidates.filter(|order| order.locate(policy, tenant).is_ok()).collect();
         let mut chosen = possible.iter().filter(|order| to.is_none_or(|to| order.region.as_str() == to));
         let reason = match (chosen.next(), chosen.next()) {

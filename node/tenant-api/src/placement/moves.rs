@@ -119,7 +119,7 @@ impl Move<'_> {
         } else if self.origin == self.target {
             Ok(self.coordinator.spread(&self.target).await)
         } else {
-            self.coordinator.force(self.target.clone()).await
+            self.coordinator.force(self.target.clone().retiring(&self.origin.region)).await
         }
     }
 

@@ -147,6 +147,18 @@ impl<'c> Coordinator<'c> {
         Ok(self.spread(&released).await)
     }
 
+    /// Lets a region that a forced move has retired serve the tenant again. A hold goes on.
+    pub(super) async fn readmit(&self, region: &str) -> Result<PlacementChange, Refusal> {
+        let region: RegionName = region.parse().map_err(|error| invalid("/region", error))?;
+        if self.tenant()?.0.fleet.region_by_name(&region).is_none() {
+            return Err(invalid("/region", "the fleet has no such region; see `graticule status`"));
+        }
+        let current = self.confirmed().await?;
+        let Some(next) = current.readmitting(&region) else { return Ok(self.spread(&current).await) };
+        self.take(&current, &next).await?;
+        Ok(self.spread(&next).await)
+    }
+
     /// Answers a repeated `Idempotency-Key` with the present placement.
     pub(super) async fn replay(&self) -> Result<PlacementChange, Refusal> {
         let current = self.known()?;

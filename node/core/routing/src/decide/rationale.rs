@@ -82,7 +82,7 @@ pub enum Verdict {
     Forbidden,
     /// The tenant has no pool there.
     NoPool,
-    /// Only the tenant's primary may serve the request, and that is another region.
+    /// Only the tenant's primary may serve the request, and that is another region. Or a failover has retired this one.
     Standby,
     /// This request has already failed there.
     Tried,

@@ -129,6 +129,8 @@ fn obstacle(input: &RoutingInput<'_>, region: RegionIndex) -> Option<Verdict> {
     let RoutingInput { snapshot, document, split, .. } = input;
     if !split.shares().iter().any(|share| document.regions_of(share.pool).contains(region)) {
         Some(Verdict::NoPool)
+    } else if snapshot.is_retired(document, region) && split.without_backends().is_none() {
+        Some(Verdict::Standby)
     } else if input.request.tried.contains(region) {
         Some(Verdict::Tried)
     } else if region == snapshot.here.region {

@@ -57,6 +57,15 @@ impl Snapshot {
         tenant.primary.is_some() || self.placements.moves.hold_writes(&tenant.id)
     }
 
+    /// Returns whether a forced move has taken the tenant's primary out of `region`, and no order has readmitted that.
+    #[inline]
+    pub fn is_retired(&self, tenant: &Tenant, region: RegionIndex) -> bool {
+        tenant.primary.is_some()
+            && self.placements.get(&tenant.id, &tenant.life).is_some_and(|order| {
+                self.policy.fleet.region(region).is_some_and(|region| order.has_retired(&region.name))
+            })
+    }
+
     /// Returns whether `node` of `region`, which is this node or a peer, is cordoned by its name or with its region.
     /// Such a node works, but gets only the traffic that no other one can take.
     #[inline]

@@ -136,7 +136,7 @@ impl Terms {
     }
 
     /// Returns whether the request is a write that a backend of this region may have.
-    pub(in crate::gateway) fn is_write_here(&self) -> bool {
+    pub(crate) fn is_write_here(&self) -> bool {
         self.primary().is_some_and(|terms| terms.kind != Kind::Read)
             && self.placement.serving == Some(self.placement.active.region)
     }

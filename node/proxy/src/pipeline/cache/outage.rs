@@ -49,6 +49,7 @@ pub(super) async fn ask_live_nodes(
         let primary = decided.snapshot.placement(tenant).and_then(|placement| placement.region);
         regions = regions.iter().filter(|region| Some(*region) == primary).collect();
     }
+    regions = regions.iter().filter(|region| !decided.snapshot.is_retired(tenant, *region)).collect();
     for _ in 0..ATTEMPTS_MAX {
         let mut routed = Routed { snapshot: edge.gateway.snapshot(), explained: decided.explained.clone() };
         // The request has passed the checks of these documents and this placement only.

@@ -96,6 +96,9 @@ async fn admit_forwarded(
         gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
         let document = snapshot.policy.tenant(tenant).ok_or(Reason::PolicySkew)?;
         let usage = PrimaryUse::of_relayed(&snapshot, document, &facts.content(), head.client)?;
+        if primary::may_be_replaced(gateway, &snapshot, document) {
+            return Err(Reason::PrimaryHeld);
+        }
         record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
         record.bind(Origin { edge: Some(edge), ..facts.origin() });
         mark_for_primary(&record, &snapshot, tenant, usage);
@@ -211,11 +214,12 @@ impl EdgeConnection<'_> {
                 continue;
             }
             let tenant = snapshot.policy.tenant(index).ok_or(Reason::UnknownTenant)?;
-            if rationale.primary.is_some()
-                && snapshot.placement(tenant).is_some_and(|placement| placement.is_held)
-            {
+            let is_held = rationale.primary.is_some()
+                && snapshot.placement(tenant).is_some_and(|placement| placement.is_held);
+            if is_held || primary::may_be_replaced(gateway, &snapshot, tenant) {
                 self.bind();
-                self.await_primary(&snapshot, tenant, Awaited::Release).await?;
+                let awaited = if is_held { Awaited::Release } else { Awaited::Agreement };
+                self.await_primary(&snapshot, tenant, awaited).await?;
                 continue;
             }
             self.record.begin_attempt(&snapshot, summary);

@@ -26,10 +26,14 @@ pub(super) async fn attempt(
     if primary::is_current(&routed.snapshot, &edge.gateway.snapshot()) {
         let tenant = routed.tenant().ok_or(Reason::UnknownTenant)?;
         let placement = routed.snapshot.placement(tenant).ok_or(Reason::PrimaryUnavailable)?;
-        if !usage.must_wait(&placement, &edge.facts.request.headers) {
+        let awaited = if usage.must_wait(&placement, &edge.facts.request.headers) {
+            Awaited::Release
+        } else if primary::may_be_replaced(&edge.gateway, &routed.snapshot, tenant) {
+            Awaited::Agreement
+        } else {
             return Ok(Some(send(edge, routed, usage, placement.epoch, caching).await));
-        }
-        wait(edge, routed, Awaited::Release).await?;
+        };
+        wait(edge, routed, awaited).await?;
     }
     route_again(edge, routed).await.map(|()| None)
 }

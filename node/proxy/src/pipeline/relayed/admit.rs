@@ -91,6 +91,9 @@ pub(super) fn relayed(
     let relayed = RelayedRequest { content, ..relayed };
     // This comes before the state of pools, which may be down or missing until the move has reached this node.
     let primary = PrimaryUse::of_relayed(&snapshot, document, &content, head.client)?;
+    if primary.is_some() && primary::may_be_replaced(gateway, &snapshot, document) {
+        return Err(Reason::PrimaryHeld);
+    }
     // The edge has got the outcome of a move before or after this node, and lets the request wait.
     if matches!(selected, Err(Reason::PolicySkew))
         && snapshot.placements.moves.get(head.tenant.as_str()).is_some()
