@@ -62,3 +62,62 @@ fn failover_without_a_majority_outlasts_the_partition() {
         "40s",
     );
 }
+
+/// Asserts that a scenario with more loads, faults and objectives has no findings.
+fn assert_met(more: &str) {
+    let outcome = run(&parse(1, format!("{STAGE}\n{more}")).unwrap(), 1).unwrap();
+    assert_eq!(outcome.findings(), [""; 0], "{more}");
+}
+
+#[test]
+fn returning_primary_serves_neither_writes_nor_reads_after_a_failover() {
+    for (absence, from) in [("stall", "3s"), ("crash", "20s")] {
+        assert_met(&format!(
+            "load.late = {{ tenant = 'shop', edges = ['ie-1'], method = 'POST', per_second = 5, from = '{from}', timeout = '30s' }}
+            load.reads = {{ tenant = 'shop', edges = ['ie-1'], per_second = 5, from = '{from}', timeout = '30s' }}
+            fault = [
+                {{ kind = '{absence}', at = '2s', for = '18s', nodes = ['ie-1'] }},
+                {{ kind = 'failover', at = '8s', from = 'ie', to = 'us', through = ['us-1'] }},
+            ]
+            objective = [
+                {{ kind = 'served', load = 'late', by = ['us'], least = 1 }},
+                {{ kind = 'served', load = 'reads', by = ['de', 'us'], least = 1 }},
+            ]"
+        ));
+    }
+}
+
+#[test]
+fn primary_that_was_cut_off_with_its_clients_takes_no_write_when_they_return() {
+    let stage = STAGE.replace("edges = ['any']", "edges = ['us-1']");
+    let text = format!(
+        "{stage}
+        load.late = {{ tenant = 'shop', edges = ['ie-1'], method = 'POST', per_second = 20, from = '20s' }}
+        fault = [
+            {{ kind = 'partition', at = '2s', for = '18s', groups = [['ie-1'], ['de-1', 'us-1']] }},
+            {{ kind = 'failover', at = '8s', from = 'ie', to = 'us', through = ['us-1'] }},
+        ]
+        objective = [{{ kind = 'served', load = 'late', by = ['us'], least = 1 }}]"
+    );
+    assert_eq!(run(&parse(1, text).unwrap(), 1).unwrap().findings(), [""; 0]);
+}
+
+#[test]
+fn lone_primary_keeps_writing_without_a_majority() {
+    assert_met(
+        "load.local = { tenant = 'shop', edges = ['ie-1'], method = 'POST', per_second = 15, timeout = '2s' }
+        fault = [{ kind = 'crash', at = '5s', nodes = ['de-1', 'us-1'] }]
+        objective = [{ kind = 'availability', load = 'local', least = 1 }]",
+    );
+}
+
+#[test]
+fn short_stall_of_the_primary_or_pause_of_its_links_only_delays_writes() {
+    let partition = "kind = 'partition', groups = [['ie-1'], ['de-1', 'us-1']]";
+    for fault in ["kind = 'stall', nodes = ['ie-1']", partition] {
+        assert_met(&format!(
+            "fault = [{{ {fault}, at = '5s', for = '3s' }}]
+            objective = [{{ kind = 'availability', least = 1 }}]"
+        ));
+    }
+}

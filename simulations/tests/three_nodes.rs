@@ -265,8 +265,8 @@ fn a_crashed_region_gets_no_requests_and_its_tenants_fail_over_where_allowed() {
         }
         for TimedResponse { after, answer } in &dead_end {
             assert_eq!((answer.status.as_u16(), &*reason(answer)), (503, "no-compliant-region"), "{after:?}");
-            // Requests wait for their only region during the first second in which it is suspect.
-            let refused_at = (promised + SECOND).max(*after) + 15 * MS;
+            // Requests wait for their only region during the first 8 s in which it is suspect.
+            let refused_at = (promised + 8 * SECOND).max(*after) + 15 * MS;
             assert!(*after + answer.took < refused_at, "{:?} after {after:?}", answer.took);
         }
         for TimedResponse { after, answer } in &global {
@@ -418,13 +418,14 @@ fn a_link_cut_in_one_direction_makes_both_nodes_suspect_until_it_is_restored() {
         assert_eq!(conditions(&fleet), [Suspect, Suspect, Usable, Usable]);
         assert!(all_see_all_alive(&fleet).await);
         assert_eq!(fleet.get(AP, "berlin.example", "/").await.unwrap().text(), "eu-central");
-        let refused = fleet.get(US, "berlin.example", "/").await.unwrap();
-        assert_eq!((refused.status.as_u16(), &*reason(&refused)), (503, "no-compliant-region"));
 
-        cut(&simulation, &fleet, EU, US, false);
-        let trusted = until(SECOND, async || conditions(&fleet) == [Usable; 4]).await;
+        let (waiting, trusted) = tokio::join!(fleet.get(US, "berlin.example", "/"), async {
+            sleep(SECOND).await;
+            cut(&simulation, &fleet, EU, US, false);
+            until(SECOND, async || conditions(&fleet) == [Usable; 4]).await
+        });
         assert!(trusted < 300 * MS, "trusted after {trusted:?}");
-        assert_eq!(fleet.get(US, "berlin.example", "/").await.unwrap().text(), "eu-central");
+        assert_eq!(waiting.unwrap().text(), "eu-central");
     });
 }
 

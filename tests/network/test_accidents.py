@@ -25,9 +25,9 @@ class Accidents(NetworkCase):
 
         fleet.network.cut("us-1", "eu-1")
         end = time.monotonic() + OUTAGE_S
-        # Neither waits for the tunnel, which outlasts the outage.
+        # Neither waits as long as the tunnel, which outlasts the outage.
         self.assertEqual(edge.request("flexible", timeout_s=OUTAGE_S / 2).outcome, "us")
-        self.assertEqual(edge.request("only-eu", timeout_s=OUTAGE_S / 2).outcome, "no-compliant-region")
+        self.assertEqual(edge.request("only-eu", timeout_s=OUTAGE_S * 3 / 4).outcome, "no-compliant-region")
         time.sleep(max(0, end - time.monotonic()))
         fleet.network.repair()
 

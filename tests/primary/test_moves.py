@@ -3,6 +3,7 @@
 import itertools
 import json
 import shutil
+import signal
 import subprocess
 import threading
 import tomllib
@@ -489,6 +490,24 @@ class Failovers(Placing):
         self.fleet.until_connected()
         self.west.admin("tenant", "move", "shop", EU)
         self.until_written_to(EU, 2)
+
+    def test_thawed_primary_takes_no_write_and_serves_reads_only_by_order(self):
+        def read():
+            return exchange(f"{self.eu.address}:80", "GET", "/", {"host": "shop.test"}).headers["x-graticule-region"]
+
+        self.until_written_to(EU, 0)
+        self.eu.child.send_signal(signal.SIGSTOP)
+        self.addCleanup(self.eu.child.send_signal, signal.SIGCONT)
+        writes = [self.threads.submit(self.write, self.eu) for _ in range(4)]
+        waiting_read = self.threads.submit(read)
+        self.west.admin("tenant", "failover", EU)
+        self.eu.child.send_signal(signal.SIGCONT)
+        self.assertEqual([write.result() for write in writes], [(US, 1)] * 4)
+        self.assertEqual([waiting_read.result(), read()], [US, US])
+        self.assert_refused("no such region", "release", "shop", "--region", "mars")
+        self.eu.admin("tenant", "release", "shop", "--region", EU)
+        self.assertEqual(read(), EU)
+        self.until_written_to(US, 1)
 
     def test_force_ends_a_hold_without_a_majority(self):
         self.west.admin("tenant", "hold", "shop", "--max", "5m")

@@ -27,7 +27,8 @@ fn requests_fail_over_to_the_next_compliant_region() {
         let second_kill = kill(&mut fleet, "eu-central");
         fleet.until_able("eu-central", "eu-only", false).await;
         let second_detected = now();
-        sleep(Duration::from_secs(3)).await;
+        // Requests without another region first wait 8 s for these nodes.
+        sleep(Duration::from_secs(11)).await;
         let outcomes = load.stop().await;
 
         let outcome = FailoverOutcome {

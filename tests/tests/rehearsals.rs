@@ -25,9 +25,8 @@ fn scenario_runs_with_processes_and_is_evaluated() {
         assert_eq!((output.status.code(), &outcome["passed"]), (Some(0), &true.into()));
         let asked: u64 = counts(&outcome, |_| true);
         assert_eq!(outcome["latencies"][0]["requests"], asked);
-        // 20 requests per second for 12 s. No other region could serve while `eu-central` was down.
+        // 20 requests per second for 12 s.
         assert!((180..=300).contains(&asked), "{asked} requests");
-        assert!(counts(&outcome, |bucket| bucket["fate"] == "no-compliant-region") > 0);
         let told = |what: &str| trace(&outcome).iter().any(|line| line.contains(what));
         for what in ["dies", "starts", "holds eu-central-1 for suspect", "holds eu-central-1 for usable"] {
             assert!(told(what), "{what}");

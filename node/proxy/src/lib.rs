@@ -12,4 +12,5 @@ pub mod relay;
 pub mod response_body;
 pub mod shutdown_notice;
 mod splice;
+mod time_limit;
 pub mod upstream;

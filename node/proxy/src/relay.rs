@@ -3,7 +3,6 @@
 mod body;
 mod connection;
 mod connection_stream;
-mod limit;
 mod seal;
 mod send;
 mod serve;

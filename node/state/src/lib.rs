@@ -187,7 +187,7 @@ pub struct EventCounters {
     pub spills_accepted: AtomicU64,
     /// Those that it has declined.
     pub spills_declined: AtomicU64,
-    /// Requests that are waiting for a hold or a move of their tenant's primary.
+    /// Requests that are waiting for a hold or a move of their tenant's primary, or for a suspect node.
     pub requests_held: AtomicU64,
     /// Documents that were rejected because of their signatures.
     pub documents_rejected: AtomicU64,

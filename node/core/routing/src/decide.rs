@@ -322,10 +322,12 @@ pub fn awaited_until(
     snapshot.mesh.regions.iter().flat_map(|region| &region.peers).find_map(awaited)?;
     let rationale = identify_and_route(snapshot, request, true).rationale;
     let tenant_lookup = TenantLookup::new(&snapshot.policy.tenant(rationale.tenant?)?.id);
-    // A region has no healthy backend if its usable nodes have none. A suspect one may have.
+    // The verdict is that of the region's best node. An awaited one may be able to serve all the same.
     let regions = rationale.candidates.iter().filter(|candidate| {
-        matches!(candidate.verdict, Verdict::Suspect | Verdict::NoHealthyBackend)
-            && candidate.region != snapshot.here.region
+        matches!(
+            candidate.verdict,
+            Verdict::Suspect | Verdict::Unreachable | Verdict::Draining | Verdict::NoHealthyBackend
+        ) && candidate.region != snapshot.here.region
     });
     let peers = regions
         .filter_map(|candidate| snapshot.mesh.region(candidate.region))

@@ -37,7 +37,7 @@ pub(super) fn write_events(shared: &NodeState, page: &mut Exposition) {
     let help = "Requests in flight and open connections that were ended because they were no longer permitted, by cause.";
     page.family("graticule_requests_revoked_total", Kind::Counter, help);
     page.samples("cause", shared.revocations.counts());
-    let help = "Requests that wait for a hold or a move of their tenant's primary.";
+    let help = "Requests that wait for a hold or a move of their tenant's primary, or for a suspect node.";
     let waiting = shared.counters.requests_held.load(Ordering::Relaxed);
     page.single("graticule_requests_held", Kind::Gauge, help, waiting as f64);
     let help = "Stalled requests that were evicted to free their slots, by what they were waiting for.";

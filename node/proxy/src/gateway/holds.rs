@@ -1,4 +1,4 @@
-//! Limits how many requests wait on one worker for the primaries of their tenants.
+//! Limits how many requests wait on one worker for the primaries of their tenants, or for suspect nodes.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -52,7 +52,12 @@ pub(super) async fn await_suspect(edge: &mut EdgeRequest, routed: &mut Routed) -
     let Some(until) = failover.await_suspect_until(gateway, snapshot, facts, explained, *deadline) else {
         return false;
     };
+    // The requests for a dead region must not take the slots of other tenants.
+    let Some(permit) = routed.tenant().and_then(|tenant| gateway.held.enter(&tenant.id)) else {
+        return false;
+    };
     gateway.snapshots.replaced(snapshot, until).await;
+    drop(permit);
     *routed = route(edge).await;
     true
 }

@@ -18,6 +18,7 @@ use graticule_node_mesh::framing::{
     BodyLength, FramingError, HeadForm, RequestHeadRef, ResponseDecoder, ResponseFrame, ResponseHead,
     ResponseProtocol, StreamKind,
 };
+use graticule_node_mesh::mesh::SUSPECT_WAIT_MAX;
 use graticule_node_policy::gate::ask::ApprovalCookies;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::retry::{Failure, Replay};
@@ -28,12 +29,12 @@ use http::StatusCode;
 use quinn::{StreamId, WriteError};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::limit::within;
 use super::tunnels::{Tunnel, TunnelGuard};
 use super::{TunnelBody, seal, upload};
 use crate::body::{ReplayRetention, RequestBody};
 use crate::informational::{InformationalResponse, InformationalSender};
 use crate::message::Response;
+use crate::time_limit::within;
 
 /// A request to send through a tunnel.
 #[derive(Debug)]
@@ -226,7 +227,7 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
     /// Like [`late_frame`](Self::late_frame), for a long body, which is costly to send again. It leaves only if the peer has
     /// been silent for long enough to be dead, or takes far too long.
     async fn late_frame_of_upload(&mut self, clock: &dyn Clock) -> Option<FirstFrame> {
-        let deadline = Instant::now() + LATE_FRAME_TIMEOUT;
+        let began = Instant::now();
         let received =
             |tunnel: &Tunnel| tunnel.connection().map(|connection| connection.stats().udp_rx.datagrams);
         loop {
@@ -235,8 +236,12 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
                 return Some(frame);
             }
             let is_silent = self.tunnel.is_suspect() && received(self.tunnel) == before;
-            let gives_up = is_silent && (self.tunnel.is_given_up(clock.now()) || (self.request.may_leave)());
-            if gives_up || Instant::now() >= deadline {
+            let gives_up = if (self.request.may_leave)() {
+                is_silent || began.elapsed() >= LATE_FRAME_TIMEOUT
+            } else {
+                is_silent && self.tunnel.is_given_up(clock.now()) || began.elapsed() >= SUSPECT_WAIT_MAX
+            };
+            if gives_up {
                 return None;
             }
         }
@@ -379,9 +384,9 @@ const TIMED_OUT: Failure = Failure::sent(Reason::TunnelTimeout);
 const REPLACED: Failure = Failure::unprocessed(Reason::TunnelLost);
 /// How long a request that must not be repeated waits for a late `accepted` of a silent peer. This covers a short outage
 /// or stall, and the change to another path.
-const WRITE_WAIT: Duration = Duration::from_secs(5);
+const WRITE_WAIT: Duration = SUSPECT_WAIT_MAX;
 /// How often it waits that long for a peer that is alive.
-const WRITE_WAITS_MAX: u32 = 3;
+const WRITE_WAITS_MAX: u32 = 2;
 /// How long it waits for a new tunnel and the peer's proof after its tunnel has ended.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an accepted request with a safe method waits for a silent peer that nothing can replace. Its client then gets a
@@ -392,7 +397,7 @@ const ALTERNATIVE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a suspect peer must send nothing until an idempotent request with a long body is sent
 /// elsewhere. Together with the timeout before, this is less than 250 ms for near peers.
 const SILENCE_MIN: Duration = Duration::from_millis(80);
-/// How long such a request waits for a peer that sends something, but not `accepted`.
+/// How long such a request waits for a peer that sends something, but not `accepted`, if it has an alternative.
 const LATE_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

@@ -26,7 +26,6 @@ use http_body::{Body, Frame};
 use quinn::{Connection, RecvStream, SendStream};
 
 use super::connection::{ConnectionOffer, ConnectionReceiver};
-use super::limit::within;
 use super::{TunnelBody, seal};
 use crate::body::RequestBody;
 use crate::informational::{
@@ -34,6 +33,7 @@ use crate::informational::{
 };
 use crate::message::Response;
 use crate::response_body::ResponseBody;
+use crate::time_limit::within;
 
 /// Serves relayed requests. Implemented by the part of the node that routes requests to backends.
 pub trait RelayHandler: ConnectionReceiver {

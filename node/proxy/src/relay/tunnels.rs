@@ -15,7 +15,7 @@ use quinn::Connection;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::limit::SpareTimers;
+use crate::time_limit::SpareTimers;
 
 /// One worker's tunnel to one peer.
 #[derive(Debug)]
@@ -181,11 +181,16 @@ impl Tunnel {
         self.awaited_until.get().is_some_and(|until| until <= now)
     }
 
-    /// Completes when the peer [is given up](Self::is_given_up).
+    /// Completes when the peer [is given up](Self::is_given_up), even if it has become unreachable meanwhile.
     pub(super) async fn given_up(&self, clock: &dyn Clock) {
         while !self.is_given_up(clock.now()) {
             match self.awaited_until.get() {
-                Some(until) => tokio::time::sleep(until.since(clock.now())).await,
+                Some(until) => {
+                    tokio::time::sleep(until.since(clock.now())).await;
+                    if !self.reachable.get() {
+                        return;
+                    }
+                }
                 None => self.suspected().await,
             }
         }
@@ -222,12 +227,20 @@ impl Tunnel {
                 self.given_up(clock).await;
             }
         };
+        // The control runtime is late, or a busy link drops the probes while it carries requests.
+        let late = async {
+            loop {
+                tokio::time::sleep(self.acceptance_timeout() + CONFIRMATION_DELAY_MAX).await;
+                if !self.is_suspect() {
+                    break;
+                }
+            }
+        };
         tokio::select! {
             biased;
             () = confirmed => self.reachable.get(),
             () = giving_up => false,
-            // The control runtime is late, or a busy link drops the probes while it carries requests.
-            () = tokio::time::sleep(self.acceptance_timeout() + CONFIRMATION_DELAY_MAX) => self.is_peer_responsive(),
+            () = late => self.is_peer_responsive(),
         }
     }
 
@@ -371,7 +384,7 @@ const STREAM_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The nodes of a dead region are woken together, and become suspect within this time. A request that left sooner would
 /// spend its attempts on them.
 const SUSPICIONS_SPREAD: Duration = Duration::from_millis(10);
-/// Longer than a suspect peer is awaited.
+/// How long a peer that is not suspect may take to be confirmed.
 const CONFIRMATION_DELAY_MAX: Duration = Duration::from_millis(1_500);
 /// Shorter round trips say nothing about the network.
 const RTT_MIN: Duration = Duration::from_micros(50);

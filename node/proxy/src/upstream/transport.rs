@@ -8,10 +8,10 @@ use graticule_node_policy::policy::{BackendTls, Protocol};
 use graticule_node_routing::pool::Fault;
 use graticule_node_runtime::world::{Net, Stream};
 use rustls::pki_types::ServerName;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::Trust;
+use crate::time_limit::within;
 
 /// The destination of a connection. Connections are shared only between pools with the same endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -42,7 +42,7 @@ pub(super) async fn connect(
     endpoint: &Endpoint,
     limit: Duration,
 ) -> Result<Stream, ConnectError> {
-    timeout(limit, establish(net, trust, endpoint)).await.unwrap_or(Err(ConnectError::TimedOut))
+    within(limit, establish(net, trust, endpoint)).await.unwrap_or(Err(ConnectError::TimedOut))
 }
 
 async fn establish(net: &dyn Net, trust: &Trust, endpoint: &Endpoint) -> Result<Stream, ConnectError> {

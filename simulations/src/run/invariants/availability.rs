@@ -76,10 +76,12 @@ impl FinishedRequest<'_> {
         })
     }
 
-    /// Returns whether the request needs no primary, or that was in `region` and not held all the time.
+    /// Returns whether the request needs no primary, or that was in `region` and not held all the time. After a forced
+    /// move, any other region may be retired.
     fn suits_primary(&self, region: &RegionPlan) -> bool {
         let Self { context, load, sample, .. } = *self;
         context.scenario.primary_use(load).is_none()
+            && !primary::is_forced(context, &load.tenant, sample.sent + sample.took)
             || primary::known_region(context, &load.tenant, sample.sent, sample.sent + sample.took)
                 .is_some_and(|known| known == region.name)
     }

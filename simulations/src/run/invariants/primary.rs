@@ -47,14 +47,9 @@ impl Delivery<'_> {
         let Self { context, load, receipt, at, .. } = *self;
         let Some(usage) = context.scenario.primary_use(load) else { return };
         let tenant = &load.tenant;
-        let is_forced = context
-            .scenario
-            .faults
-            .iter()
-            .any(|timed| timed.at <= at && timed.fault.is_forced() && timed.fault.places(tenant));
         let problem = match known_region(context, tenant, at, at) {
             Some(region) if region != receipt.region => Some(format!("but the primary is {region}")),
-            _ if usage != PrimaryUse::Write || is_forced => None,
+            _ if usage != PrimaryUse::Write || is_forced(context, tenant, at) => None,
             _ => context.primaries.0.borrow_mut().entry(tenant.clone()).or_default().add_write(receipt, at),
         };
         if let Some(problem) = problem {
@@ -88,6 +83,12 @@ impl Observed {
             "in epoch {epoch} at {at:?}, but writes of epoch {other} started from {first:?} to {last:?}"
         ))
     }
+}
+
+/// Returns whether a command may have moved a tenant by force until this time.
+pub(super) fn is_forced(context: &RunContext, tenant: &str, until: Duration) -> bool {
+    let mut faults = context.scenario.faults.iter();
+    faults.any(|timed| timed.at <= until && timed.fault.is_forced() && timed.fault.places(tenant))
 }
 
 /// Returns a tenant's primary region in a period, unless it may have been held or on the move.

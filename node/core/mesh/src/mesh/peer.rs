@@ -35,6 +35,8 @@ pub struct Peer {
     connected: bool,
     /// When the peer became suspect, if it is.
     suspect_since: Option<Moment>,
+    /// When the peer fell silent or its tunnel ended, unless it is connected or had announced that.
+    lost_at: Option<Moment>,
     /// When the last known acknowledgement arrived in a request tunnel.
     acknowledged_at: Option<Moment>,
     /// Whether the last probe of the peer reported that it receives nothing from this node.
@@ -68,6 +70,7 @@ impl Peer {
         Self {
             connected: false,
             suspect_since: None,
+            lost_at: None,
             acknowledged_at: None,
             deaf: false,
             is_needed: true,
@@ -85,6 +88,7 @@ impl Peer {
     /// discarded.
     pub fn connected(&mut self, now: Moment) {
         self.connected = true;
+        self.lost_at = None;
         self.pace = Pace::Frequent;
         self.suspect_since = None;
         self.deaf = false;
@@ -104,8 +108,11 @@ impl Peer {
         }
     }
 
-    /// Handles the loss of the tunnel.
-    pub fn disconnected(&mut self) {
+    /// Handles the loss of the tunnel. A stall of either node ends it too, so the peer is awaited unless it was draining.
+    pub fn disconnected(&mut self, now: Moment) {
+        if self.connected && !self.is_draining() {
+            self.lost_at = self.suspect_since.or(Some(now));
+        }
         self.connected = false;
         self.pace = Pace::Frequent;
         self.suspect_since = None;
@@ -183,9 +190,9 @@ impl Peer {
         self.deadline().is_some_and(|deadline| deadline <= now)
     }
 
-    /// Returns until when requests that can go nowhere else wait for the peer; `None` unless it is suspect.
+    /// Returns until when requests that can go nowhere else wait for the peer; `None` unless it is suspect or lost.
     pub fn awaited_until(&self) -> Option<Moment> {
-        self.suspect_since.map(|since| since + SUSPECT_WAIT_MAX)
+        self.suspect_since.or(self.lost_at).map(|since| since + SUSPECT_WAIT_MAX)
     }
 
     /// Returns whether no probe has arrived for too long. Report this to the peer, in case it still
@@ -239,8 +246,7 @@ impl Peer {
 
     /// Returns whether the peer can receive requests.
     pub fn condition(&self) -> Condition {
-        let draining = self.report.as_ref().is_some_and(|report| report.draining);
-        match (self.connected, self.is_suspect(), draining) {
+        match (self.connected, self.is_suspect(), self.is_draining()) {
             (false, ..) => Condition::Unreachable,
             (_, true, _) => Condition::Suspect,
             (.., true) => Condition::Draining,
@@ -303,6 +309,10 @@ impl Peer {
     fn update_suspicion(&mut self, now: Moment) {
         let is_suspect = self.suspect_from().is_some_and(|from| from <= now);
         self.suspect_since = is_suspect.then(|| self.suspect_since.unwrap_or(now));
+    }
+
+    fn is_draining(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.draining)
     }
 
     fn is_suspect(&self) -> bool {

@@ -62,9 +62,9 @@ pub const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(100);
 pub const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// The probe interval of two nodes of a large fleet that do not use each other.
 pub const REST_INTERVAL: Duration = Duration::from_secs(3);
-/// How long after a peer has become suspect it is awaited by requests that can go nowhere else. That is enough for a few
-/// lost probes at any distance.
-pub const SUSPECT_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long after a peer has become suspect it is awaited by requests that can go nowhere else. It may only be starved of
+/// CPU. If it is dead, clients get their refusal before the 10 s after which many give up.
+pub const SUSPECT_WAIT_MAX: Duration = Duration::from_secs(8);
 const ACCEPTANCE_TIMEOUT_MIN: Duration = Duration::from_millis(150);
 const SILENCE_MAX: Duration = Duration::from_millis(250);
 pub(super) const SLACK: Duration = Duration::from_millis(10);

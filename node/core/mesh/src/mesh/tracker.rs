@@ -150,7 +150,7 @@ impl Tracker {
 
     /// See [`Peer::disconnected`].
     pub fn disconnected(&mut self, id: PeerId, now: Moment) {
-        self.with(id, now, Peer::disconnected);
+        self.with(id, now, |peer| peer.disconnected(now));
     }
 
     /// See [`Peer::probe_sent`].

@@ -8,7 +8,7 @@ use graticule_node_policy::document;
 use graticule_node_policy::document::changes::{Move, Moves};
 use graticule_node_reader::source::Source;
 use graticule_node_routing::fair::{Capacity, Ending};
-use graticule_node_routing::placement::Placements;
+use graticule_node_routing::placement::{PlacementOrder, Placements};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
@@ -157,6 +157,32 @@ fn request_waits_for_the_move_whichever_node_knows_of_the_hold() {
             }
         }
         assert_eq!(eu.seen.requests.get(), 0);
+    });
+}
+
+#[test]
+fn requests_wait_at_a_primary_whose_lease_has_expired_until_it_knows_of_the_failover() {
+    run(async {
+        let (us, eu) = (Backend::on_loopback(echo).await, Backend::on_loopback(echo).await);
+        for (method, more, is_relayed) in [("POST", WRITE, true), ("POST", WRITE, false), ("GET", "", false)]
+        {
+            let fleet = start(PRIMARY, us.address, eu.address).await;
+            let shared = &fleet.node.gateway.shared;
+            shared.placement_lease.set_expiry(Some(fleet.node.gateway.world.clock.now()));
+            let site = if is_relayed { &fleet.edge } else { &fleet.node };
+            let (answer, ()) = tokio::join!(site.ask(method, "/", more), async {
+                until_waiting(site).await;
+                let order: PlacementOrder = "acme first 1 9 us - open".parse().unwrap();
+                let order = order.retiring(&"eu".parse().unwrap());
+                for node in [&fleet.edge, &fleet.node] {
+                    let placements = Arc::new(Placements::default().merged([order.clone()]));
+                    node.gateway.shared.update(|snapshot| snapshot.placements = placements);
+                }
+            });
+            // The node in `eu` has no tunnel to `us`.
+            assert_eq!(status(&answer), if is_relayed { 200 } else { 503 }, "{answer}");
+        }
+        assert_eq!((eu.seen.requests.get(), us.seen.requests.get()), (0, 1));
     });
 }
 

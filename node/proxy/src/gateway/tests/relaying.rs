@@ -354,8 +354,9 @@ fn request_waits_for_the_only_region_while_it_is_briefly_suspect() {
 fn request_is_refused_if_the_only_region_stays_suspect() {
     run(async {
         let backend = Backend::on_loopback(echo).await;
-        let policy = || acme(&["DE"], &[("eu", backend.address)]);
-        let fleet = Fleet::new(policy(), policy()).await;
+        let document = tenant("acme", &["DE"], &[("eu", backend.address)]);
+        let rules = || policy(&[format!("limits.request_timeout = '1s'\n{document}")]);
+        let fleet = Fleet::new(rules(), rules()).await;
         // A request also has a limit of its own, in case the peer becomes suspect again and again.
         for awaited in [Duration::ZERO, Duration::from_millis(50), Duration::from_hours(1)] {
             set_awaited(&fleet.edge, Some(awaited));

@@ -197,7 +197,11 @@ impl EdgeConnection<'_> {
                 Decision::Refuse(reason @ Reason::NoCompliantRegion) => {
                     let until =
                         self.failover.await_suspect_until(gateway, &snapshot, &self.facts, &routed, None);
-                    let until = until.ok_or_else(|| rationale.refusal(self.failover.refusal(reason)))?;
+                    let tenant = rationale.tenant.and_then(|index| snapshot.policy.tenant(index));
+                    let permit = tenant.and_then(|tenant| gateway.held.enter(&tenant.id));
+                    let (Some(until), Some(_permit)) = (until, permit) else {
+                        return Err(rationale.refusal(self.failover.refusal(reason)));
+                    };
                     gateway.snapshots.replaced(&snapshot, until).await;
                     continue;
                 }

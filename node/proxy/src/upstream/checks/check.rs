@@ -11,12 +11,13 @@ use http::{Method, Version};
 use tokio::io::AsyncWriteExt;
 
 use super::{broken, grpc, request};
+use crate::time_limit::within;
 use crate::upstream::Trust;
 use crate::upstream::transport::{self, ConnectError, Endpoint};
 
 /// Checks `target` once, on a separate connection.
 pub(super) async fn check(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<(), CheckFailure> {
-    let result = tokio::time::timeout(target.check.timeout, probe(net, trust, target)).await;
+    let result = within(target.check.timeout, probe(net, trust, target)).await;
     result.unwrap_or(Err(CheckFailure::TimedOut))
 }
 

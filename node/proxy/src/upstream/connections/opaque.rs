@@ -8,7 +8,6 @@ use graticule_node_http::proxy_protocol::{self, ConnectionAddresses};
 use graticule_node_routing::pool::{SelectionContext, request_key};
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use http::StatusCode;
-use tokio::time::timeout;
 
 use super::descriptors::DescriptorPermit;
 use super::handle::PoolHandle;
@@ -17,6 +16,7 @@ use super::open::record_failure;
 use super::retries::Attempts;
 use super::{Connections, TargetPool};
 use crate::splice::{Side, Socket};
+use crate::time_limit::within;
 use crate::upstream::transport::ConnectError;
 
 /// A connection for one client. It counts as a request to its backend until it is dropped.
@@ -81,9 +81,9 @@ impl Connections {
             }
             Ok(socket)
         };
-        let connected = match timeout(target.pool.connect_timeout, connecting).await {
-            Ok(connected) => connected.map_err(ConnectError::Unreachable),
-            Err(_) => Err(ConnectError::TimedOut),
+        let connected = match within(target.pool.connect_timeout, connecting).await {
+            Some(connected) => connected.map_err(ConnectError::Unreachable),
+            None => Err(ConnectError::TimedOut),
         };
         let now = self.world.clock.now();
         handle.report(

@@ -16,6 +16,7 @@ use super::handle::PoolHandle;
 use super::http1::Http1;
 use super::http2::RequestContent;
 use super::{Connections, TargetPool};
+use crate::time_limit::within;
 use crate::upstream::transport::{self, ConnectError};
 
 impl Connections {
@@ -43,7 +44,7 @@ impl Connections {
                 // The timeout includes the wait for another request that is opening a connection.
                 let opening =
                     backend.multiplexed.open(load, &self.window_budget, backend.idle_timeout, connect);
-                let opened = tokio::time::timeout(limit, opening).await;
+                let opened = within(limit, opening).await;
                 opened.unwrap_or(Err(Some(ConnectError::TimedOut))).map(Connection::Http2)
             }
         };

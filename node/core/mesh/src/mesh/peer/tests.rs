@@ -65,7 +65,7 @@ fn peer_that_acknowledges_requests_is_not_suspect_although_all_probes_fail() {
 }
 
 #[test]
-fn peer_that_dies_on_a_busy_link_is_suspect_in_time_and_awaited_for_a_second() {
+fn peer_that_dies_on_a_busy_link_is_suspect_in_time_and_awaited_beyond_its_tunnel() {
     for rtt in [ms(1), ms(20), ms(100), ms(250)] {
         let mut peer = without_probes(rtt);
         let death = at(5_000_000);
@@ -78,9 +78,15 @@ fn peer_that_dies_on_a_busy_link_is_suspect_in_time_and_awaited_for_a_second() {
             peer.handle_timeout(now, Duration::ZERO);
             assert_eq!(
                 (peer.condition(), peer.awaited_until()),
-                (Condition::Suspect, Some(suspected + ms(1_000)))
+                (Condition::Suspect, Some(suspected + ms(8_000)))
             );
         }
+        for after in [5_000, 7_000] {
+            peer.disconnected(suspected + ms(after));
+            assert_eq!(peer.awaited_until(), Some(suspected + ms(8_000)));
+        }
+        peer.connected(suspected + ms(7_500));
+        assert_eq!(peer.awaited_until(), None);
     }
 }
 
@@ -186,7 +192,7 @@ proptest! {
             now = now + ms(wait);
             match input {
                 0 => peer.connected(now),
-                1 => peer.disconnected(),
+                1 => peer.disconnected(now),
                 2 => peer.probe_sent(number, now),
                 3 => peer.received(&answer(number), now),
                 4 => peer.request_timed_out(now - ms(number), now),
@@ -352,8 +358,8 @@ fn condition_follows_connection_and_reports() {
     peer.received(&says(1, Report { draining: true, load: f32::NAN, ..report() }), at(7_000));
     assert_eq!(peer.condition(), Condition::Draining);
     assert_eq!((peer.load(), peer.rtt()), (Some(1.0), Some(ms(7))));
-    peer.disconnected();
-    assert_eq!(peer.condition(), Condition::Unreachable);
+    peer.disconnected(at(8_000));
+    assert_eq!((peer.condition(), peer.awaited_until()), (Condition::Unreachable, None));
     peer.connected(at(10_000));
     assert_eq!(
         (peer.condition(), peer.load()),

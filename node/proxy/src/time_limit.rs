@@ -1,9 +1,9 @@
-//! Timeouts: for futures that are usually ready at once, and for those that every request waits for.
+//! Timeouts: one that does not blame others for a stall of this node, and one that is cheap enough for every request.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use pin_project_lite::pin_project;
@@ -11,19 +11,22 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 pin_project! {
     /// The future of [`within`].
-    pub(super) struct Within<F> {
+    pub(crate) struct Within<F> {
         #[pin]
         future: F,
         limit: Duration,
         // Created when `future` is pending for the first time.
         alarm: Option<Pin<Box<Sleep>>>,
+        is_extended: bool,
     }
 }
 
 /// Completes with the output of `future`, or with `None` after `limit`. Creates no timer if `future` is
 /// ready at once.
-pub(super) fn within<F: Future>(limit: Duration, future: F) -> Within<F> {
-    Within { future, limit, alarm: None }
+///
+/// If the timer is late, this thread has not run, and `future` has had no chance. It then gets `limit` once more.
+pub(crate) fn within<F: Future>(limit: Duration, future: F) -> Within<F> {
+    Within { future, limit, alarm: None, is_extended: false }
 }
 
 impl<F: Future> Future for Within<F> {
@@ -36,17 +39,23 @@ impl<F: Future> Future for Within<F> {
         }
         let limit = *this.limit;
         let alarm = this.alarm.get_or_insert_with(|| Box::pin(sleep(limit)));
+        ready!(alarm.as_mut().poll(cx));
+        if *this.is_extended || alarm.deadline().elapsed() < STALL_MIN {
+            return Poll::Ready(None);
+        }
+        *this.is_extended = true;
+        alarm.as_mut().reset(Instant::now() + limit);
         alarm.as_mut().poll(cx).map(|()| None)
     }
 }
 
 /// Timers of finished waits. Using one again costs less than creating another.
 #[derive(Debug, Default)]
-pub(super) struct SpareTimers(RefCell<Vec<Pin<Box<Sleep>>>>);
+pub(crate) struct SpareTimers(RefCell<Vec<Pin<Box<Sleep>>>>);
 
 impl SpareTimers {
     /// Completes with the output of `future`, or with `None` after `limit`.
-    pub(super) async fn within<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
+    pub(crate) async fn within<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
         let deadline = Instant::now() + limit;
         let spare = self.0.borrow_mut().pop();
         let mut timer = spare.unwrap_or_else(|| Box::pin(sleep_until(deadline)));
@@ -77,6 +86,8 @@ impl SpareTimers {
     }
 }
 
+/// The lateness of a timer that counts as a stall.
+const STALL_MIN: Duration = Duration::from_millis(100);
 /// The number of unused timers that are kept.
 const SPARE_TIMERS_MAX: usize = 64;
 
@@ -110,6 +121,17 @@ mod tests {
             assert_eq!(output.is_some(), wait < limit);
             assert!(started_at.elapsed() < wait.min(limit) + Duration::from_millis(5));
             assert_eq!(timers.0.borrow().len(), 1);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stall_of_this_thread_extends_the_limit_once() {
+        let mut waiting = pin!(within(LIMIT, pending::<u8>()));
+        let mut poll = || waiting.as_mut().poll(&mut Context::from_waker(std::task::Waker::noop()));
+        assert_eq!(poll(), Poll::Pending);
+        for expected in [Poll::Pending, Poll::Ready(None)] {
+            sleep(LIMIT * 3).await;
+            assert_eq!(poll(), expected);
         }
     }
 
