@@ -96,6 +96,9 @@ async fn admit_forwarded(
         gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
         let document = snapshot.policy.tenant(tenant).ok_or(Reason::PolicySkew)?;
         let usage = PrimaryUse::of_relayed(&snapshot, document, &facts.content(), head.client)?;
+        if primary::may_be_replaced(gateway, &snapshot, document) {
+            return Err(Reason::PrimaryHeld);
+        }
         record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
         record.bind(Origin { edge: Some(edge), ..facts.origin() });
         mark_for_primary(&record, &snapshot, tenant, usage);
@@ -194,7 +197,11 @@ impl EdgeConnection<'_> {
                 Decision::Refuse(reason @ Reason::NoCompliantRegion) => {
                     let until =
                         self.failover.await_suspect_until(gateway, &snapshot, &self.facts, &routed, None);
-                    let until = until.ok_or_else(|| rationale.refusal(self.failover.refusal(reason)))?;
+                    let tenant = rationale.tenant.and_then(|index| snapshot.policy.tenant(index));
+                    let permit = tenant.and_then(|tenant| gateway.held.enter(&tenant.id));
+                    let (Some(until), Some(_permit)) = (until, permit) else {
+                        return Err(rationale.refusal(self.failover.refusal(reason)));
+                    };
                     gateway.snapshots.replaced(&snapshot, until).await;
                     continue;
                 }
@@ -211,11 +218,12 @@ impl EdgeConnection<'_> {
                 continue;
             }
             let tenant = snapshot.policy.tenant(index).ok_or(Reason::UnknownTenant)?;
-            if rationale.primary.is_some()
-                && snapshot.placement(tenant).is_some_and(|placement| placement.is_held)
-            {
+            let is_held = rationale.primary.is_some()
+                && snapshot.placement(tenant).is_some_and(|placement| placement.is_held);
+            if is_held || primary::may_be_replaced(gateway, &snapshot, tenant) {
                 self.bind();
-                self.await_primary(&snapshot, tenant, Awaited::Release).await?;
+                let awaited = if is_held { Awaited::Release } else { Awaited::Agreement };
+                self.await_primary(&snapshot, tenant, awaited).await?;
                 continue;
             }
             self.record.begin_attempt(&snapshot, summary);
