@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{PoolIndex, PoolName};
-use graticule_node_routing::fair::declared_capacity;
 use graticule_node_routing::pool::PoolId;
 
 use super::effects::Subject;
@@ -125,10 +124,7 @@ impl<'p> MeasuredPool<'p> {
     /// Goes by the rehearsed documents, which may differ from those of the measured fleet.
     fn declared_per_node(&self, region: usize) -> Option<u32> {
         let (Subject { tenant, .. }, index) = *self.users.first()?;
-        declared_capacity(
-            tenant.pool_at(RegionIndex::new(region)?, index)?,
-            tenant.shared_pool_at(index).is_some(),
-        )
+        tenant.pool_at(RegionIndex::new(region)?, index)?.limits.requests_max
     }
 }
 

@@ -7,7 +7,6 @@ use graticule_gossip_core::RegionName;
 use graticule_node_api::{Capacity, PoolCapacity};
 use graticule_node_policy::policy::{Policy, Pool};
 use graticule_node_routing::demand::pool_id;
-use graticule_node_routing::fair::declared_capacity;
 use graticule_node_routing::pool::PoolId;
 
 use super::load::{NODE_POOLS_MAX, NodeLoad, Observation};
@@ -81,7 +80,7 @@ impl Sums {
         let worst = gains.filter(|(gain, _)| *gain > 0).max();
         let failover = sum.demand.saturating_add(worst.map_or(0, |(gain, _)| gain));
         let nodes = self.ready_nodes.get(&place.region).copied().unwrap_or(0);
-        let capacity = match declared_capacity(place.settings(policy)?, place.tenant == PoolId::SHARED) {
+        let capacity = match place.settings(policy)?.limits.requests_max {
             _ if nodes == 0 || self.incomplete_regions.contains(&place.region) => None,
             Some(of_node) => Some((of_node.saturating_mul(nodes), "declared")),
             None => sum.observed().map(|capacity| (capacity, "observed")),

@@ -153,7 +153,8 @@ impl Policy {
 
     /// Returns whether both policies are the same. The digest alone covers neither signers nor lives, and is
     /// the same for the default `response_timeout` and for 30 s, for the default `redirect_http` and for `false`, for
-    /// the default `receive` and for `"any"`, and for the default `burst` and for the [former one](Budget::former_burst).
+    /// the default `receive` and for `"any"`, for no `requests_max` and for 1,024, and for the default `burst` and for the
+    /// [former one](Budget::former_burst).
     pub fn is_same_as(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|policy| {
             policy.tenants.iter().map(|tenant| {
@@ -161,14 +162,15 @@ impl Policy {
                 (&tenant.backend_networks, life, tenant.redirect_http, &tenant.residency, &tenant.routes)
             })
         });
-        let [own_timeouts, other_timeouts] =
-            [self, other].map(|policy| policy.all_pools().map(|(_, pool)| pool.response_timeout));
+        let [own_pools, other_pools] = [self, other].map(|policy| {
+            policy.all_pools().map(|(_, pool)| (pool.response_timeout, pool.limits.requests_max))
+        });
         let [own_limits, other_limits] = [self, other].map(|policy| {
             policy.tenants.iter().flat_map(|tenant| tenant.budgets.iter()).map(|budget| budget.limit)
         });
         self.digest == other.digest
             && own.eq(others)
-            && own_timeouts.eq(other_timeouts)
+            && own_pools.eq(other_pools)
             && own_limits.eq(other_limits)
     }
 

@@ -20,19 +20,10 @@ pub use scheduler::{
 };
 
 impl Capacity {
-    /// Returns the capacity of a shared pool. Any `requests_max` other than the ceiling of the adaptive limit fixes it.
+    /// Returns the capacity of a shared pool. It is fixed if the pool has a `requests_max`.
     pub fn of(pool: &Pool) -> Self {
-        match pool.limits.requests_max {
-            None | Some(ADAPTIVE_REQUESTS_MAX) => Self::Adaptive(ADAPTIVE_REQUESTS_MAX),
-            Some(requests_max) => Self::Fixed(requests_max),
-        }
+        pool.limits.requests_max.map_or(Self::Adaptive(UNPROVEN_REQUESTS_MAX), Self::Fixed)
     }
-}
-
-/// Returns how many requests the document lets each node send to a pool at once, if it says so.
-pub fn declared_capacity(pool: &Pool, is_shared: bool) -> Option<u32> {
-    let is_learnt = is_shared && matches!(Capacity::of(pool), Capacity::Adaptive(_));
-    if is_learnt { None } else { pool.limits.requests_max }
 }
 
 /// Returns how many requests a shared pool may have until the ends of their responses. Its [`Capacity`] ends at their
@@ -41,5 +32,19 @@ pub fn open_requests_max(pool: &Pool) -> u32 {
     pool.limits.requests_max.map_or(PoolLimits::REQUESTS_MAX, |requests| requests + STREAMING_REQUESTS_MAX)
 }
 
-const ADAPTIVE_REQUESTS_MAX: u32 = 1_024;
+/// The most requests that a pool gets at once until its response times show room for more.
+const UNPROVEN_REQUESTS_MAX: u32 = 1_024;
 const STREAMING_REQUESTS_MAX: u32 = 16_384;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_stated_limit_is_fixed() {
+        let mut pool = Pool::of([]);
+        assert_eq!(Capacity::of(&pool), Capacity::Adaptive(1_024));
+        pool.limits.requests_max = Some(1_024);
+        assert_eq!(Capacity::of(&pool), Capacity::Fixed(1_024));
+    }
+}

@@ -36,7 +36,9 @@ impl Documents {
     fn changes_of_fleet(&self) -> Vec<Change> {
         let fleet = self.fleet.fleet();
         let lacks_servers = fleet.signers.iter().any(|signer| signer.lacks_servers() && !signer.retired);
+        let mut shared = self.fleet.pools.values().flat_map(|pools| pools.value.values());
         applying([
+            (shared.any(|pool| pool.value.limits.requests_max == Some(1_024)), SHARED_LIMIT),
             (self.fleet.removals_max().is_none(), REMOVALS),
             (lacks_servers, SERVERS),
             (!fleet.providers.is_empty(), PROMPTS),
@@ -198,6 +200,10 @@ const SPELLINGS: Change = (
     "the residency of a route such as `/a` now also restricts `/A` and `/a.json`",
     "give each such path that clients use a route with its own `residency`",
 );
+const SHARED_LIMIT: Change = (
+    "`limits.requests_max = 1024` now fixes the limit of a shared pool, like any other number",
+    "to let nodes go on learning the limit, remove the key",
+);
 const SHARED_HOSTS: Change = (
     "nodes of 0.5.0 accept no forwarded connection to a host that tenants share, or for a match without a host",
     "upgrade the permitted regions first, or write `receive = \"any\"` until all nodes are upgraded",
@@ -212,7 +218,8 @@ mod tests {
     use graticule_node_reader::source::Source;
 
     use super::*;
-    use crate::document::testing::{Example, loaded, tenant, tenant_known_by};
+    use crate::document::load;
+    use crate::document::testing::{Example, FLEET, loaded, tenant, tenant_known_by};
 
     #[test]
     fn restricted_tenant_is_listed_for_its_keys_and_for_a_host_that_it_may_share() {
@@ -274,6 +281,17 @@ mod tests {
         let found = listed("receive = 'any'");
         assert_eq!([DENY, RECEIVE, RECEIVE_ALLOWED].map(|change| found.contains(&change)), [false; 3]);
         assert!(listed("").contains(&RECEIVE));
+    }
+
+    #[test]
+    fn fleet_is_listed_for_a_shared_pool_whose_limit_was_learnt() {
+        for (requests_max, is_listed) in [(1_024, true), (1_000, false)] {
+            let pool =
+                format!("[pools.app.de]\nbackends = ['10.0.0.1:80']\nlimits.requests_max = {requests_max}");
+            let fleet = Source::new("fleet.toml", format!("{FLEET}{pool}"));
+            let documents = load(&fleet, &[tenant("a", "allow = ['any']")]).unwrap().documents;
+            assert_eq!(documents.changes_of_fleet().contains(&SHARED_LIMIT), is_listed);
+        }
     }
 
     #[test]

@@ -355,12 +355,12 @@ impl TenantDocument {
     }
 
     /// Returns whether both documents mean the same. The default `response_timeout` has the digest of 30 s, the default
-    /// `redirect_http` that of `false`, and the default `burst` that of the former one.
+    /// `redirect_http` that of `false`, no `requests_max` that of 1,024, and the default `burst` that of the former one.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         self.digest == other.digest
             && self.redirect_http == other.redirect_http
             && self.has_residency_of(other)
-            && self.response_timeouts().eq(other.response_timeouts())
+            && self.has_pool_limits_of(other)
             && self.budgets.iter().zip(other.budgets.iter()).all(|(own, other)| own.limit == other.limit)
     }
 

@@ -210,6 +210,22 @@ fn default_response_timeout_differs_from_the_value_whose_digest_it_has() {
 }
 
 #[test]
+fn requests_max_of_1024_differs_from_none_although_the_digest_stays() {
+    let shared = format!("{FLEET}[pools.app.de]\nbackends = ['10.0.0.1:80']\n");
+    let mut own = tenant("a", EU);
+    own.text = String::from_utf8(own.text).unwrap().replace("] }", "], limits.requests_max = 1024 }").into();
+    let before = documents(&shared, &[tenant("a", EU)]);
+    for after in [
+        documents(&format!("{shared}limits.requests_max = 1024"), &[tenant("a", EU)]),
+        documents(&shared, &[own]),
+    ] {
+        assert_eq!(before.policy.digest, after.policy.digest);
+        assert!(!before.policy.is_same_as(&after.policy));
+        assert!(described(&before, &after)[0].contains("requests_max 1024 instead of unlimited"));
+    }
+}
+
+#[test]
 fn only_a_change_that_keeps_clients_out_and_does_nothing_else_restricts_access() {
     let loaded = |keys: &str| crate::document::testing::Example::new(keys).loaded();
     let old = "access = 'consumers'\nconsumers.app.keys = ['$app-key']";

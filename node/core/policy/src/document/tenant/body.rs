@@ -132,7 +132,7 @@ impl TenantBody {
             && own_portal == other_portal
             && self.redirect_http == other.redirect_http
             && self.has_residency_of(other)
-            && self.response_timeouts().eq(other.response_timeouts())
+            && self.has_pool_limits_of(other)
     }
 
     /// Returns whether the residency rules of both mean the same, which their digests do not show.
@@ -158,8 +158,12 @@ impl TenantBody {
             })
     }
 
-    pub(super) fn response_timeouts(&self) -> impl Iterator<Item = Duration> {
-        self.all_pools().map(|(_, pool)| pool.value.response_timeout())
+    /// Returns whether the pools of both agree in the limits whose defaults have the digests of earlier defaults.
+    pub(super) fn has_pool_limits_of(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|body| {
+            body.all_pools().map(|(_, pool)| (pool.value.response_timeout(), pool.value.limits.requests_max))
+        });
+        own.eq(others)
     }
 
     /// Appends the canonical encoding, in which the gate and the portal are represented by their digests.
