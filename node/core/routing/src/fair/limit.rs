@@ -130,6 +130,11 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
         matches!(self.state, State::Congested(congestion) if congestion.rounds >= CONFIRMING_ROUNDS)
     }
 
+    /// Returns whether the limit is cut in order to learn whether the backends have a queue.
+    pub(super) fn is_on_trial(&self) -> bool {
+        matches!(self.state, State::Trial { .. })
+    }
+
     /// Handles the start of a request, which makes `concurrency` in flight. It must be followed by
     /// [`handle_end`](Self::handle_end).
     pub(super) fn handle_start(&mut self, tenant: &K, concurrency: u32, now: Moment) -> Start {
@@ -183,8 +188,8 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
         }
     }
 
-    /// Ends and begins rounds. The limit has no effect unless the pool `is_contended`. `is_holding_back` says whether
-    /// any request waits.
+    /// Ends and begins rounds. Unless the pool `is_contended`, the limit has an effect only in a trial and through the
+    /// ceiling. `is_holding_back` says whether any request waits.
     pub(super) fn advance(&mut self, is_contended: bool, is_holding_back: bool, now: Moment) {
         self.round.has_held_back |= is_holding_back;
         let silence_max = if self.baseline.is_empty() { COLD_SILENCE_MAX } else { SILENCE_MAX };
@@ -211,7 +216,9 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
             self.evaluate(now);
             self.begin_round(now.max(self.round.opens_at + ROUND_MIN));
         }
-        if is_contended
+        // Without a trial, slower responses would keep a tenant that is alone at the ceiling for good.
+        let is_stuck = is_holding_back && self.full_since.is_some_and(|since| now.since(since) >= STUCK_MIN);
+        if (is_contended || is_stuck)
             && let State::Open { delayed_since: Some(since) } = self.state
             && let Some(last) = &self.last
             && last.at.since(since) >= DELAYED_MIN
@@ -220,7 +227,11 @@ impl<K: Ord + Clone> AdaptiveLimit<K> {
                 open_limit: self.limit.max(last.concurrency * 2.0),
                 rounds_left: TRIAL_ROUNDS_MAX - 1,
             };
-            self.limit = last.trial_limit().min(self.resting_load.limit().unwrap_or(LIMIT_MAX));
+            self.limit = if is_contended {
+                last.trial_limit().min(self.resting_load.limit().unwrap_or(LIMIT_MAX))
+            } else {
+                last.concurrency / 2.0
+            };
             self.silent_since = None;
             self.full_since = None;
             self.begin_round(now);
@@ -504,6 +515,8 @@ const DELAYED_MIN: Duration = Duration::from_millis(500);
 const DELAY_LASTING: f64 = 0.25;
 /// After holding requests back for this long, a trial begins without any delay.
 const FULL_MAX: Duration = Duration::from_secs(30);
+/// How long the ceiling must have held back a tenant that is alone before a trial begins.
+const STUCK_MIN: Duration = Duration::from_secs(2);
 const TRIAL_ROUNDS_MAX: u32 = 3;
 /// The rounds after a trial in which it may still turn out to be wrong.
 const CONFIRMING_ROUNDS: u32 = 3;

@@ -5,7 +5,7 @@
 //! virtual time.
 //!
 //! Two rules bound the harm of a limit that is too low: a tenant within its share starts at once, even above the
-//! limit, and the limit does not apply to a tenant that is alone.
+//! limit, and a tenant that is alone is bound only by a much higher ceiling.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -47,8 +47,8 @@ pub struct Scheduler<K, W> {
 /// How many requests may wait for the heads of their responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Capacity {
-    /// As many as the response times allow. Only long polls and the first few requests of each tenant exceed this
-    /// number.
+    /// As many as the response times allow. The ceiling is this number, or twice the limit if that is more. Only long
+    /// polls and the first few requests of each tenant exceed it.
     Adaptive(u32),
     /// This many, whoever sends them.
     Fixed(u32),
@@ -325,7 +325,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     /// Returns how many requests may wait. A fast pool serves more than the usual number long before they time out.
     fn waiting_max(&self) -> usize {
         if self.may_have_room() {
-            return FAST_POOL_WAITING_MAX;
+            return UNCONFIRMED_WAITING_MAX;
         }
         let served =
             (QUEUE_TIME * self.limit()).as_micros().checked_div(self.adaptive.response_time().as_micros());
@@ -339,7 +339,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
 
     fn limit(&self) -> u32 {
         match self.capacity {
-            Capacity::Adaptive(requests_max) => self.adaptive.get().min(requests_max),
+            Capacity::Adaptive(_) => self.adaptive.get(),
             Capacity::Fixed(requests_max) => requests_max,
         }
     }
@@ -348,8 +348,8 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     fn is_full_for(&self, tenant: &K) -> bool {
         match self.capacity {
             // A few places are always available, or one tenant's stalled requests would shut out all others.
-            Capacity::Adaptive(requests_max) => {
-                self.totals.load >= requests_max
+            Capacity::Adaptive(ceiling_min) => {
+                self.totals.load >= ceiling_min.max(self.limit().saturating_mul(2))
                     && self.flows.get(tenant).is_some_and(|flow| flow.load() >= RESERVED_REQUESTS)
             }
             Capacity::Fixed(requests_max) => {
@@ -359,7 +359,8 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     }
 
     fn is_below_limit(&self, now: Moment) -> bool {
-        self.totals.load < self.limit() || !self.is_contended(now)
+        let applies = self.is_contended(now) || self.adaptive.is_on_trial();
+        self.totals.load < self.limit() || !applies
     }
 
     fn is_contended(&self, now: Moment) -> bool {
@@ -527,6 +528,9 @@ impl Totals {
 pub const WAITING_MAX: usize = 512;
 const QUEUE_TIME: Duration = Duration::from_millis(500);
 const FAST_POOL_WAITING_MAX: usize = 2_048;
+/// The same until the backends are known to be full. Waiting requests hold request slots, so many more would make
+/// the node count as overloaded for all tenants.
+const UNCONFIRMED_WAITING_MAX: usize = 4_096;
 /// How long a request may wait: this many mean response times, within these bounds.
 const WAIT_RESPONSES_MAX: u32 = 8;
 const WAIT_MAX_SHORTEST: Duration = Duration::from_secs(2);
@@ -535,7 +539,7 @@ const WAIT_MAX_LONGEST: Duration = Duration::from_secs(10);
 const NEIGHBOUR_MEMORY: Duration = Duration::from_mins(1);
 /// The smallest share, however many tenants compete.
 const SHARE_REQUESTS_MIN: f64 = 4.0;
-/// How many requests a tenant may have even in a pool that is at its `requests_max`.
+/// How many requests a tenant may have even in a pool that is at its ceiling.
 const RESERVED_REQUESTS: u32 = 3;
 /// By how many requests a tenant may be ahead of its share without waiting.
 const BURST_REQUESTS: f64 = 4.0;

@@ -245,6 +245,28 @@ fn sudden_rise_of_load_is_served() {
 }
 
 #[test]
+fn sudden_rise_of_load_with_slower_responses_is_served() {
+    let work = Work::Steady(0.1);
+    let loads = vec![load(Pace::PerSecond(50.0), work, 0.0), load(Pace::PerSecond(1_000.0), work, 10.0)];
+    let slowness = |time| if time > 10.0 { 3.0 } else { 1.0 };
+    let tenant_of = |_, random| random as usize % 2;
+    assert_served(&Model { slowness, tenant_of, ..spare(loads, 10.0..16.0) }, 100);
+}
+
+#[test]
+fn pool_with_room_for_thousands_of_requests_gets_them() {
+    assert_served(&spare(vec![load(Pace::PerSecond(500.0), Work::Steady(2.0), 0.0); 2], 0.0..12.0), 100);
+}
+
+#[test]
+fn slower_responses_do_not_keep_a_tenant_that_is_alone_at_the_ceiling() {
+    let work = Work::Steady(0.2);
+    let loads = vec![load(Pace::PerSecond(25.0), work, 0.0), load(Pace::PerSecond(2_000.0), work, 10.0)];
+    let slowness = |time| if time > 10.0 { 3.0 } else { 1.0 };
+    assert_served(&Model { slowness, tenant_of: |_, _| 0, ..spare(loads, 10.0..28.0) }, 50);
+}
+
+#[test]
 fn cold_pool_with_slow_responses_serves_everything() {
     for work in [Work::Steady(4.0), Work::LogNormal(4.0, 0.6)] {
         assert_served(&spare(vec![load(Pace::PerSecond(25.0), work, 0.0); 2], 0.0..60.0), 3);
