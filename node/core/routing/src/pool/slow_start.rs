@@ -17,6 +17,11 @@ fn share(since: Moment, window: Duration, now: Moment) -> u32 {
     FIRST + (u128::from(WHOLE - FIRST) * passed / window) as u32
 }
 
+/// Returns [`share`] in percent.
+pub(super) fn percent(since: Moment, window: Duration, now: Moment) -> u8 {
+    (share(since, window, now) * 100 / WHOLE) as u8
+}
+
 /// Returns whether a backend usable since `since` takes a request. `random` is uniform over all values.
 pub(super) fn takes(since: Moment, window: Duration, now: Moment, random: u32) -> bool {
     scale(random, WHOLE).0 < share(since, window, now)

@@ -35,6 +35,8 @@ pub struct PoolState {
     /// Members in slow start, with the time when they became usable.
     warming: Vec<(u16, Moment)>,
     slow_start: Duration,
+    /// When the oldest usable member became usable, if all are in slow start after an outage of the pool.
+    returned_at: Option<Moment>,
     /// Whether it has no backend that passes its check, and requests wait for one.
     awaits_backends: bool,
     sources: Box<[Arc<SourceStatus>]>,
@@ -205,6 +207,7 @@ impl PoolState {
             is_sticky: pool.affinity_cookie.is_some(),
             warming: usable().filter_map(|(at, m)| Some((at, m.since.filter(warming)?))).collect(),
             slow_start: pool.slow_start,
+            returned_at: None,
             awaits_backends: pool.wait_for_backends.is_some()
                 && members.iter().all(|member| member.condition == Condition::Failed),
             sources: Box::default(),
@@ -218,8 +221,23 @@ impl PoolState {
         Self { sources, ..self }
     }
 
-    pub(super) fn following(self, before: &Self) -> Self {
+    /// Completes a new state with what depends on the one that it replaces.
+    pub(super) fn following(mut self, before: &Self) -> Self {
+        // A node that has yet to look up the backends knows of no outage.
+        let was_unlisted =
+            before.members.is_empty() && before.sources.iter().any(|source| source.endpoints.is_none());
+        let was_out = !before.takes_requests() && !was_unlisted;
+        let was_warming = before.warm_percent(self.resized_at) < 100;
+        if (was_out || was_warming) && self.warming.len() == self.usable.members().len() {
+            self.returned_at = self.warming.iter().map(|(_, since)| *since).min();
+        }
         if self.weights == before.weights { Self { resized_at: before.resized_at, ..self } } else { self }
+    }
+
+    /// Returns how much of its traffic the pool should get, if another region can serve the rest. It is 100, except that
+    /// it rises from 10 during `slow_start` after the pool has taken no requests.
+    pub fn warm_percent(&self, now: Moment) -> u8 {
+        self.returned_at.map_or(100, |since| slow_start::percent(since, self.slow_start, now))
     }
 
     /// Returns when the number or the weight of its usable backends has last changed.

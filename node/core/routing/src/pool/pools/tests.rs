@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use graticule_node_policy::policy::{EjectionRule, TenantIndex};
+use graticule_node_policy::policy::{EjectionRule, HealthCheck, TenantIndex};
 use proptest::prelude::*;
 
 use super::*;
@@ -49,6 +49,41 @@ fn addresses(last: &[u8]) -> Vec<SocketAddr> {
 
 fn target(last: u8, path: &str) -> Arc<CheckTarget> {
     Arc::new(CheckTarget { address: address(last), check: check(path) })
+}
+
+fn with_slow_start(backends: &[u8], check: Option<HealthCheck>) -> Pool {
+    Pool { slow_start: Duration::from_secs(30), ..pool(backends, check) }
+}
+
+/// Has a backend fail or pass enough checks to change its health.
+fn set_health(pools: &mut Pools, last: u8, result: Result<(), CheckFailure>, now: Moment) {
+    for _ in 0..3 {
+        pools.handle_result(&target(last, "/"), result, now);
+    }
+}
+
+#[test]
+fn pool_warms_up_from_the_return_of_its_first_backend() {
+    let checked = Some(check("/"));
+    let mut pools =
+        adopted(vec![Some(with_slow_start(&[1, 2], checked.clone())), Some(pool(&[1, 2], checked))]);
+    assert_eq!(state(&pools, 0).warm_percent(START), 100);
+    for last in [1, 2] {
+        set_health(&mut pools, last, Err(CheckFailure::Broken), START);
+    }
+    set_health(&mut pools, 1, Ok(()), seconds(10));
+    assert_eq!([0, 1].map(|tenant| state(&pools, tenant).warm_percent(seconds(10))), [10, 100]);
+    set_health(&mut pools, 2, Ok(()), seconds(25));
+    assert_eq!([25, 40].map(|at| state(&pools, 0).warm_percent(seconds(at))), [55, 100]);
+    set_health(&mut pools, 1, Err(CheckFailure::Broken), seconds(30));
+    assert_eq!(state(&pools, 0).warm_percent(seconds(30)), 25, "only the younger backend is left");
+}
+
+#[test]
+fn pool_whose_backends_are_replaced_without_an_outage_stays_warm() {
+    let mut pools = adopted(vec![Some(with_slow_start(&[1], None))]);
+    adopt(&mut pools, vec![Some(with_slow_start(&[2], None))], seconds(1));
+    assert_eq!(state(&pools, 0).warm_percent(seconds(1)), 100);
 }
 
 #[test]

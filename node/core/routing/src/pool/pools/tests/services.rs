@@ -62,6 +62,18 @@ fn error_keeps_the_endpoints_and_an_empty_list_removes_them() {
 }
 
 #[test]
+fn service_warms_up_after_it_was_empty_unless_requests_wait_for_it() {
+    for (wait_for_backends, percent) in [(None, 10), (Some(Duration::from_secs(9)), 100)] {
+        let mut region = Region::new(1, &Pool { wait_for_backends, ..with_slow_start(&[], None) });
+        region.list(0, &[1]);
+        assert_eq!(state(&region.pools, 0).warm_percent(START), 100, "the first list ends no outage");
+        region.list(0, &[]);
+        region.list(0, &[2]);
+        assert_eq!(state(&region.pools, 0).warm_percent(START), percent);
+    }
+}
+
+#[test]
 fn service_is_lacking_until_its_registry_lists_it_and_served_while_its_backends_are_known() {
     let mut region =
         Region::new(1, &Pool { wait_for_backends: Some(Duration::from_secs(9)), ..Pool::of([]) });
