@@ -25,6 +25,7 @@ pub mod problems;
 pub mod quotas;
 pub mod regional;
 pub mod replication;
+pub mod saved_endpoints;
 pub mod service;
 pub mod snapshots;
 pub mod tokens;

@@ -11,6 +11,7 @@ use graticule_node_calls::CallLog;
 use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peer_calls::Peers;
 use graticule_node_control::peers::{self, Mesh, Tracking};
+use graticule_node_control::saved_endpoints::EndpointKeeper;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_control::{issuers, replication, weights};
 use graticule_node_discovery as discovery;
@@ -20,7 +21,7 @@ use graticule_node_export::{Export, Exporter, LogCounts};
 use graticule_node_policy::policy::Policy;
 use graticule_node_proxy::upstream::TokenServices;
 use graticule_node_proxy::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
-use graticule_node_routing::pool::{MemberId, ServiceChange, ServiceReport};
+use graticule_node_routing::pool::{DnsEndpoints, MemberId, ServiceChange, ServiceReport};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::StreakEvent;
@@ -172,11 +173,13 @@ impl LocalTasks {
         let checking = self.health_checker(&resources, services);
         let activation = self.activation(&resources);
         let tokens = start_tokens(&resources);
+        let (keeper, restored) = self.start_endpoint_keeper(&resources);
         let Resources { world, shared, sockets, net, .. } = resources;
         let mut tasks = Vec::from(start_pool_tasks(
             checking,
             resources.failing,
             discovered,
+            restored,
             policies.subscribe(),
             activation,
         ));
@@ -205,6 +208,7 @@ impl LocalTasks {
         }
         tasks.extend([
             tokens,
+            keeper,
             task::spawn(
                 "tracker",
                 peers::track(Rc::clone(&self.tracking), Arc::clone(&shared), resources.refusals),
@@ -234,6 +238,19 @@ impl LocalTasks {
         }
     }
 
+    /// Returns the task, and the queue in which it passes on the endpoints from before a restart.
+    fn start_endpoint_keeper(&self, resources: &Resources) -> (Task, mpsc::Receiver<Arc<DnsEndpoints>>) {
+        let (restored, receiver) = mpsc::channel(1);
+        let keeper = EndpointKeeper {
+            shared: Arc::clone(&resources.shared),
+            region: self.admin.peers.region.clone(),
+            background: Arc::clone(&self.admin.background),
+            data: resources.data.clone(),
+            restored,
+        };
+        (keeper.start(), receiver)
+    }
+
     fn activation(&self, resources: &Resources) -> Activation {
         Activation {
             shared: Arc::clone(&resources.shared),
@@ -250,6 +267,7 @@ fn start_pool_tasks(
     checking: HealthCheckerConfig,
     failing: mpsc::Receiver<(MemberId, StreakEvent)>,
     discovered: mpsc::Receiver<ServiceReport>,
+    restored: mpsc::Receiver<Arc<DnsEndpoints>>,
     policy: watch::Receiver<Arc<Policy>>,
     activation: Activation,
 ) -> [Task; 2] {
@@ -258,7 +276,7 @@ fn start_pool_tasks(
     let pools = Arc::clone(&now.pools);
     let (checked, states) = watch::channel(CheckedPolicy { policy: policy_now, pools });
     [
-        task::spawn("health checks", checks::run(checking, failing, discovered, policy, checked)),
+        task::spawn("health checks", checks::run(checking, failing, discovered, restored, policy, checked)),
         task::spawn("activation", activate::run(activation, states)),
     ]
 }

@@ -50,6 +50,7 @@ fn sample(kind: StoreKind) -> (&'static str, Marker) {
         | K::Symptoms
         | K::KeyUses
         | K::Demand
+        | K::Endpoints
         | K::Purges => (kind.path(), Marker::Text),
         K::Feeds => ("feeds/drop", Marker::Text),
         K::Certificates => ("acme/certificates/acme.portal.localhost.pem", Marker::Text),
@@ -298,6 +299,7 @@ fn node_in_a_forbidden_region_deletes_also_what_it_cannot_read() {
                 StoreKind::Buckets,
                 StoreKind::KeyUses,
                 StoreKind::Demand,
+                StoreKind::Endpoints,
             ] {
                 until(kind.path(), async || {
                     !machine.files().values().any(|contents| *contents == unreadable[&kind])
@@ -394,6 +396,9 @@ async fn prepare() -> Machine {
     let model = "A".repeat(12_390) + "==";
     let series = format!(r#"{{"tenant":"acme","pool":"default","used_day":99999,"model":"{model}"}}"#);
     fs::write(machine.path("demand"), format!(r#"{{"format":1,"pools":[{series}]}}"#)).unwrap();
+    let source = r#""dns:acme.internal":[{"address":"192.0.2.7:0","priority":0,"weight":1}]"#;
+    let endpoints = format!(r#"{{"format":1,"region":"eu","sources":{{{source}}}}}"#);
+    fs::write(machine.path("endpoints"), endpoints).unwrap();
     for kind in StoreKind::ALL {
         assert!(machine.path(sample(*kind).0).is_file(), "there is no sample of {kind:?}");
     }

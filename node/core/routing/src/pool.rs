@@ -33,7 +33,9 @@ pub use pools::{Pools, RefusedBackend};
 pub(crate) use request_key::cookie;
 pub use request_key::request_key;
 pub use session::{Session, SessionPlace};
-pub use sources::{Endpoint, ServiceChange, ServiceReport, SourceReport, SourceState, SourceStatus, Sources};
+pub use sources::{
+    DnsEndpoints, Endpoint, ServiceChange, ServiceReport, SourceReport, SourceState, SourceStatus, Sources,
+};
 pub use state::{Condition, Loads, Member, MemberId, PoolCounts, PoolState, SelectionContext};
 pub use states::{Availability, PoolStates, TenantPools};
 pub(crate) use weighted_selection::scale;

@@ -46,6 +46,7 @@ stores! {
     Webhooks: "webhooks", "the events of webhooks", Folder, Mixed, Anywhere, Use;
     KeyUses: "key-uses", "the last uses of keys", File, Mixed, Serving, Use;
     Demand: "demand", "the series of demand", File, Mixed, Serving, Use;
+    Endpoints: "endpoints", "the addresses of backends", File, Mixed, Serving, Delete;
     Purges: "purges", "missed purges", File, Mixed, Anywhere, Use;
     Placements: "placements", "the placements of tenants", File, Mixed, Anywhere, Use;
     Quotas: "quotas.redb", "the counts of quotas", File, Records, Anywhere, Delete;

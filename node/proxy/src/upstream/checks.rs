@@ -12,8 +12,8 @@ use graticule_node_http::headers::gateway_mark;
 use graticule_node_policy::destination::DestinationCheck;
 use graticule_node_policy::policy::{BackendHost, Policy};
 use graticule_node_routing::pool::{
-    CheckFailure, Checks, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates, Pools,
-    RefusedBackend, ServiceChange, ServiceReport, SourceReport, Sources,
+    CheckFailure, Checks, DnsEndpoints, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates,
+    Pools, RefusedBackend, ServiceChange, ServiceReport, SourceReport, Sources,
 };
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
@@ -73,15 +73,17 @@ pub struct HealthCheckerConfig {
 ///
 /// Publishes each policy it receives, including the first, and publishes again whenever a pool changes.
 /// `failing` reports the backends at which a streak of failed requests begins, or becomes long enough
-/// for an ejection. Runs on the control runtime. A policy without the region has no backends to check.
+/// for an ejection. `restored` has the endpoints from before a restart. Runs on the control runtime. A
+/// policy without the region has no backends to check.
 pub async fn run(
     checking: HealthCheckerConfig,
     failing: mpsc::Receiver<(MemberId, StreakEvent)>,
     discovered: mpsc::Receiver<ServiceReport>,
+    restored: mpsc::Receiver<Arc<DnsEndpoints>>,
     policy: watch::Receiver<Arc<Policy>>,
     checked: watch::Sender<CheckedPolicy>,
 ) {
-    if drive(checking, failing, discovered, policy, checked).await.is_none() {
+    if drive(checking, failing, discovered, restored, policy, checked).await.is_none() {
         tracing::error!("pool update panicked; backends are no longer checked");
     }
 }
@@ -91,6 +93,7 @@ async fn drive(
     checking: HealthCheckerConfig,
     mut failing: mpsc::Receiver<(MemberId, StreakEvent)>,
     mut discovered: mpsc::Receiver<ServiceReport>,
+    mut restored: mpsc::Receiver<Arc<DnsEndpoints>>,
     mut policy: watch::Receiver<Arc<Policy>>,
     checked: watch::Sender<CheckedPolicy>,
 ) -> Option<()> {
@@ -119,6 +122,9 @@ async fn drive(
                 let now = driver.now();
                 driver.compute(move |state| state.names.refresh(now)).await?;
                 sources_changed = resolution.changed();
+            }
+            Some(saved) = restored.recv() => {
+                driver.compute(move |state| state.sources.restore(&saved)).await?;
             }
             () = driver.until_due() => driver.elapsed().await?,
             Some(report) = discovered.recv() => driver.discovered(report, &mut discovered).await?,
@@ -404,7 +410,12 @@ impl Driver {
         let (found, error) = found.map_or_else(|error| (None, Some(error)), |found| (Some(found), None));
         let now = self.now();
         let names = &mut self.state.names;
-        let Some(event) = names.handle_answer(name, found, now) else { return };
+        let Some(mut event) = names.handle_answer(name, found, now) else { return };
+        let host = BackendHost::Name(name.into());
+        if let NameEvent::Failed { has_addresses } = &mut event {
+            // Only the source has the addresses from before a restart.
+            *has_addresses |= self.state.sources.status(&host).endpoints.is_some();
+        }
         // Without an error, the response contained no address.
         let reason = error.map_or_else(|| "no address".to_owned(), |error| error.to_string());
         log::name(event, name, names, &reason);
@@ -414,7 +425,7 @@ impl Driver {
                 names.addresses(name).iter().map(|address| SocketAddr::new(*address, 0).into()).collect(),
             ),
         };
-        self.state.sources.handle_report(&BackendHost::Name(name.into()), report, now);
+        self.state.sources.handle_report(&host, report, now);
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use graticule_node_base::RegionIndex;
 use graticule_node_base::shares::{Lane, ShareLimits, Shares, payers};
-use graticule_node_policy::policy::{BackendHost, Policy, Pool, Service};
+use graticule_node_policy::policy::{BackendHost, Policy, Pool, Registry, Service};
 use graticule_node_shared::Moment;
 
 use super::owner::{Owner, Payer};
@@ -16,7 +16,7 @@ use super::owner::{Owner, Payer};
 /// The sources of one region's backends, with their last known endpoints.
 #[derive(Debug, Clone)]
 pub struct Sources {
-    by_host: BTreeMap<BackendHost, Source>,
+    by_host: BTreeMap<BackendHost, Arc<SourceStatus>>,
     /// The services that registries are queried for.
     followed: BTreeMap<Arc<Service>, Lane<Payer>>,
     shares: Shares<Payer>,
@@ -26,12 +26,8 @@ pub struct Sources {
     changed: BTreeSet<BackendHost>,
 }
 
-#[derive(Debug, Clone)]
-struct Source {
-    /// Sorted, with priorities that begin at 0.
-    endpoints: Vec<Endpoint>,
-    status: Arc<SourceStatus>,
-}
+/// The last endpoints that DNS has returned, by the names of their sources, such as `dns:api.internal`.
+pub type DnsEndpoints = BTreeMap<String, Arc<[Endpoint]>>;
 
 /// A server that a source has found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +67,8 @@ pub struct SourceStatus {
     pub state: SourceState,
     /// The number of endpoints; `None` until they have been listed once.
     pub endpoints: Option<usize>,
+    /// The endpoints: sorted, with priorities that begin at 0.
+    pub(super) listed: Arc<[Endpoint]>,
     /// It remains after a recovery.
     pub last_error: Option<Arc<str>>,
     /// Whether it has ever had endpoints.
@@ -116,8 +114,7 @@ impl Sources {
         let mut changes = Vec::new();
         for (host, payer) in payers(hosts(policy, region)) {
             if !self.by_host.contains_key(host) {
-                let status = Arc::new(SourceStatus::pending(host, Some(now)));
-                self.by_host.insert(host.clone(), Source { endpoints: Vec::new(), status });
+                self.by_host.insert(host.clone(), Arc::new(SourceStatus::pending(host, Some(now))));
             }
             let Some(service) = host.service().filter(|service| !self.followed.contains_key(*service)) else {
                 continue;
@@ -169,14 +166,10 @@ impl Sources {
         if let Some(service) = host.service() {
             self.pending.remove(service);
         }
-        let mut status = SourceStatus::clone(&source.status);
-        let mut has_moved = false;
-        if let Some(endpoints) = report.endpoints.map(normalized) {
-            status.endpoints = Some(endpoints.len());
-            status.was_populated |= !endpoints.is_empty();
+        let mut status = SourceStatus::clone(source);
+        if let Some(endpoints) = report.endpoints {
+            status.set_endpoints(endpoints);
             status.is_ending = report.is_ending;
-            has_moved = endpoints != source.endpoints;
-            source.endpoints = endpoints;
         }
         if report.error.is_some() {
             status.state = SourceState::Failing;
@@ -186,11 +179,21 @@ impl Sources {
             status.state = SourceState::Current;
             status.stale_since = None;
         }
-        if !has_moved && status == *source.status {
+        if status == **source {
             return None;
         }
         self.changed.insert(host.clone());
-        Some(std::mem::replace(&mut source.status, Arc::new(status)))
+        Some(std::mem::replace(source, Arc::new(status)))
+    }
+
+    /// Gives the sources that have never been listed their endpoints from before a restart. They stay pending or failing.
+    pub fn restore(&mut self, saved: &DnsEndpoints) {
+        for (host, source) in self.by_host.iter_mut().filter(|(_, source)| source.endpoints.is_none()) {
+            if let Some(endpoints) = saved.get(&source.to_string()) {
+                Arc::make_mut(source).set_endpoints(endpoints.to_vec());
+                self.changed.insert(host.clone());
+            }
+        }
     }
 
     /// Returns whether the first query of any service has not ended.
@@ -208,14 +211,12 @@ impl Sources {
     }
 
     pub(super) fn endpoints(&self, host: &BackendHost) -> &[Endpoint] {
-        self.by_host.get(host).map_or(&[], |source| &source.endpoints)
+        self.by_host.get(host).map_or(&[], |source| &source.listed)
     }
 
     /// Returns the status of a source. An unknown one is pending.
     pub fn status(&self, host: &BackendHost) -> Arc<SourceStatus> {
-        self.by_host
-            .get(host)
-            .map_or_else(|| Arc::new(SourceStatus::pending(host, None)), |source| Arc::clone(&source.status))
+        self.by_host.get(host).map_or_else(|| Arc::new(SourceStatus::pending(host, None)), Arc::clone)
     }
 }
 
@@ -233,7 +234,6 @@ fn normalized(mut endpoints: Vec<Endpoint>) -> Vec<Endpoint> {
     endpoints.sort_unstable();
     endpoints.dedup_by_key(|endpoint| endpoint.address);
     endpoints.truncate(Pool::BACKENDS_MAX);
-    endpoints.shrink_to_fit();
     let lowest = endpoints.first().map_or(0, |endpoint| endpoint.priority);
     for endpoint in &mut endpoints {
         endpoint.priority -= lowest;
@@ -271,11 +271,23 @@ impl SourceStatus {
             host: host.clone(),
             state: SourceState::Pending,
             endpoints: None,
+            listed: Arc::default(),
             last_error: None,
             was_populated: false,
             is_ending: false,
             stale_since,
         }
+    }
+
+    fn set_endpoints(&mut self, endpoints: Vec<Endpoint>) {
+        self.listed = normalized(endpoints).into();
+        self.endpoints = Some(self.listed.len());
+        self.was_populated |= !self.listed.is_empty();
+    }
+
+    /// Returns whether it is a DNS name, or a service with SRV records.
+    pub(super) fn is_of_dns(&self) -> bool {
+        self.host.service().is_none_or(|service| service.registry == Registry::Srv)
     }
 
     /// Returns `dns`, or the label of its registry.

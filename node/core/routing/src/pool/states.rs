@@ -8,7 +8,7 @@ use graticule_node_policy::policy::{Fleet, Pool, PoolIndex, PoolName, Provider, 
 use graticule_node_shared::RetryBudget;
 
 use super::owner::Owner;
-use super::{PoolState, weighted_selection};
+use super::{DnsEndpoints, PoolState, weighted_selection};
 
 /// The states of all pools in this node's region. Part of a snapshot, which is replaced as a whole.
 ///
@@ -144,6 +144,19 @@ impl PoolStates {
     /// Returns whether any service has no endpoints, and is pending or failing.
     pub fn lacks_endpoints(&self) -> bool {
         self.lacking > 0
+    }
+
+    /// Returns the endpoints that the pools have from DNS. A source that has not been listed yet keeps those of `earlier`.
+    /// Takes a while with many tenants.
+    pub fn dns_endpoints(&self, earlier: &DnsEndpoints) -> DnsEndpoints {
+        let own = self.pages.iter().flat_map(|page| &page.tenants).flat_map(|tenant| tenant.pools.iter());
+        let sources = self.shared.iter().chain(own).flatten().flat_map(|pool| pool.sources());
+        let known = sources.filter(|source| source.is_of_dns()).filter_map(|source| {
+            let name = source.to_string();
+            let endpoints = if source.endpoints.is_some() { &source.listed } else { earlier.get(&name)? };
+            (!endpoints.is_empty()).then(|| (name, Arc::clone(endpoints)))
+        });
+        known.collect()
     }
 
     #[cold]

@@ -129,7 +129,10 @@ impl Running {
             background: Arc::new(Background::start("pools", Threads::This).unwrap()),
         };
         let (reports, discovered) = mpsc::channel(1);
-        let task = task::spawn("checks", run(checking, has_failed, discovered, policies, checked));
+        let task = task::spawn(
+            "checks",
+            run(checking, has_failed, discovered, mpsc::channel(1).1, policies, checked),
+        );
         Self { policy, checked: receiver, failing, reports, _task: task }
     }
 
@@ -304,6 +307,7 @@ mod names {
 
     use async_trait::async_trait;
     use graticule_node_policy::policy::{Backend as Named, BackendHost};
+    use graticule_node_routing::pool::Endpoint;
     use graticule_node_runtime::world::Names as Resolution;
 
     use super::*;
@@ -359,7 +363,9 @@ mod names {
             services: mpsc::channel(1).0,
             background: Arc::new(Background::start("pools", Threads::This).unwrap()),
         };
-        let _task = task::spawn("checks", run(checking, has_failed, mpsc::channel(1).1, policies, checked));
+        let (restore, restored) = mpsc::channel(1);
+        let _task =
+            task::spawn("checks", run(checking, has_failed, mpsc::channel(1).1, restored, policies, checked));
         let now = || usable(&seen.borrow().pools, 0).iter().map(ToString::to_string).collect::<Vec<_>>();
         let set = |addresses: Option<&[&str]>| {
             let parsed = addresses.map(|all| all.iter().map(|text| text.parse().unwrap()).collect());
@@ -368,6 +374,16 @@ mod names {
 
         tokio::time::sleep(Duration::from_millis(10)).await;
         assert!(now().is_empty(), "never resolved");
+        let saved =
+            ["10.0.0.7:0", "169.254.0.7:0"].map(|text| Endpoint::from(text.parse::<SocketAddr>().unwrap()));
+        let saved = DnsEndpoints::from([("dns:shop.internal".to_owned(), Arc::from(saved))]);
+        restore.send(Arc::new(saved)).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert_eq!(
+            now(),
+            ["10.0.0.7:80"],
+            "addresses from before a restart are used, unless they are refused"
+        );
         set(Some(&["10.0.0.1"]));
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(now(), ["10.0.0.1:80"]);

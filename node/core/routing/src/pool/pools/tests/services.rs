@@ -3,7 +3,7 @@
 use graticule_node_policy::policy::{Backend, Service};
 
 use super::*;
-use crate::pool::{Endpoint, ServiceChange, SourceReport};
+use crate::pool::{DnsEndpoints, Endpoint, ServiceChange, SourceReport};
 
 /// Tenants whose pools have one service each.
 struct Region {
@@ -71,6 +71,39 @@ fn service_warms_up_after_it_was_empty_unless_requests_wait_for_it() {
         region.list(0, &[2]);
         assert_eq!(state(&region.pools, 0).warm_percent(START), percent);
     }
+}
+
+#[test]
+fn endpoints_from_dns_are_kept_while_a_pool_names_their_source() {
+    let service = |name| BackendHost::Service(Arc::new(Service::parse(name).unwrap()));
+    let hosts = [BackendHost::Name("app.internal".into()), service("srv:_http._tcp.app"), host(0)];
+    let pool = |host: &BackendHost| {
+        Some(Pool { backends: vec![Backend { host: host.clone(), port: 0, weight: 1 }], ..Pool::of([]) })
+    };
+    let mut known = Region {
+        policy: policy(hosts.iter().map(pool).collect()),
+        sources: Sources::default(),
+        pools: Pools::default(),
+    };
+    known.sources.adopt(&known.policy, Some(region(0)), START);
+    known.pools.adopt(&known.policy, Some(region(0)), &known.sources, START);
+    let starting = known.pools.states();
+    for host in &hosts {
+        known.sources.handle_report(host, SourceReport::found(vec![address(1).into()]), START);
+    }
+    known.pools.follow(&known.policy, Some(region(0)), &mut known.sources, START);
+    let saved = known.pools.states().dns_endpoints(&DnsEndpoints::new());
+    assert_eq!(saved.keys().collect::<Vec<_>>(), ["dns:app.internal", "srv:_http._tcp.app"]);
+    assert_eq!(starting.dns_endpoints(&saved), saved, "a node may restart twice without DNS");
+    assert_eq!(adopted(vec![None]).states().dns_endpoints(&saved), DnsEndpoints::new());
+
+    let mut restarted = Sources::default();
+    restarted.adopt(&known.policy, Some(region(0)), START);
+    restarted.handle_report(&hosts[0], SourceReport::found(vec![address(2).into()]), START);
+    restarted.restore(&saved);
+    let mut pools = Pools::default();
+    pools.adopt(&known.policy, Some(region(0)), &restarted, START);
+    assert_eq!([0, 1].map(|tenant| usable(&pools, tenant)), [[address(2)], [address(1)]]);
 }
 
 #[test]
