@@ -361,6 +361,23 @@ class Ingresses(ControllerCase):
                 tenant = self.site.tenant_api("GET", f"/v1/tenants/{name}.test")
                 self.assertEqual([tenant.get("rollout"), tenant.get("failed_change")], [None, None])
 
+    def test_deleted_ingress_is_closed_although_the_remaining_one_has_no_pods(self) -> None:
+        self.site.create("Service", "shop/empty", spec={"ports": [{"port": 80}]})
+        # The removal of its rate limit needs stages.
+        self.ingress("leaving", "leaving.test", path("/old", "other"), annotations={"limit-rps": "1000"})
+        self.ingress("staying", "leaving.test", path("/new", "empty"))
+        self.site.until_answer(self.other, "leaving.test", "/old")
+        self.site.until_answer(503, "leaving.test", "/new")
+        self.site.delete("Ingress", "shop/leaving")
+
+        def is_rolled_out() -> bool:
+            tenant = self.site.tenant_api("GET", "/v1/tenants/leaving.test")
+            assert "budgets" not in tenant["document"] and not tenant.get("rollout"), tenant
+            return True
+
+        eventually("the rate limit is removed", is_rolled_out)
+        self.assertEqual(self.site.answer("leaving.test", "/old"), 404)
+
 
 class Check(unittest.TestCase):
     YAML = """# Source: chart/templates/ingress.yaml

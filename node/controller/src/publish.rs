@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use graticule_controller_core::model::Table;
 use graticule_controller_core::{
-    Failure, KeyPair, Memory, Objection, Salvage, Served, Tenant, is_written_by,
+    Failure, KeyPair, Memory, Objection, Salvage, Served, Tenant, closing_patch, is_written_by,
 };
 use graticule_node_api::tenants::{
     CertificateRemoval, CertificateResource, Parameter, Removal, RolloutState, TenantCall, TenantPage,
@@ -89,11 +89,13 @@ impl Publisher<'_> {
         Ok(())
     }
 
-    /// `last` is the result of the previous attempt, if that was for the same translation.
+    /// `last` is the result of the previous attempt, if that was for the same translation. `served` is the last
+    /// translation that the nodes have used.
     pub(crate) async fn publish(
         self,
         tenant: &Tenant,
         last: Option<Publication>,
+        served: Option<&Tenant>,
     ) -> Result<Publication, AdminError> {
         let current = self.read(&tenant.id).await?;
         if tenant.is_vacant && current.as_ref().is_none_or(|current| !self.is_own(current)) {
@@ -104,7 +106,7 @@ impl Publisher<'_> {
         {
             return Ok(publication);
         }
-        let attempt = Attempt { admin: self.admin, tenant, current: current.as_ref() };
+        let attempt = Attempt { admin: self.admin, tenant, current: current.as_ref(), served };
         match Box::pin(attempt.publish()).await {
             Err(error) if error.is("other-owner") => {
                 let owner = "another cluster or owner serves it with other rules, regions or another plan";
@@ -172,6 +174,7 @@ struct Attempt<'a> {
     admin: &'a Admin,
     tenant: &'a Tenant,
     current: Option<&'a TenantResource>,
+    served: Option<&'a Tenant>,
 }
 
 impl Attempt<'_> {
@@ -248,8 +251,29 @@ impl Attempt<'_> {
     async fn put(&self, document: Table) -> Result<TenantResource, AdminError> {
         let call = self.call(document);
         match self.admin.call(&call.clone().with(Parameter::Now, Some("true"))).await {
-            Err(error) if error.is("needs-stages") => self.admin.call(&call).await,
+            Err(error) if error.is("needs-stages") => {
+                let version = self.close_deleted_routes().await?;
+                self.admin.call(&call.expecting(version)).await
+            }
             result => result,
+        }
+    }
+
+    /// Closes the deleted routes at once, so that no rollback restores them. Returns the tenant's version after that.
+    async fn close_deleted_routes(&self) -> Result<Option<u64>, AdminError> {
+        let Some(current) = self.current else { return Ok(None) };
+        let Some(patch) = closing_patch(&current.document, self.served, self.tenant) else {
+            return Ok(Some(current.version));
+        };
+        let call = TenantCall::<TenantResource>::new(TenantRoute::PatchTenant, &[&self.tenant.id]);
+        let call = call.with_body(&patch).with(Parameter::Now, Some("true")).expecting(Some(current.version));
+        match self.admin.call(&call).await {
+            // After a halt, every change needs stages.
+            Err(error) if error.is_about_body() || error.is("needs-stages") => {
+                tracing::warn!(tenant = self.tenant.id, %error, "cannot close deleted routes before the rollout");
+                Ok(Some(current.version))
+            }
+            result => result.map(|patched| Some(patched.version)),
         }
     }
 

@@ -68,6 +68,11 @@ impl Ledger {
         self.failed.remove(id);
     }
 
+    /// Returns the last translation of a tenant that all live nodes have used.
+    pub fn served(&self, id: &str) -> Option<&Arc<Tenant>> {
+        self.served.get(id).map(|(tenant, _)| tenant)
+    }
+
     /// Returns whether any attempt for a tenant has ended.
     pub fn knows(&self, id: &str) -> bool {
         self.served.contains_key(id) || self.failed.contains_key(id)

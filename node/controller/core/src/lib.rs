@@ -4,6 +4,7 @@ mod addresses;
 mod auxiliary;
 mod certificates;
 mod claim;
+mod deleted_routes;
 mod digest;
 mod dry_run;
 mod foreign_kind;
@@ -33,6 +34,7 @@ mod tenant;
 mod tests;
 mod translation;
 
+pub use deleted_routes::closing_patch;
 pub use dry_run::Refusal;
 pub use foreign_kind::ForeignKind;
 pub use graticule_node_policy::policy::ListenerName;

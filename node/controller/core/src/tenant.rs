@@ -154,6 +154,27 @@ impl Tenant {
             }
     }
 
+    /// Returns the [conditions](condition_of) of the rules whose sources have no rule in `later`.
+    pub(crate) fn conditions_lost_in(&self, later: &Self) -> Vec<Table> {
+        let remaining: BTreeSet<_> = later.sources().collect();
+        let Traffic::Http(entries) = &self.traffic else {
+            return self
+                .sources()
+                .filter(|source| !remaining.contains(source))
+                .map(|_| Table::new())
+                .collect();
+        };
+        let (kept, lost): (Vec<_>, Vec<_>) =
+            entries.iter().map(|entry| &entry.rule).partition(|rule| remaining.contains(&rule.source));
+        let is_shadowed = |rule: &Rule| {
+            kept.iter().any(|other| other.condition == rule.condition && precedence(other) < precedence(rule))
+        };
+        lost.into_iter()
+            .filter(|rule| !is_shadowed(rule))
+            .map(|rule| condition_keys(&rule.condition))
+            .collect()
+    }
+
     /// Returns the body with one extent for each of [`Self::sources`].
     pub(crate) fn partial_document(&self, extents: &[Extent]) -> Table {
         let mut body = Body::default();
@@ -215,6 +236,11 @@ pub fn is_written_by(controller_name: &str, document: &Table) -> bool {
 /// Returns the pool of a TLS service that refuses all connections. It cannot respond, and so needs one.
 pub(crate) fn closing_pool(source: &Source) -> Pool {
     Pool { backend: format!("kubernetes:{}/none", source.name.namespace), settings: Table::new() }
+}
+
+/// Returns the `networks` that refuse everybody. Documents cannot deny all networks, but no client has this address.
+pub(crate) fn refusing_networks() -> Value {
+    json!({"allow": ["0.0.0.0/32"]})
 }
 
 impl Rule {
@@ -350,8 +376,7 @@ impl Body {
     fn refuse_connections(&mut self, source: &Source, regions: &Regions) {
         let name = self.add_pool(&closing_pool(source), regions);
         self.content.push(table([("pool", json!(name))]));
-        // Documents cannot deny all networks, but no client has this address.
-        self.keys.insert("networks".to_owned(), json!({"allow": ["0.0.0.0/32"]}));
+        self.keys.insert("networks".to_owned(), refusing_networks());
     }
 }
 
@@ -421,6 +446,22 @@ fn path_key(path: &PathMatch) -> (&'static str, &str) {
         }
         PathMatch::Prefix(_) | PathMatch::Rest => ("path_prefix", "/"),
     }
+}
+
+/// Returns the keys of a document's rule that [`condition_keys`] writes.
+pub(crate) fn condition_of(rule: &Table) -> Table {
+    let keys = [
+        "path",
+        "path_prefix",
+        "path_regex",
+        "scheme",
+        "host_labels",
+        "methods",
+        "header",
+        "query",
+        "cookie",
+    ];
+    keys.into_iter().filter_map(|key| Some((key.to_owned(), rule.get(key)?.clone()))).collect()
 }
 
 fn condition_keys(condition: &Condition) -> Table {

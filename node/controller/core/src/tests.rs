@@ -11,6 +11,7 @@ use crate::{
 };
 
 mod defaults;
+mod deleted_routes;
 mod listeners;
 mod neighbours;
 mod owners;

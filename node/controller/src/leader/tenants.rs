@@ -92,9 +92,10 @@ impl<'a> Tenants<'a> {
                     .get(&id)
                     .filter(|(last, _)| tenant.as_ref().is_some_and(|own| Arc::ptr_eq(own, last)));
                 let last = last.map(|(_, publication)| publication.clone());
+                let served = self.ledger.served(&id).cloned();
                 self.calls.push(Box::pin(async move {
                     if let Some(tenant) = tenant {
-                        let result = publisher.publish(&tenant, last).await;
+                        let result = publisher.publish(&tenant, last, served.as_deref()).await;
                         Ended::Publication(tenant, result)
                     } else {
                         let result = publisher.remove(&id).await;

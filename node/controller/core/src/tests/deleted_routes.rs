@@ -1,0 +1,75 @@
+//! What becomes of deleted routes before a change that needs stages.
+
+use super::neighbours::{ingress, two_plans};
+use super::*;
+use crate::{Tenant, closing_patch, dry_run};
+
+fn tenant(cluster: &Cluster) -> Arc<Tenant> {
+    Arc::clone(&cluster.translate().tenants[&Host::new("a.test").tenant_id()])
+}
+
+fn delete(cluster: &mut Cluster, kind: Kind, name: &str) {
+    cluster.resources.set(kind, parse(name), None).unwrap();
+}
+
+/// Returns the rules of `before` after the patch, if there is one. The nodes must accept them.
+fn patched(before: &Tenant, is_remembered: bool, cluster: &Cluster) -> Option<Vec<String>> {
+    let mut document = before.document();
+    let patch = closing_patch(&document, is_remembered.then_some(before), &tenant(cluster))?;
+    document["content"] = patch["content"].clone();
+    let pools = document["named_pools"].as_object_mut().unwrap();
+    pools.retain(|name, _| patch["named_pools"].get(name).is_none());
+    assert_eq!(pools.len(), 1, "only the pool of the remaining route is left");
+    dry_run::read(document.clone()).unwrap();
+    assert_eq!(closing_patch(&document, Some(before), &tenant(cluster)), None, "once is enough");
+    Some(summary(&document.into()))
+}
+
+/// Returns a cluster whose route `shop/old` sends `/old` to the Service `plain`.
+fn with_old_route() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.add(Kind::Service, "shop/plain", json!({"spec": {"ports": [{"port": 80}]}}));
+    cluster.route("shop/main", "a.test", &[rule("/", "web")]);
+    cluster.route("shop/old", "a.test", &[rule("/old", "plain")]);
+    cluster
+}
+
+#[test]
+fn deleted_route_is_closed_although_another_takes_its_path() {
+    let mut cluster = with_old_route();
+    let before = tenant(&cluster);
+    delete(&mut cluster, Kind::HttpRoute, "shop/old");
+    cluster.route("shop/new", "a.test", &[rule("/old", "web")]);
+    assert_eq!(patched(&before, true, &cluster).unwrap(), ["/old 404", "/ kubernetes:shop/web:http"]);
+}
+
+#[test]
+fn new_leader_closes_a_route_whose_path_and_service_are_gone() {
+    let mut cluster = with_old_route();
+    let before = tenant(&cluster);
+    delete(&mut cluster, Kind::HttpRoute, "shop/old");
+    cluster.route("shop/new", "a.test", &[rule("/new", "web")]);
+    assert_eq!(patched(&before, false, &cluster).unwrap(), ["/old 404", "/ kubernetes:shop/web:http"]);
+}
+
+#[test]
+fn changed_route_keeps_serving() {
+    let mut cluster = with_old_route();
+    let before = tenant(&cluster);
+    for changed in [rule("/old", "web"), rule("/moved", "plain")] {
+        // The route keeps its age, as after an update.
+        cluster.created -= 1;
+        cluster.route("shop/old", "a.test", &[changed]);
+        assert_eq!(patched(&before, true, &cluster), None);
+    }
+}
+
+#[test]
+fn requests_of_a_deleted_ingress_with_a_rate_limit_go_to_the_remaining_rules() {
+    let mut cluster = two_plans();
+    cluster.add(Kind::Ingress, "shop/main", ingress("a.test", &["/"], &[]));
+    cluster.add(Kind::Ingress, "shop/old", ingress("a.test", &["/old"], &[("limit-rps", "5")]));
+    let before = tenant(&cluster);
+    delete(&mut cluster, Kind::Ingress, "shop/old");
+    assert_eq!(patched(&before, true, &cluster).unwrap(), ["/ kubernetes:shop/web:http", "/old 404"]);
+}
