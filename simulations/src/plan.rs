@@ -99,7 +99,7 @@ pub struct TenantPlan {
     pub id: String,
     /// The lines of its document's residency table.
     pub residency: String,
-    /// The top-level lines of its document that contain request policies and its primary.
+    /// The top-level lines of its document that contain request policies, its primary and `spill`.
     pub gate: String,
     /// The regions where the tenant has a pool.
     pub pools: Vec<String>,
@@ -294,12 +294,24 @@ pub(crate) fn address(region: usize, role: Role) -> IpAddr {
     Ipv4Addr::new(10, 0, region as u8, host).into()
 }
 
+/// Returns one of the addresses of a backend. Each `alias` lets a region's backends stand in for other real ones, which
+/// nodes then judge apart. Alias 0 is the usual address.
+pub(crate) fn backend_alias(region: usize, backend: u8, alias: u8) -> IpAddr {
+    match alias {
+        0 => address(region, Role::Backend(backend)),
+        _ => Ipv4Addr::new(10, FIRST_ALIAS_NETWORK + alias, region as u8, backend).into(),
+    }
+}
+
 /// Returns where the provider of models with this number listens.
 pub(crate) fn provider_address(number: u8) -> SocketAddr {
     (Ipv4Addr::new(10, 3, 0, number), BACKEND_PORT).into()
 }
 
 pub(crate) const COLLECTOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 3, 1, 1)), 4_318);
+/// The networks below it belong to other hosts.
+const FIRST_ALIAS_NETWORK: u8 = 16;
+pub(crate) const ALIASES_MAX: usize = 240;
 /// The number of the provider that stands in for all those of an operator.
 pub(crate) const STAND_IN_PROVIDER: u8 = 1;
 /// The version of the documents that a fleet begins with.

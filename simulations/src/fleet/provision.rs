@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use graticule_gossip::EnvelopeStore;
@@ -58,17 +58,24 @@ struct RegionHosts {
 impl RegionHosts {
     fn start(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Self> {
         let mut hosts = Self::default();
+        let aliases = 0..plan.stand_ins.as_ref().map_or(1, |stand_ins| stand_ins.backend_aliases);
         for (number, region) in (1..).zip(&plan.regions) {
-            let host = |role, kind: &str| {
-                let name = format!("{}-{kind}", region.name);
-                simulation.host(&name, region.coordinates, &[plan::address(number, role)])
+            let host = |addresses: &[IpAddr], kind: &str| {
+                simulation.host(&format!("{}-{kind}", region.name), region.coordinates, addresses)
             };
-            hosts.clients.insert(region.name.clone(), host(Role::Client, "client")?);
-            let addresses: Vec<_> =
-                (1..=region.backends).map(|backend| plan::address(number, Role::Backend(backend))).collect();
-            simulation.name(&plan::backends_name(&region.name), &addresses);
+            hosts
+                .clients
+                .insert(region.name.clone(), host(&[plan::address(number, Role::Client)], "client")?);
+            for alias in aliases.clone() {
+                let addresses: Vec<_> = (1..=region.backends)
+                    .map(|backend| plan::backend_alias(number, backend, alias))
+                    .collect();
+                simulation.name(&plan::backends_name(&region.name, alias), &addresses);
+            }
             for backend in 1..=region.backends {
-                let host = host(Role::Backend(backend), &format!("backend-{backend}"))?;
+                let addresses: Vec<_> =
+                    aliases.clone().map(|alias| plan::backend_alias(number, backend, alias)).collect();
+                let host = host(&addresses, &format!("backend-{backend}"))?;
                 hosts.backends.push(backend::start(
                     backend_site(simulation, &host, plan),
                     region,

@@ -38,6 +38,8 @@ pub(crate) struct Flow {
     pub(crate) local_to: RegionSet,
     /// The pools that get the requests for which it stands.
     pub(crate) pools: BTreeSet<PoolIndex>,
+    /// Whether some of these requests are reads that need no cookie.
+    pub(crate) has_plain_reads: bool,
     pub(crate) class: FlowClass,
 }
 
@@ -96,6 +98,7 @@ impl Flows {
                     Some(Ok(flow)) => {
                         flow.local_to = flow.local_to.union(clients.local_to);
                         flow.pools.extend(request.pools(directory));
+                        flow.has_plain_reads |= request.is_plain_read();
                     }
                     Some(closed) => {
                         if let Ok(flow) = Flow::new(directory, &request, &clients, class) {
@@ -138,6 +141,7 @@ impl Flow {
             permitted: clients.permission.all,
             local_to: clients.local_to,
             pools: request.pools(directory).into_iter().collect(),
+            has_plain_reads: request.is_plain_read(),
             class,
         })
     }

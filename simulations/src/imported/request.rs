@@ -108,6 +108,12 @@ impl TenantRequest {
         self
     }
 
+    /// Returns whether it is a read without a cookie, which leaves a slow region without any setting.
+    pub(super) fn is_plain_read(&self) -> bool {
+        [Method::GET, Method::HEAD].contains(&self.method)
+            && self.headers.iter().all(|(name, _)| name != "cookie")
+    }
+
     pub(super) fn matched<'d>(&self, directory: &'d Directory) -> &'d TenantMatch {
         &directory.tenant(self.tenant).claims[self.matched]
     }

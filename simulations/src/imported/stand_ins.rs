@@ -1,5 +1,6 @@
 //! Rewrites documents for a simulated fleet: backends, credentials and files are replaced, and all rules stay.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -20,9 +21,9 @@ use super::{Directory, read_table};
 use crate::MemoryDisk;
 use crate::credentials::digest;
 use crate::plan::{
-    BACKEND_PORT, CERTIFICATES, CHECK_PATH, FIRST_VERSION, HOME, HTTP_PORT, HTTPS_PORT, MESH, RegionPlan,
-    Role, STAND_IN_PROVIDER, StandIns, address, backends_name, provider_address, service_port, tenant_host,
-    tenant_path,
+    ALIASES_MAX, BACKEND_PORT, CERTIFICATES, CHECK_PATH, FIRST_VERSION, HOME, HTTP_PORT, HTTPS_PORT, MESH,
+    RegionPlan, STAND_IN_PROVIDER, StandIns, backend_alias, backends_name, provider_address, service_port,
+    tenant_host, tenant_path,
 };
 
 /// What becomes of the amounts in budgets and in the limits of pools.
@@ -41,7 +42,8 @@ pub(crate) fn stand_ins(
     calls: &[&Call],
     limits: Limits,
 ) -> io::Result<StandIns> {
-    let rewriter = Rewriter { regions, limits, now_s: directory.now_s, owner: None };
+    let aliases = RefCell::default();
+    let rewriter = Rewriter { regions, aliases: &aliases, limits, now_s: directory.now_s, owner: None };
     let mut documents = BTreeMap::from([
         ("fleet.toml".to_owned(), rewriter.fleet(directory.fleet.clone())),
         (AUTHORITY.to_owned(), keys::authority()?),
@@ -67,11 +69,14 @@ pub(crate) fn stand_ins(
     }
     let ports = calls.iter().map(|call| call.port).filter(|port| ![HTTP_PORT, HTTPS_PORT].contains(port));
     let mut gates = tenants.iter().filter_map(|tenant| directory.tenant(*tenant).gate.as_deref());
+    let backend_aliases =
+        aliases.borrow().values().map(BTreeMap::len).max().unwrap_or(1).min(ALIASES_MAX) as u8;
     Ok(StandIns {
         documents,
         certificates: certificates(calls)?,
         tcp_ports: ports.collect(),
         listeners: calls.iter().filter_map(|call| call.listener).collect(),
+        backend_aliases,
         has_providers: !directory.policy().fleet.providers.is_empty(),
         has_waf: gates.any(|gate| gate.all_routes().any(|route| route.waf.is_some())),
         backend_tls: keys::backend_tls()?,
@@ -122,9 +127,13 @@ fn certificates(calls: &[&Call]) -> io::Result<Vec<(String, String)>> {
     Ok(files)
 }
 
+/// The alias of the simulated backends that stands in for each set of real ones, by the number of their region.
+type Aliases = BTreeMap<usize, BTreeMap<BTreeSet<String>, u8>>;
+
 #[derive(Clone, Copy)]
 struct Rewriter<'r> {
     regions: &'r [RegionPlan],
+    aliases: &'r RefCell<Aliases>,
     limits: Limits,
     now_s: u64,
     /// The tenant whose document is rewritten; `None` for plans and the fleet.
@@ -213,7 +222,7 @@ impl Rewriter<'_> {
             if has_https || pool.contains_key("tls") {
                 set(pool, "tls", toml! { name = BACKEND_NAME ca = AUTHORITY });
             }
-            set(pool, "backends", backends(&written, number, region));
+            set(pool, "backends", backends(&written, number, region, self.alias(&written, number)));
             pool.retain(|key, _| {
                 !["proxy_protocol", "host", "secret_headers", "wait_for_backends"].contains(&key)
             });
@@ -224,6 +233,19 @@ impl Rewriter<'_> {
                 pool.retain(|key, _| !["limits", "connect_timeout", "response_timeout"].contains(&key));
             }
         }
+    }
+
+    /// Nodes judge tenants with the same backends together, so stand-ins are the same only where the real ones are.
+    fn alias(self, written: &[Value], region_number: usize) -> u8 {
+        // No backend fails in such a fleet, and each further address would need health checks.
+        if self.limits == Limits::Lifted {
+            return 0;
+        }
+        let mut aliases = self.aliases.borrow_mut();
+        let of_region = aliases.entry(region_number).or_default();
+        let next = (of_region.len() % ALIASES_MAX) as u8;
+        let addresses = written.iter().map(|backend| backend_address(backend).to_owned()).collect();
+        *of_region.entry(addresses).or_insert(next)
     }
 
     fn check(self, check: &mut Table) {
@@ -306,16 +328,16 @@ impl Rewriter<'_> {
 }
 
 /// Returns simulated backends with the same weights. A DNS name stands for all backends of the region.
-fn backends(written: &[Value], number: usize, region: &RegionPlan) -> Vec<Value> {
+fn backends(written: &[Value], number: usize, region: &RegionPlan, alias: u8) -> Vec<Value> {
     let is_name = |backend| {
         let host = backend_address(backend).rsplit("://").next().unwrap_or_default();
         !host.starts_with('[') && host.contains(char::is_alphabetic)
     };
     if written.iter().any(is_name) {
-        return vec![format!("{}:{BACKEND_PORT}", backends_name(&region.name)).into()];
+        return vec![format!("{}:{BACKEND_PORT}", backends_name(&region.name, alias)).into()];
     }
     let backends = (1..=region.backends).zip(written).map(|(backend, written)| {
-        let address = format!("{}:{BACKEND_PORT}", address(number, Role::Backend(backend)));
+        let address = format!("{}:{BACKEND_PORT}", backend_alias(number, backend, alias));
         match written.get("weight").and_then(Value::as_integer) {
             Some(weight) => toml! { address = address weight = weight }.into(),
             None => address.into(),
@@ -399,7 +421,12 @@ mod tests {
         primary = { region = 'de', cells = ['second'], requests = 'all', read_after_write = '9s' }";
 
     fn rewritten(directory: &Directory) -> Directory {
-        let made = stand_ins(directory, &directory.regions(), &[0].into(), &[], Limits::Lifted).unwrap();
+        rewritten_with(directory, Limits::Lifted)
+    }
+
+    fn rewritten_with(directory: &Directory, limits: Limits) -> Directory {
+        let tenants = (0..directory.policy().tenants.len()).collect();
+        let made = stand_ins(directory, &directory.regions(), &tenants, &[], limits).unwrap();
         read_documents(made.documents.iter().map(|(path, text)| (path.as_str(), text.as_str())))
     }
 
@@ -419,6 +446,28 @@ mod tests {
         let simulated = rewritten(&read_documents(files));
         assert!(simulated.policy().fleet.providers[0].cloud.is_none());
         assert!(simulated.tenant(0).gate.as_ref().is_none_or(|gate| gate.general.networks.is_empty()));
+    }
+
+    #[test]
+    fn tenants_keep_their_spill_and_share_stand_ins_only_if_they_share_backends() {
+        for backends in
+            [["10.0.0.7:80", "10.0.0.7:80", "10.0.0.8:80"], ["a.test:80", "a.test:80", "b.test:80"]]
+        {
+            let texts = [("a", "spill = true", 0), ("b", "", 1), ("c", "", 2)].map(|(id, keys, at)| {
+                let text = format!(
+                    "version = 1\nid = '{id}'\nmatch = [{{ host = '{id}.example' }}]\nresidency.allow = ['any']\n\
+                     pools.de.backends = ['{}']\n{keys}",
+                    backends[at]
+                );
+                (tenant_path(id), text)
+            });
+            let files = texts.iter().map(|(path, text)| (path.as_str(), text.as_str()));
+            let simulated =
+                rewritten_with(&read_documents(files.chain([("fleet.toml", FLEET)])), Limits::Kept);
+            let pools = [0, 1, 2].map(|at| simulated.written(at).unwrap()["pools"].clone());
+            assert!(pools[0] == pools[1] && pools[0] != pools[2], "{pools:?}");
+            assert_eq!([0, 1].map(|at| simulated.tenant(at).is_interchangeable), [true, false]);
+        }
     }
 
     #[test]

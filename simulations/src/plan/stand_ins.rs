@@ -19,6 +19,8 @@ pub struct StandIns {
     pub(crate) tcp_ports: BTreeSet<u16>,
     /// The HTTP port of each named listener. The next one is for HTTPS.
     pub(crate) listeners: BTreeMap<ListenerName, u16>,
+    /// The number of [addresses](super::backend_alias) that each backend needs.
+    pub(crate) backend_aliases: u8,
     pub(crate) has_providers: bool,
     /// Whether any tenant has a firewall.
     pub(crate) has_waf: bool,
@@ -54,9 +56,9 @@ impl StandIns {
     }
 }
 
-/// Returns the DNS name of all backends of a region.
-pub(crate) fn backends_name(region: &str) -> String {
-    format!("{region}.backends.example")
+/// Returns the DNS name of all backends of a region at one of their [addresses](super::backend_alias).
+pub(crate) fn backends_name(region: &str, alias: u8) -> String {
+    format!("{region}.backends-{alias}.example")
 }
 
 /// Returns the simulated port of a TCP service. Those of the nodes' own listeners become unassigned ones.

@@ -16,7 +16,8 @@ use super::setting::Incident;
 /// Destructures a table without `..`, so that each field is in one of three lists. A choice for a field that is a table
 /// holds for all keys in it.
 ///
-/// - `simulated`: nodes get it unchanged or with a stand-in. If it can change a result, it must be part of `FlowClass`.
+/// - `simulated`: nodes get it unchanged or with a stand-in. If it can change a result, it must be part of `FlowClass`, or
+///   be read in `effects.rs`.
 /// - `irrelevant`: requests fare the same with it, whatever fails; or it is derived from other fields.
 /// - `examined`: it becomes a variable, for a call of [`Coverage::name`] or for its own fields.
 macro_rules! keys {
@@ -92,7 +93,8 @@ impl Coverage<'_> {
             examined: claims, settings;
         }
         keys! { TenantSettings = &**settings;
-            simulated: plan, suspended, unconfirmed_max, mode, shared_pool, redirect_http, spill, similar_paths;
+            simulated: plan, suspended, unconfirmed_max, mode, shared_pool, redirect_http, spill, is_interchangeable,
+                similar_paths;
             irrelevant: written_residency, pool_regions, has_sessions, expose_region, informational,
                 idempotency_keys, addresses;
             examined: listener, acme, residency, routes, pools, weight, named, content, forward_http, primary, limits,

@@ -10,8 +10,9 @@ use graticule_node_reader::value_readers::shown_duration;
 
 use super::acceptance::Criteria;
 use super::findings::{Effect, Group, Latency, Outcome};
-use super::journeys::{BACKENDS_DOWN, Journeys};
+use super::journeys::{BACKENDS_DOWN, Journey, Journeys};
 use super::setting::{Incident, Setting};
+use super::trial::Served;
 use crate::imported::Flow;
 
 /// A tenant in a rehearsal.
@@ -66,10 +67,10 @@ impl Comparison<'_> {
             let is_down = refusal
                 .as_ref()
                 .is_some_and(|effect| effect.outcome != Outcome::RefusedLocally && effect.requests.is_none());
-            let movement = if is_down { None } else { self.movement(subject) };
+            let movements = if is_down { Vec::new() } else { self.movements(subject) };
             let is_exercised = subject.obstacle.is_none() && !subject.flows.is_empty();
-            unaffected += usize::from(is_exercised && refusal.is_none() && movement.is_none());
-            for (effect, latency) in refusal.map(|effect| (effect, None)).into_iter().chain(movement) {
+            unaffected += usize::from(is_exercised && refusal.is_none() && movements.is_empty());
+            for (effect, latency) in refusal.map(|effect| (effect, None)).into_iter().chain(movements) {
                 let step = latency
                     .as_ref()
                     .map(|latency| (latency.slower_ms / NOTICEABLE_MS, latency.clients.clone()));
@@ -200,15 +201,36 @@ impl Comparison<'_> {
         }
     }
 
-    /// Returns where a tenant's requests move, with the clients that lose the most time.
-    fn movement(&self, subject: &Subject<'_>) -> Option<(Effect, Option<Latency>)> {
+    /// Returns where a tenant's requests move, and then what those lose that cannot follow them out of a slow region.
+    fn movements(&self, subject: &Subject<'_>) -> Vec<(Effect, Option<Latency>)> {
+        let is_interchangeable = subject.tenant.is_interchangeable;
+        let leaving = self.movement(subject, |flow, journey| {
+            let has_to_stay = journey.staying.is_some() && !is_interchangeable && !flow.has_plain_reads;
+            if has_to_stay { None } else { journey.reply.as_ref().ok().copied() }
+        });
+        let mut movements = Vec::from_iter(leaving);
+        if !is_interchangeable
+            && let Some((mut effect, latency)) = self.movement(subject, |_, journey| journey.staying)
+        {
+            effect.cause = Some("writes and requests with cookies need spill = true".to_owned());
+            movements.push((effect, latency));
+        }
+        movements
+    }
+
+    /// Returns where the requests move that `select` finds in journeys, with the clients that lose the most time.
+    fn movement(
+        &self,
+        subject: &Subject<'_>,
+        select: impl Fn(&Flow, &Journey) -> Option<Served>,
+    ) -> Option<(Effect, Option<Latency>)> {
         let mut to = BTreeSet::new();
         let mut worst = None;
-        for (class, _) in &subject.flows {
+        for (class, flow) in &subject.flows {
             for (clients, (usual, during)) in
                 self.usual.by_class[*class].iter().zip(&self.during.by_class[*class]).enumerate()
             {
-                let (Ok(before), Ok(after)) = (&usual.reply, &during.reply) else { continue };
+                let (&Ok(before), Some(after)) = (&usual.reply, select(flow, during)) else { continue };
                 let [before_ms, after_ms] = [before, after].map(|served| served.took.as_millis() as u64);
                 let slower_ms = after_ms.saturating_sub(before_ms);
                 if before.region != after.region {

@@ -21,6 +21,8 @@ pub(super) struct Journey {
     pub(super) edge: Option<usize>,
     /// Its time includes the way to the edge.
     pub(super) reply: Reply,
+    /// If `reply` leaves a slow region: how a request fares that has to stay there.
+    pub(super) staying: Option<Served>,
 }
 
 impl Journeys {
@@ -46,16 +48,9 @@ impl Journeys {
                 .filter(|edge| may_receive(*edge))
                 .filter_map(|edge| Some((edge, trial.replies[class][edge].as_ref()?)));
             match open.min_by_key(|(edge, _)| way(*edge)) {
-                Some((edge, reply)) => Journey {
-                    edge: Some(edge),
-                    reply: reply
-                        .clone()
-                        .and_then(|served| {
-                            Arrivals { setting, class: &classes[class].class, incident, edge }.correct(served)
-                        })
-                        .map(|served| Served { took: served.took + way(edge), ..served }),
-                },
-                None => Journey { edge: None, reply: Err("no-receiving-node".to_owned()) },
+                Some((edge, reply)) => Arrivals { setting, class: &classes[class].class, incident, edge }
+                    .journey(reply.clone(), way(edge)),
+                None => Journey { edge: None, reply: Err("no-receiving-node".to_owned()), staying: None },
             }
         };
         let by_class =
@@ -101,21 +96,33 @@ struct Arrivals<'r> {
 }
 
 impl Arrivals<'_> {
-    /// All simulated backends work. Returns what becomes of a request that they have served, if real ones do not.
-    fn correct(&self, mut served: Served) -> Reply {
+    /// All simulated backends work. Returns what becomes of a request with their `reply`, if real ones do not. `way` is the
+    /// round trip to the edge.
+    fn journey(&self, mut reply: Reply, way: Duration) -> Journey {
         let FlowClass { outlook, is_prompt, .. } = self.class;
-        if outlook.is_fixed {
-            return Ok(served);
+        if let Ok(served) = reply
+            && !outlook.is_fixed
+            && outlook.down.iter().any(|region| region.position() == served.region)
+        {
+            reply = self.reroute(served, outlook.pools);
         }
-        if outlook.down.iter().any(|region| region.position() == served.region) {
-            served = self.reroute(served, outlook.pools)?;
-        }
-        match self.incident.degraded_region() {
-            Some(region) if region.position() == served.region && !is_prompt => {
-                self.reroute(served, self.class.spill_from(region)).or_else(|_| self.stay(served))
+        let mut staying = None;
+        if let Ok(served) = reply
+            && let Some(region) = self.incident.degraded_region()
+            && region.position() == served.region
+            && !outlook.is_fixed
+            && !is_prompt
+        {
+            reply = self.reroute(served, self.class.spill_from(region));
+            if reply.is_ok() {
+                // Where requests fail or exceed their deadline, none has to stay.
+                staying = self.stay(served).ok();
+            } else {
+                reply = self.stay(served);
             }
-            _ => Ok(served),
         }
+        let with_way = |served: Served| Served { took: served.took + way, ..served };
+        Journey { edge: Some(self.edge), reply: reply.map(with_way), staying: staying.map(with_way) }
     }
 
     /// Sends a request to the nearest of the `candidates` that its rules prefer.

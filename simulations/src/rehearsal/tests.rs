@@ -111,6 +111,28 @@ fn requests_leave_a_degraded_region_only_where_they_may_be_spilled() {
 }
 
 #[test]
+fn writes_and_cookies_leave_a_slow_region_only_if_regions_are_interchangeable() {
+    let own = "named_pools.own = { de.backends = ['10.0.0.3:80'], us.backends = ['10.0.0.4:80'] }
+        pools = { us.backends = ['10.0.0.2:80'] }";
+    let only = |condition| format!("{own}\ncontent = [{{ name = 'own', {condition}, pool = 'own' }}]");
+    for (keys, expected) in [
+        (String::new(), &[Outcome::Moved, Outcome::Slower][..]),
+        ("spill = true".to_owned(), &[Outcome::Moved]),
+        ("limits.request_timeout = '1s'".to_owned(), &[Outcome::Moved]),
+        (only("methods = ['POST']"), &[Outcome::Slower]),
+        (only("cookie = { name = 'beta', value = '1' }"), &[Outcome::Slower]),
+    ] {
+        let found = findings(&[("shop", &keys)], &[], &Criteria::default());
+        let outcomes = |title: &str| {
+            let incident = found.incidents.iter().find(|incident| incident.title == title).unwrap();
+            incident.effects.iter().map(|group| group.effect.outcome).collect::<Vec<_>>()
+        };
+        assert_eq!(outcomes("de slow"), expected, "{keys}");
+        assert_eq!(outcomes("de failing"), [Outcome::Moved], "{keys}");
+    }
+}
+
+#[test]
 fn spill_can_be_required_of_all_but_accepted_tenants() {
     let criteria = Criteria { acceptances: vec!["blog@de".parse().unwrap()], requires_spill: true };
     let found = findings(&[("blog", TIERS), ("shop", TIERS)], &[], &criteria);
