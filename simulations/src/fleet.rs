@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 
 use graticule_geo::Country;
 use graticule_gossip::EnvelopeStore;
@@ -49,7 +50,7 @@ pub struct Fleet {
     plan: FleetPlan,
     machines: BTreeMap<String, Machine>,
     clients: BTreeMap<String, Host>,
-    travellers: RefCell<BTreeMap<(String, Option<Country>), Host>>,
+    travellers: RefCell<BTreeMap<IpAddr, Host>>,
     handover: EnvelopeStore,
     journal: Journal,
     issuers: Vec<Issuer>,
@@ -143,18 +144,23 @@ impl Fleet {
         &self.handover
     }
 
-    /// Returns a client host near a region, with an address in `country`, or in no known country.
-    pub(crate) fn client_in_country(&self, region: &str, country: Option<Country>) -> io::Result<Host> {
-        let key = (region.to_owned(), country);
-        if let Some(host) = self.travellers.borrow().get(&key) {
-            return Ok(host.clone());
-        }
+    /// Returns the host of a client near a region, with an address in `country`, or in no known country.
+    pub(crate) fn client_in_country(
+        &self,
+        region: &str,
+        country: Option<Country>,
+        client: u8,
+    ) -> io::Result<Host> {
         let mut regions = (1..).zip(&self.plan.regions);
         let (number, plan) =
             regions.find(|(_, plan)| plan.name == region).ok_or_else(|| absent("region", region))?;
+        let address = geo::address(country, number, client);
+        if let Some(host) = self.travellers.borrow().get(&address) {
+            return Ok(host.clone());
+        }
         let name = format!("{region}-client-{}", country.as_ref().map_or("nowhere", Country::as_str));
-        let host = self.simulation.host(&name, plan.coordinates, &[geo::address(country, number)])?;
-        self.travellers.borrow_mut().insert(key, host.clone());
+        let host = self.simulation.host(&name, plan.coordinates, &[address])?;
+        self.travellers.borrow_mut().insert(address, host.clone());
         Ok(host)
     }
 

@@ -113,6 +113,7 @@ fn requests_in_flight_count_at_all_nodes_until_they_end_or_their_node_crashes() 
             path_prefix: Some("/long".to_owned()),
             latency: 50 * SECOND,
             errors: 0.0,
+            status: None,
             down: false,
             spared: None,
             checks: Checks::Healthy,

@@ -317,6 +317,7 @@ fn stop_backends(fleet: &Fleet, id: u64, region: &str) {
     let down = BackendFault {
         latency: Duration::ZERO,
         errors: 0.0,
+        status: None,
         down: true,
         spared: None,
         path_prefix: None,

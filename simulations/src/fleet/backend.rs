@@ -77,6 +77,17 @@ struct ActiveBackendFault {
     how: BackendFault,
 }
 
+/// What the active faults do to a request.
+#[derive(Clone, Copy, Default)]
+struct Trouble {
+    /// Its additional latency.
+    latency: Duration,
+    /// The share of such requests that fail.
+    errors: f64,
+    /// Their status, unless it is 500.
+    status: Option<u16>,
+}
+
 impl Journal {
     pub(crate) fn receipts(&self) -> Vec<ReceivedRequest> {
         self.0.receipts.borrow().clone()
@@ -124,8 +135,7 @@ impl Journal {
         }
     }
 
-    /// Returns the additional latency of a request, and the share of such requests that fail.
-    fn trouble(&self, region: &str, request: &ReceivedRequest, is_check: bool) -> (Duration, f64) {
+    fn trouble(&self, region: &str, request: &ReceivedRequest, is_check: bool) -> Trouble {
         let faults = self.0.faults.borrow();
         let applies = |wrong: &&ActiveBackendFault| {
             wrong.regions.iter().any(|name| name == region)
@@ -134,8 +144,10 @@ impl Journal {
                 && !(is_check && wrong.how.checks == Checks::Healthy)
         };
         let matching = faults.values().filter(applies);
-        matching.fold((Duration::ZERO, 0.0), |(latency, errors), wrong| {
-            (latency + wrong.how.latency, f64::max(errors, wrong.how.errors))
+        matching.fold(Trouble::default(), |trouble, wrong| Trouble {
+            latency: trouble.latency + wrong.how.latency,
+            errors: trouble.errors.max(wrong.how.errors),
+            status: wrong.how.status.or(trouble.status),
         })
     }
 }
@@ -249,13 +261,13 @@ impl Backend {
         let requested_headers = requested_headers(&head.headers);
         let receipt = self.receipt(head);
         let is_check = receipt.target == CHECK_PATH;
-        let (trouble, errors) = self.journal.trouble(&self.region, &receipt, is_check);
+        let trouble = self.journal.trouble(&self.region, &receipt, is_check);
         let needs_server = !is_check && !receipt.target.starts_with(LONG_POLL_PATH);
         let body_bytes = self.read(body, &receipt.target).await?;
         if !is_check {
             self.journal.0.receipts.borrow_mut().push(ReceivedRequest { body_bytes, ..receipt });
         }
-        let latency = trouble + if is_check { Duration::ZERO } else { self.latency };
+        let latency = trouble.latency + if is_check { Duration::ZERO } else { self.latency };
         let _server = match self.servers.as_ref().filter(|_| needs_server) {
             Some(servers) => servers.acquire().await.ok(),
             None => None,
@@ -263,7 +275,7 @@ impl Backend {
         if !latency.is_zero() {
             tokio::time::sleep(latency).await;
         }
-        let mut response = self.response(response_bytes, errors);
+        let mut response = self.response(response_bytes, trouble);
         response.headers_mut().extend(requested_headers);
         Ok(response)
     }
@@ -305,8 +317,8 @@ impl Backend {
         }
     }
 
-    /// Returns a response, which has status 500 with the probability `errors`.
-    fn response(&self, body_bytes: Option<u32>, errors: f64) -> Response<Full<Bytes>> {
+    /// Returns a response, which is an error with the probability that `trouble` has.
+    fn response(&self, body_bytes: Option<u32>, trouble: Trouble) -> Response<Full<Bytes>> {
         let body = body_bytes.map_or_else(|| Bytes::from(self.region.clone()), filler);
         let mut response = Response::new(Full::new(body));
         if self.tls.is_some()
@@ -316,8 +328,9 @@ impl Backend {
             response.headers_mut().insert("x-graticule-region", region);
             response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
-        if errors > 0.0 && self.random.borrow_mut().random::<f64>() < errors {
-            *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        if trouble.errors > 0.0 && self.random.borrow_mut().random::<f64>() < trouble.errors {
+            let status = trouble.status.and_then(|status| StatusCode::from_u16(status).ok());
+            *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         }
         response
     }

@@ -8,14 +8,14 @@ use mmdb_writer::{Value, Writer};
 
 use crate::scenario::GeoFault;
 
-/// Returns a client address for the region with this number, located in `country`, or in no known
-/// country.
+/// Returns the address of a client in the region with this number, located in `country`, or in no known
+/// country. Clients are counted from 0.
 ///
 /// Country `n` has the network 20.n.0.0/16 or, from 256 on, those after it; none is a special-purpose
 /// network.
-pub(crate) fn address(country: Option<Country>, region: usize) -> IpAddr {
+pub(crate) fn address(country: Option<Country>, region: usize, client: u8) -> IpAddr {
     let [_, _, high, low] = country.map_or(COUNTRIES, |country| country.index() as u32).to_be_bytes();
-    Ipv4Addr::new(NETWORKS + high, low, region as u8, 1).into()
+    Ipv4Addr::new(NETWORKS + high, low, region as u8, 1 + client).into()
 }
 
 /// Returns the database of every node, which maps each of these networks to its country.
@@ -47,7 +47,7 @@ pub(crate) fn found(how: Option<GeoFault>) -> Option<Vec<u8>> {
 fn database_of(countries: impl Iterator<Item = Country>) -> Vec<u8> {
     let mut writer = Writer::builder("Simulated-Country").build();
     for country in countries {
-        let IpAddr::V4(first) = address(Some(country), 0) else { continue };
+        let IpAddr::V4(first) = address(Some(country), 0, 0) else { continue };
         let record = Value::map([("country_code", Value::from(country.as_str()))]);
         // No network is written twice and the record is small, so neither call can fail.
         if let Ok(network) = Ipv4Net::new(first, 16) {
@@ -80,9 +80,9 @@ mod tests {
     fn clients_are_located_in_their_country() {
         for code in ["AD", "DE", "US", "ZW"] {
             let country = code.parse().unwrap();
-            assert_eq!(locate(database(), address(Some(country), 7)), Some(country), "{code}");
-            assert_eq!(locate(blank_database(), address(Some(country), 7)), None, "{code}");
+            assert_eq!(locate(database(), address(Some(country), 7, 249)), Some(country), "{code}");
+            assert_eq!(locate(blank_database(), address(Some(country), 7, 0)), None, "{code}");
         }
-        assert_eq!(locate(database(), address(None, 7)), None);
+        assert_eq!(locate(database(), address(None, 7, 0)), None);
     }
 }

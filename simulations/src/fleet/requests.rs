@@ -42,7 +42,7 @@ impl Fleet {
         request: Request<Full<Bytes>>,
     ) -> io::Result<Answer> {
         let machine = self.machine(edge)?;
-        let client = self.client_in_country(machine.region(), Some(country))?;
+        let client = self.client_in_country(machine.region(), Some(country), 0)?;
         let to = machine.host().addresses().first().ok_or_else(|| absent("address of", edge))?;
         client::ask(&client.world(), SocketAddr::new(*to, HTTP_PORT), request).await
     }

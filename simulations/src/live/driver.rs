@@ -49,10 +49,10 @@ impl Driver for Live {
         DELAY_MAX
     }
 
-    fn client(&self, edge: &str, country: Option<Country>) -> io::Result<Client> {
+    fn client(&self, edge: &str, country: Option<Country>, client: u8) -> io::Result<Client> {
         let node = &self.fleet.node(edge)?.local;
         let region = self.fleet.plan.regions.iter().position(|region| region.name == node.region);
-        let forwarded_for = geo::address(country, region.map_or(0, |region| region + 1));
+        let forwarded_for = geo::address(country, region.map_or(0, |region| region + 1), client);
         Ok(Client { tls: None, world: World::system(), to: node.http, forwarded_for: Some(forwarded_for) })
     }
 

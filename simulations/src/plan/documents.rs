@@ -187,6 +187,12 @@ mod tests {
     }
 
     #[test]
+    fn spill_is_in_the_document_only_if_it_is_written() {
+        assert_eq!(tenant(&["tenants.shop.spill = true"])["spill"].as_bool(), Some(true));
+        assert_eq!(tenant(&[]).get("spill"), None);
+    }
+
+    #[test]
     fn residency_reaches_the_document_unchanged() {
         let residency = "{ allow = ['label:europe'], deny = ['country:FR'], fallback = [['country:US']], home = 'eu', \
                          unknown = 'home', receive = 'allowed', client = [{ when = ['country:US'], allow = ['any'] }] }";

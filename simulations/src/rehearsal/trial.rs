@@ -257,7 +257,7 @@ impl Probe {
 
     /// Returns the result, and the time from request to response on an open connection.
     async fn send(&self, fleet: &Fleet, edge: &Machine, number: u8) -> io::Result<(Fate, Duration)> {
-        let world = fleet.client_in_country(edge.region(), self.country)?.world();
+        let world = fleet.client_in_country(edge.region(), self.country, 0)?.world();
         let stream = world.net.connect((edge.host().addresses()[0], self.call.edge_port()).into()).await?;
         let stream = calls::secure(&world, stream, &self.call).await?;
         let body = Full::new(self.call.prompt().unwrap_or_default());

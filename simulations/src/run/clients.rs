@@ -161,10 +161,14 @@ impl SimulatedRequest<'_> {
 
     async fn go(&self) -> Result<Answer, String> {
         let load = &self.context.scenario.loads[self.load];
+        let client_number = load.client_of(self.number);
         loop {
             let edge = self.edge();
-            let mut client =
-                self.context.driver.client(edge, load.country).map_err(|error| error.to_string())?;
+            let mut client = self
+                .context
+                .driver
+                .client(edge, load.country, client_number)
+                .map_err(|error| error.to_string())?;
             if let Some(call) = self.context.scenario.call(load) {
                 client.to.set_port(call.edge_port());
             }
@@ -172,7 +176,7 @@ impl SimulatedRequest<'_> {
                 client.world = self
                     .context
                     .driver
-                    .client(self.near, load.country)
+                    .client(self.near, load.country, client_number)
                     .map_err(|error| error.to_string())?
                     .world;
             }
@@ -233,10 +237,13 @@ fn request(
     let mark = format!("{MARK}{}/{number}", load.name);
     let mut request = match context.scenario.call(load) {
         Some(call) => call.head(&mark),
-        None => Request::builder()
-            .method(load.method.clone())
-            .uri(format!("{}{joint}{mark}", load.path))
-            .header(header::HOST, host),
+        None => {
+            let head = Request::builder()
+                .method(load.method.clone())
+                .uri(format!("{}{joint}{mark}", load.path))
+                .header(header::HOST, host);
+            load.headers.iter().fold(head, |head, (name, value)| head.header(name, value))
+        }
     };
     request =
         request.header(TRACEPARENT, trace_of(position, number, context.scenario.fleet.collector.is_some()));

@@ -36,8 +36,8 @@ pub(crate) trait Driver {
     /// Returns how much longer operations may take here because the machine is busy.
     fn delay_max(&self) -> Duration;
 
-    /// Returns how a nearby client, located in `country` or in no known country, connects to a node.
-    fn client(&self, edge: &str, country: Option<Country>) -> io::Result<Client>;
+    /// Returns how the nearby client with this number, located in `country` or in no known country, connects to a node.
+    fn client(&self, edge: &str, country: Option<Country>, client: u8) -> io::Result<Client>;
 
     /// Returns whether a node's readiness check fails, as a load balancer in front of it would see.
     fn is_unready(&self, node: &str) -> bool;

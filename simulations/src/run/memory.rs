@@ -55,12 +55,12 @@ impl Driver for Memory {
         Duration::ZERO
     }
 
-    fn client(&self, edge: &str, country: Option<Country>) -> io::Result<Client> {
+    fn client(&self, edge: &str, country: Option<Country>, client: u8) -> io::Result<Client> {
         let machine = self.fleet.machine(edge)?;
-        let client = self.fleet.client_in_country(machine.region(), country)?;
+        let host = self.fleet.client_in_country(machine.region(), country, client)?;
         let address = machine.host().addresses().first().copied();
         let address = address.ok_or_else(|| io::Error::other("a node without an address"))?;
-        let world = client.world();
+        let world = host.world();
         let tls = self.fleet.plan().acme.then(|| self.fleet.tls_config(&world)).transpose()?;
         let port = if tls.is_some() { HTTPS_PORT } else { HTTP_PORT };
         Ok(Client { world, to: SocketAddr::new(address, port), tls, forwarded_for: None })

@@ -36,7 +36,7 @@ impl Resolver {
         if context.now() >= cache.until {
             let name = format!("{}.{ZONE}", load.tenant);
             let asking = async {
-                let world = context.driver.client(near, load.country)?.world;
+                let world = context.driver.client(near, load.country, 0)?.world;
                 dns::query(&world, &mut cache.servers, &name, RecordType::A).await
             };
             let answer: io::Result<_> = asking.await;

@@ -188,7 +188,7 @@ impl Driver for Rc<FakeFleet> {
         Duration::ZERO
     }
 
-    fn client(&self, _edge: &str, _country: Option<Country>) -> io::Result<Client> {
+    fn client(&self, _edge: &str, _country: Option<Country>, _client: u8) -> io::Result<Client> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

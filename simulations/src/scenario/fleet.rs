@@ -110,6 +110,8 @@ written! {
         shared_weight: Option<u32> = integer::<u32>(1..=1_000).optional(),
         /// The region that gets its writes.
         primary: Option<Primary> = table::<Primary>().optional(),
+        /// `true` says that its regions are interchangeable, and `false` turns graded health off.
+        spill: Option<bool> = boolean().optional(),
         /// Its request policies.
         gate: Gate = Flat(Gate::visit),
     }
@@ -242,7 +244,7 @@ pub(super) fn tenant(
     written: Option<Tenant>,
 ) -> Option<(TenantPlan, Rules)> {
     let id: Option<TenantId> = name(context.diagnostics, entry);
-    let Tenant { pools, residency, response_timeout, budget, shared_weight, primary, gate } = written?;
+    let Tenant { pools, residency, response_timeout, budget, shared_weight, primary, spill, gate } = written?;
     if shared_weight.is_some() && (pools.len() < context.fleet.regions.len() || response_timeout.is_some()) {
         let message = "the shared pool is in all regions, and has the default response timeout";
         let help =
@@ -250,7 +252,7 @@ pub(super) fn tenant(
         context.diagnostics.error_with(entry.location, message, help);
         return None;
     }
-    let rules = Rules { gate, primary, ..residency };
+    let rules = Rules { gate, primary, spill, ..residency };
     let plan = TenantPlan {
         id: id?.as_str().to_owned(),
         residency: rules.document(),

@@ -39,8 +39,10 @@ written! {
         pub path_prefix: Option<String> = text().then(check_path).optional(),
         /// Additional response time.
         pub latency: Duration = span().optional(),
-        /// The share of requests that fail with status 500.
+        /// The share of requests that fail.
         pub errors: f64 = share().optional(),
+        /// The status of the requests that fail; 500 if absent.
+        pub status: Option<u16> = integer::<u16>(500..=599).optional(),
         /// Whether the backends refuse every connection.
         pub down: bool = boolean().optional(),
         /// How many of each region's backends stay up despite `down`; none if absent.
@@ -91,6 +93,9 @@ pub(super) fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
     }
     if fault.spared.is_some() && !fault.down {
         diagnostics.error(node.location, "`spared` needs `down = true`");
+    }
+    if fault.status.is_some() && entry(node, "errors").is_none() {
+        diagnostics.error(node.location, "`status` needs `errors`");
     }
     if let Some(tenant) = entry(node, "tenant").filter(|_| fault.down) {
         diagnostics.error_with(
@@ -148,12 +153,18 @@ mod tests {
             BackendFault {
                 latency: ms(0),
                 errors: 0.5,
+                status: None,
                 down: false,
                 spared: None,
                 path_prefix: None,
                 checks: Checks::AsRequests
             }
         );
+    }
+
+    #[test]
+    fn status_is_that_of_errors() {
+        assert_error(&[&backends("latency = '1s', status = 503")], "`status` needs `errors`");
     }
 
     #[test]

@@ -180,6 +180,7 @@ fn rules(directory: &Directory, residency: &Residency) -> Rules {
         receive: if residency.receive == policy::Receive::Allowed { Receive::Allowed } else { Receive::Any },
         gate: Gate::default(),
         primary: None,
+        spill: None,
         routes: Vec::new(),
         is_imported: true,
     }

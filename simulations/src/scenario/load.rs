@@ -29,6 +29,8 @@ written! {
         pub edges: Vec<String> = select::nodes().required("[\"region:eu-central\"]"),
         /// The country of the clients; unknown if absent.
         pub country: Option<Country> = country().optional(),
+        /// The number of client addresses near each edge, which send the requests in turn.
+        pub clients: u8 = integer(1..=250).or("1"),
         /// Whether a client that cannot connect within a second tries the next edge.
         pub tries_others: bool = boolean().optional(),
         /// Whether clients connect to the nodes that the name servers name; `edges` is then only where they are.
@@ -37,7 +39,7 @@ written! {
         pub method: Method = one_of(METHODS).then(|_, _, method| Some(method.clone())).or("GET"),
         /// The path, with or without a query.
         pub path: String = text().then(check_path).or("/"),
-        /// Further headers, each as `NAME: VALUE`; only with `documents`.
+        /// Further headers, each as `NAME: VALUE`; any other than `cookie` only with `documents`.
         pub headers: Vec<(String, String)> = all(HEADERS_MAX, text().then(header)).optional(),
         /// The credentials of the clients.
         pub caller: Caller = Flat(Caller::visit),
@@ -82,16 +84,16 @@ pub(super) fn load(context: &Context<'_>, entry: &Entry, written: Option<Load>) 
 }
 
 fn header(context: &Context<'_>, node: &Node, mut name: String) -> Option<(String, String)> {
-    if context.directory.is_none() {
+    let value = name.find(':').map(|colon| name.split_off(colon)[1..].trim().to_owned());
+    name.make_ascii_lowercase();
+    if context.directory.is_none() && name != "cookie" {
         context.diagnostics.error_with(
             node.location,
-            "`headers` needs `documents`",
+            "a header other than `cookie` needs `documents`",
             "remove it: no other tenant is routed by headers",
         );
         return None;
     }
-    let value = name.find(':').map(|colon| name.split_off(colon)[1..].trim().to_owned());
-    name.make_ascii_lowercase();
     let is_name = name.parse::<HeaderName>().is_ok() && name != "host";
     let value = value.filter(|value| is_name && value.parse::<HeaderValue>().is_ok());
     if value.is_none() {
@@ -134,6 +136,13 @@ impl Load {
                 }
             }
         })
+    }
+
+    /// Returns the client that sends the request with this number, counted from 0. Each client uses every edge.
+    pub(crate) fn client_of(&self, number: u64) -> u8 {
+        // Many quiet loads would otherwise use the same few addresses at the same time.
+        let first = self.name.bytes().fold(0_u16, |hash, byte| hash.wrapping_mul(31) ^ u16::from(byte));
+        ((u64::from(first) + number / self.edges.len() as u64) % u64::from(self.clients)) as u8
     }
 
     /// Returns the approximate maximum number of random draws, assuming the highest rate all the time.
@@ -211,6 +220,19 @@ mod tests {
             (ms(0), ms(100_000), None, false)
         );
         assert_eq!(load.arrivals, Arrivals::Poisson { per_second: 10.0 });
+    }
+
+    #[test]
+    fn each_client_uses_all_three_edges_in_turn() {
+        let load = scenario(&["load.web.clients = 2"]).loads.remove(0);
+        let is_first = [2, 3, 5, 6].map(|number| load.client_of(number) == load.client_of(0));
+        assert_eq!(is_first, [true, false, false, true]);
+    }
+
+    #[test]
+    fn only_cookies_need_no_documents() {
+        let sending = |header| is_valid(&[&format!("load.web.headers = ['{header}']")]);
+        assert_eq!(["Cookie: session=1", "x-canary: 1"].map(sending), [true, false]);
     }
 
     #[test]

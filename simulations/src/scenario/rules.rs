@@ -34,6 +34,8 @@ written! {
         pub gate: Gate = Flat(|_| Some(Gate::default())),
         /// The primary of the same document.
         pub primary: Option<Primary> = Flat(|_| Some(None)),
+        /// The key `spill` of the same document.
+        pub spill: Option<bool> = Flat(|_| Some(None)),
         /// The rules that replace these below some path prefixes, the longest first.
         pub routes: Vec<(String, Rules)> = Flat(|_| Some(Vec::new())),
         /// Whether they describe an operator's document, which has their text already.
@@ -100,10 +102,11 @@ impl Rules {
         TenantPlan { residency: self.document(), gate: self.top_level_keys(), ..tenant.clone() }
     }
 
-    /// Returns the lines of the tenant document with its request policies and its primary.
+    /// Returns the lines of the tenant document with its request policies, its primary and `spill`.
     pub(super) fn top_level_keys(&self) -> String {
         let mut lines = self.gate.document();
         lines.extend(self.primary.as_ref().map(Primary::document));
+        lines.extend(self.spill.map(|spill| format!("spill = {spill}\n")));
         lines
     }
 

@@ -150,6 +150,7 @@ pub(super) fn stop_backends(fleet: &Fleet, regions: &[&str]) {
     let down = BackendFault {
         latency: Duration::ZERO,
         errors: 0.0,
+        status: None,
         down: true,
         spared: None,
         path_prefix: None,

@@ -41,6 +41,8 @@ struct Case<'s> {
     context: &'s RunContext,
     truth: &'s GroundTruth,
     load: &'s Load,
+    /// The request's number within the load.
+    number: u64,
     credential: Credential,
     sent: Duration,
 }
@@ -92,6 +94,7 @@ impl<'s> Case<'s> {
             context,
             truth,
             load: &context.scenario.loads[load],
+            number,
             credential,
             sent: context.sent(load, number)?,
         })
@@ -170,7 +173,11 @@ impl<'s> Case<'s> {
     fn client_address(&self, edge: &str) -> IpAddr {
         let mut regions = (1..).zip(&self.context.scenario.fleet.regions);
         let region = regions.find(|(_, region)| region.node_names().any(|node| node == edge));
-        geo::address(self.load.country, region.map_or(0, |(number, _)| number))
+        geo::address(
+            self.load.country,
+            region.map_or(0, |(number, _)| number),
+            self.load.client_of(self.number),
+        )
     }
 
     /// Returns the nodes to which an edge can relay the request: those of other regions with a pool.
