@@ -32,9 +32,7 @@ def behind_tls(processes: Processes, core: int, work: Work) -> Chain:
 def two_hops(processes: Processes, core: int, work: Work) -> Chain:
     """The two are connected with HTTP/2 over mutual TLS 1.3."""
     port, inner = tcp_port(), tcp_port()
-    kind = "upstreams.http.v3.HttpProtocolOptions"
-    http2 = extension(kind, explicit_http_config={"http2_protocol_options": {}})["typed_config"]
-    peer = cluster(inner) | tls("Upstream", work.certificate) | {"typed_extension_protocol_options": {f"envoy.extensions.{kind}": http2}}
+    peer = cluster(inner) | tls("Upstream", work.certificate) | http2()
     front = tls("Downstream", work.certificate, require_client_certificate=True)
     serving = hop(processes, "envoy-serving", core, inner, front, cluster(work.backend))
     return Chain("Envoy, Envoy", port, [hop(processes, "envoy-edge", core, port, {}, peer), serving])
@@ -64,6 +62,13 @@ def start(binary: Path, processes: Processes, name: str, core: int, listener: di
 def cluster(port: int) -> dict:
     endpoints = [{"lb_endpoints": [{"endpoint": {"address": address(port)}}]}]
     return {"name": "next", "load_assignment": {"cluster_name": "next", "endpoints": endpoints}}
+
+
+def http2() -> dict:
+    """Returns the keys of a cluster whose backends speak HTTP/2."""
+    kind = "upstreams.http.v3.HttpProtocolOptions"
+    options = extension(kind, explicit_http_config={"http2_protocol_options": {}})["typed_config"]
+    return {"typed_extension_protocol_options": {f"envoy.extensions.{kind}": options}}
 
 
 def tls(side: str, certificate: Path, **settings: object) -> dict:

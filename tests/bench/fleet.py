@@ -65,33 +65,35 @@ class Work:
 class Fleet:
     """Two nodes in one mesh. All chains start at the first one."""
 
+    regions = REGIONS
+
     def __init__(self, processes, binary, core, work, workers=1, label="", logs=True):
         self.binary, self.workers, self.logs = binary, workers, logs
         self.home = processes.directory / f"fleet-{workers}{label}"
-        self.admin, http, https = ({region: tcp_port() for region in REGIONS} for _ in range(3))
-        ports = {region: udp_block(1 + workers) for region in REGIONS}
+        self.admin, self.http, https = ({region: tcp_port() for region in self.regions} for _ in range(3))
+        ports = {region: udp_block(1 + workers) for region in self.regions}
         self.write_documents(work.backend)
         (self.home / "front").mkdir()
         for ending in ("pem", "key"):
             shutil.copy(work.certificate, self.home / "front" / f"front.{ending}")
         mesh = Mesh(self.home, "bench", binary, machine.run)
         nodes = []
-        for region in REGIONS:
+        for region in self.regions:
             name = f"{region}-1"
             configuration = mesh.init_node(region, name)
             # With HTTP/3, responses would have a header that those of the peers lack.
             configuration.write_text(configuration.read_text().replace("\nhttp3 = true\n", "\n"))
             settings = {
-                "workers": workers, "ingress.http": local(http[region]), "ingress.https": local(https[region]),
+                "workers": workers, "ingress.http": local(self.http[region]), "ingress.https": local(https[region]),
                 "ingress.certificates": "front", "ingress.trusted": "127.0.0.0/8", "admin.listen": local(self.admin[region]),
                 "mesh.listen": local(ports[region]), "mesh.advertise": local(ports[region]),
                 "mesh.seeds": ",".join(local(port) for other, port in ports.items() if other != region),
             } | self.settings(name)
             nodes.append(processes.start(f"{name}-{workers}{label}", self.command(configuration, settings), {core}))
         name = f"Graticule{label}" + (f", {workers} workers" if workers > 1 else "")
-        self.one_hop = Chain(name, http[EDGE], nodes, "near.test", {"x-graticule-region": EDGE})
+        self.one_hop = Chain(name, self.http[EDGE], nodes, "near.test", {"x-graticule-region": EDGE})
         self.behind_tls = replace(self.one_hop, port=https[EDGE])
-        self.two_hops = Chain(f"{name}, tunnel", http[EDGE], nodes, "far.test", {"x-graticule-region": FAR})
+        self.two_hops = Chain(f"{name}, tunnel", self.http[EDGE], nodes, "far.test", {"x-graticule-region": FAR})
 
     def check_rules(self):
         """Raises an error if requests from the US are not refused, which means that clients are not located."""
@@ -103,7 +105,7 @@ class Fleet:
     def write_documents(self, backend_port):
         (self.home / "tenants").mkdir(parents=True)
         regions = "".join(f'\n[regions.{name}]\ncountry = "{country}"\nlatitude = {latitude}\nlongitude = {longitude}\n'
-                          for name, (country, latitude, longitude) in REGIONS.items())
+                          for name, (country, latitude, longitude) in self.regions.items())
         sets = '\n[sets]\nEU = ["AT", "BE", "DE", "FR", "IE", "IT", "NL", "PL"]\n'
         (self.home / "fleet.toml").write_text(f'version = 1\nmesh = "bench"\n{regions}{sets}')
         for tenant, home in (("near", EDGE), ("far", FAR)):
