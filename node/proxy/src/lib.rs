@@ -1,6 +1,7 @@
 //! What the workers of a node run: the path of a request from a client to a backend or a tunnel.
 
 pub mod body;
+mod delivery;
 pub mod gateway;
 pub mod http1;
 mod http2;

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use graticule_node_base::BodyError;
 use graticule_node_policy::policy::Encoding;
 use graticule_node_shared::Moment;
-use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 
 use crate::body::{self, UpgradeInput};
+use crate::delivery::PolledFrame;
 use crate::upstream::PooledBody;
 
 mod compressed;
@@ -35,13 +35,13 @@ pub trait BodyObserver: fmt::Debug {
     fn polled(&mut self, _cx: &Context<'_>) {}
 
     /// Called after `bytes` more bytes of the body have passed.
-    fn passed(&mut self, bytes: usize);
+    fn passed(&mut self, _bytes: usize) {}
 
-    /// Called when trailers pass.
-    fn trailers(&mut self, _trailers: &HeaderMap) {}
+    /// Called with the result of each poll.
+    fn yielded(&mut self, _polled: &PolledFrame) {}
 
-    /// Called when the body breaks off.
-    fn failed(&mut self) {}
+    /// Called if the client has given up before the response began, and yet is sent it.
+    fn departed(&mut self) {}
 
     /// Called when the whole body has passed.
     fn ended(&mut self) {}
@@ -144,6 +144,12 @@ impl ResponseBody {
         self.observer = Some(observer);
     }
 
+    pub(crate) fn record_departure(&mut self) {
+        if let Some(observer) = &mut self.observer {
+            observer.departed();
+        }
+    }
+
     /// Returns when a peer accepted the request, if one did.
     pub fn accepted(&self) -> Option<Moment> {
         match &self.kind {
@@ -186,16 +192,15 @@ impl Body for ResponseBody {
         if let Some(observer) = &mut body.observer {
             observer.polled(cx);
         }
-        let frame = ready!(body.poll_kind(cx));
+        let polled = body.poll_kind(cx);
+        if let Some(observer) = &mut body.observer {
+            observer.yielded(&polled);
+        }
+        let frame = ready!(polled);
         if let Some(observer) = &mut body.observer {
             match &frame {
-                Some(Ok(frame)) => {
-                    observer.passed(frame.data_ref().map_or(0, Bytes::len));
-                    if let Some(trailers) = frame.trailers_ref() {
-                        observer.trailers(trailers);
-                    }
-                }
-                Some(Err(_)) => observer.failed(),
+                Some(Ok(frame)) => observer.passed(frame.data_ref().map_or(0, Bytes::len)),
+                Some(Err(_)) => {}
                 None => observer.ended(),
             }
         }

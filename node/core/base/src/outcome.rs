@@ -101,6 +101,10 @@ pub struct Outcome {
     pub role: Role,
     /// The status of the response; `None` if the client disconnected before there was one.
     pub status: Option<u16>,
+    /// The `grpc-status` of a backend's response, from its head or its trailers.
+    pub grpc_status: Option<u8>,
+    /// Why the client did not get the whole response, if that matters more than the status.
+    pub interruption: Option<Interruption>,
     /// The reason, if the request was refused.
     pub reason: Option<Reason>,
     /// The number of attempts to send the request to a backend or a peer, including the first.
@@ -127,6 +131,8 @@ impl Outcome {
         Self {
             role,
             status: Some(reason.row().status),
+            grpc_status: None,
+            interruption: None,
             reason: Some(reason),
             attempts: 0,
             bytes_up: 0,
@@ -143,6 +149,90 @@ impl Outcome {
     #[inline]
     pub fn latency(&self) -> Duration {
         self.head.unwrap_or(self.total)
+    }
+
+    #[inline]
+    pub fn result(&self) -> RequestResult {
+        RequestResult::of(self.status, self.grpc_status, self.interruption)
+    }
+}
+
+/// Why a client did not get its whole response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Interruption {
+    /// The client has left, and the backend is not to blame.
+    Cancelled,
+    /// The client has left after the backend had been silent for much longer than usual.
+    TimedOut,
+    /// The body has broken off.
+    Broken,
+}
+
+/// What the client has got. Everything that tells failures from successes uses this.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequestResult {
+    ServerError,
+    GrpcError,
+    Broken,
+    TimedOut,
+    Succeeded,
+    /// A 4xx status, or a gRPC status that blames the call.
+    Rejected,
+    Cancelled,
+}
+
+impl RequestResult {
+    /// The failures, in the order of their discriminants.
+    pub const FAILURES: [Self; 4] = [Self::ServerError, Self::GrpcError, Self::Broken, Self::TimedOut];
+
+    #[inline]
+    pub fn of(status: Option<u16>, grpc_status: Option<u8>, interruption: Option<Interruption>) -> Self {
+        match (interruption, status, grpc_status.map(http_status_of_grpc)) {
+            (Some(Interruption::TimedOut), ..) => Self::TimedOut,
+            (Some(Interruption::Broken), ..) => Self::Broken,
+            (Some(Interruption::Cancelled), ..) | (_, None, _) => Self::Cancelled,
+            (_, Some(500..), _) => Self::ServerError,
+            (_, _, Some(500..)) => Self::GrpcError,
+            (_, Some(400..), _) | (_, _, Some(400..)) => Self::Rejected,
+            _ => Self::Succeeded,
+        }
+    }
+
+    #[inline]
+    pub fn is_failure(self) -> bool {
+        Self::FAILURES.contains(&self)
+    }
+
+    /// Returns the label in logs, spans and metrics.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::ServerError => "server-error",
+            Self::GrpcError => "grpc-error",
+            Self::Broken => "broken",
+            Self::TimedOut => "timed-out",
+            Self::Succeeded => "succeeded",
+            Self::Rejected => "rejected",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
+/// Reads a `grpc-status`. Like clients, it takes anything but a number for `UNKNOWN`.
+pub fn read_grpc_status(text: &[u8]) -> u8 {
+    str::from_utf8(text).ok().and_then(|text| text.parse().ok()).unwrap_or(2)
+}
+
+/// Returns the status that `google.rpc.Code` gives the failures of a server, and 400 for other errors.
+pub const fn http_status_of_grpc(status: u8) -> u16 {
+    match status {
+        0 => 200,
+        // UNKNOWN, INTERNAL and DATA_LOSS
+        2 | 13 | 15 => 500,
+        // UNAVAILABLE
+        14 => 503,
+        // DEADLINE_EXCEEDED
+        4 => 504,
+        _ => 400,
     }
 }
 
@@ -230,6 +320,9 @@ mod tests {
     fn classes_are_ordered_by_discriminant() {
         for (at, class) in Class::ALL.into_iter().enumerate() {
             assert_eq!(class as usize, at);
+        }
+        for (at, failure) in RequestResult::FAILURES.into_iter().enumerate() {
+            assert_eq!(failure as usize, at);
         }
         assert_eq!(Class::of(None), Class::Gone);
         assert_eq!(Class::of(Some(999)), Class::ServerError, "an invalid status of a backend");

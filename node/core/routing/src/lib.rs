@@ -19,3 +19,4 @@ pub mod review;
 pub mod slots;
 pub mod spill;
 pub mod termination;
+pub mod usual_waits;

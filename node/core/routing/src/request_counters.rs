@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use graticule_node_base::Reason;
 use graticule_node_base::cache_outcome::CacheResult;
-use graticule_node_base::outcome::{Class, Outcome, Role};
+use graticule_node_base::outcome::{Class, Outcome, RequestResult, Role};
 use graticule_node_policy::policy::{Policy, TenantIndex};
 
 mod latency;
@@ -46,6 +46,7 @@ struct Counters {
 #[derive(Debug)]
 struct Block {
     classes: [AtomicU64; Class::ALL.len()],
+    failures: [AtomicU64; RequestResult::FAILURES.len()],
     reasons: [AtomicU64; Reason::ALL.len()],
     durations: [AtomicU64; BUCKETS],
     duration_us: AtomicU64,
@@ -65,6 +66,8 @@ struct Block {
 pub struct Totals {
     /// Requests, by [`Class`].
     pub classes: [u64; Class::ALL.len()],
+    /// Failed requests, by [`RequestResult`].
+    pub failures: [u64; RequestResult::FAILURES.len()],
     /// Refusals, by [`Reason`].
     pub reasons: [u64; Reason::ALL.len()],
     /// Requests by duration: each is counted in the first bucket of [`DURATION_BOUNDS_MS`] that it fits
@@ -86,7 +89,7 @@ pub struct Totals {
     pub broken: u64,
     /// Responses from backends of this node's region.
     pub served: u64,
-    /// Those of them with a status of 5xx.
+    /// Those of them that have failed.
     pub served_failures: u64,
     /// Requests that the cache has handled, by [`CacheResult`].
     pub cache: [u64; CacheResult::ALL.len()],
@@ -193,6 +196,7 @@ impl Default for Block {
     fn default() -> Self {
         Self {
             classes: std::array::from_fn(|_| AtomicU64::new(0)),
+            failures: Default::default(),
             reasons: std::array::from_fn(|_| AtomicU64::new(0)),
             durations: std::array::from_fn(|_| AtomicU64::new(0)),
             duration_us: AtomicU64::new(0),
@@ -213,6 +217,10 @@ impl Block {
     fn count(&self, outcome: &Outcome, latency_us: u64) {
         let class = Class::of(outcome.status);
         add(&self.classes[class as usize], 1);
+        let result = outcome.result();
+        if result.is_failure() {
+            add(&self.failures[result as usize], 1);
+        }
         if let Some(reason) = outcome.reason {
             add(&self.reasons[reason as usize], 1);
         }
@@ -237,7 +245,7 @@ impl Block {
         }
         if outcome.served_here {
             add(&self.served, 1);
-            if class == Class::ServerError {
+            if result.is_failure() {
                 add(&self.served_failures, 1);
             }
         }
@@ -251,6 +259,7 @@ impl Block {
         };
         each(&self.cache, &mut totals.cache);
         each(&self.classes, &mut totals.classes);
+        each(&self.failures, &mut totals.failures);
         each(&self.reasons, &mut totals.reasons);
         each(&self.durations, &mut totals.durations);
         totals.duration_us += self.duration_us.load(Ordering::Relaxed);
@@ -279,6 +288,7 @@ impl Default for Totals {
     fn default() -> Self {
         Self {
             classes: [0; Class::ALL.len()],
+            failures: [0; RequestResult::FAILURES.len()],
             reasons: [0; Reason::ALL.len()],
             durations: [0; BUCKETS],
             duration_us: 0,
@@ -334,12 +344,19 @@ impl Totals {
         let single =
             [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, served_failures];
         let buckets = self.durations.iter().chain(&self.latencies);
-        self.classes.iter().chain(&self.reasons).chain(buckets).chain(single).chain(&self.cache)
+        self.classes
+            .iter()
+            .chain(&self.reasons)
+            .chain(buckets)
+            .chain(single)
+            .chain(&self.cache)
+            .chain(&self.failures)
     }
 
     fn numbers_mut(&mut self) -> impl Iterator<Item = &mut u64> {
         let Self {
             classes,
+            failures,
             reasons,
             durations,
             duration_us,
@@ -355,7 +372,14 @@ impl Totals {
         } = self;
         let single =
             [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, served_failures];
-        classes.iter_mut().chain(reasons).chain(durations).chain(latencies).chain(single).chain(cache)
+        classes
+            .iter_mut()
+            .chain(reasons)
+            .chain(durations)
+            .chain(latencies)
+            .chain(single)
+            .chain(cache)
+            .chain(failures)
     }
 }
 

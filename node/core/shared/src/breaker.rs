@@ -62,13 +62,6 @@ impl Breaker {
     }
 }
 
-impl<B: Deref<Target = Breaker>> BreakerGuard<B> {
-    /// Returns the pointer to the breaker.
-    pub fn holder(&self) -> &B {
-        &self.of
-    }
-}
-
 impl<B: Deref<Target = Breaker>> Drop for BreakerGuard<B> {
     fn drop(&mut self) {
         self.of.in_flight.fetch_sub(1, Ordering::AcqRel);

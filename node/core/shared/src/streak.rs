@@ -1,6 +1,9 @@
 //! Counts the consecutive failures of requests to one backend, at all workers together.
 
-use crate::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use crate::Moment;
+use crate::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// The number of failures since the last success. While it is zero, a success only takes one read.
 #[derive(Debug, Default)]
@@ -11,21 +14,29 @@ pub struct Streak {
     last: AtomicU32,
     /// The tenant of the last failure that a request may have provoked.
     tenant: AtomicU32,
+    /// When the backend may get its next trial request if it is ejected, in microseconds.
+    trial_due_us: AtomicU64,
+    /// The successes of an ejected backend since its last failure.
+    trials_passed: AtomicU32,
 }
 
-/// The effect of a failure on the count of consecutive failures.
+/// The effect of a request on the count of consecutive failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreakEvent {
     /// The failure is the first one.
     Begun,
     /// The count has reached the limit, or a multiple of it.
     Full,
+    /// A request has succeeded after the count had reached the limit.
+    Ended,
+    /// Several consecutive requests have succeeded at an ejected backend.
+    TrialsPassed,
 }
 
 impl Streak {
     /// Creates a count without failures.
     pub fn new() -> Self {
-        Self { failures: AtomicU32::new(0), last: AtomicU32::new(0), tenant: AtomicU32::new(0) }
+        Self::default()
     }
 
     /// Records a successful request.
@@ -33,6 +44,24 @@ impl Streak {
         if self.failures.load(Ordering::Relaxed) != 0 {
             self.failures.store(0, Ordering::Relaxed);
         }
+    }
+
+    /// Returns whether an ejected backend gets a trial request now. The next one is due after `pause`, or a success.
+    pub fn claim_trial(&self, pause: Duration, now: Moment) -> bool {
+        let due_us = self.trial_due_us.load(Ordering::Relaxed);
+        let next_us = (now + pause).as_micros();
+        due_us <= now.as_micros()
+            && self
+                .trial_due_us
+                .compare_exchange(due_us, next_us, Ordering::Relaxed, Ordering::Relaxed)
+                .is_ok()
+    }
+
+    /// Records a successful request at an ejected backend.
+    pub fn passed_trial(&self) -> Option<StreakEvent> {
+        self.trial_due_us.store(0, Ordering::Relaxed);
+        let passed = self.trials_passed.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+        passed.is_multiple_of(TRIALS).then_some(StreakEvent::TrialsPassed)
     }
 
     /// Starts a new count, as after an ejection. A backend that was failing stays suspected until a request succeeds.
@@ -60,6 +89,7 @@ impl Streak {
     /// returns [`StreakEvent::Begun`].
     pub fn failed(&self, limit: u32, why: u32) -> Option<StreakEvent> {
         self.last.store(why, Ordering::Relaxed);
+        self.trials_passed.store(0, Ordering::Relaxed);
         let failures = self.failures.fetch_add(1, Ordering::Relaxed).wrapping_add(1) & !SUSPECTED;
         if failures.is_multiple_of(limit.max(1)) {
             Some(StreakEvent::Full)
@@ -87,6 +117,8 @@ impl Streak {
 }
 
 const SUSPECTED: u32 = 1 << 31;
+/// A backend that fails only some requests passes single trials.
+const TRIALS: u32 = 3;
 
 #[cfg(all(test, not(loom)))]
 mod tests {
@@ -106,6 +138,19 @@ mod tests {
         assert_eq!(events, [Some(StreakEvent::Begun), None, Some(StreakEvent::Full)]);
         streak.succeeded();
         assert!(!streak.is_suspected());
+    }
+
+    #[test]
+    fn trials_pause_after_a_failure_and_pass_with_three_successes_in_a_row() {
+        let streak = Streak::new();
+        let claim = |ms| streak.claim_trial(Duration::from_secs(2), Moment::from_millis(ms));
+        assert_eq!([1_000, 2_999, 3_000].map(claim), [true, false, true]);
+        assert_eq!(streak.passed_trial(), None);
+        assert!(claim(3_001));
+        streak.failed(5, 1);
+        assert!(!claim(3_002));
+        let events = [streak.passed_trial(), streak.passed_trial(), streak.passed_trial()];
+        assert_eq!(events, [None, None, Some(StreakEvent::TrialsPassed)]);
     }
 
     #[test]

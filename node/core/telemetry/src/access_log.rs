@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use graticule_node_base::outcome::{Outcome, Protocol};
+use graticule_node_base::outcome::{Outcome, Protocol, RequestResult};
 use graticule_node_base::waf_outcome::{RuleMatch, WafOutcome};
 use graticule_node_http::headers::TraceId;
 use graticule_node_policy::policy::AddressMask;
@@ -111,6 +111,13 @@ impl Entry<'_> {
         match self.outcome.status {
             Some(status) => object.number(key!("status"), status.into()),
             None => object.null(key!("status")),
+        }
+        if let Some(status) = self.outcome.grpc_status {
+            object.number(key!("grpc_status"), status.into());
+        }
+        let result = self.outcome.result();
+        if result != RequestResult::Succeeded {
+            object.label(key!("result"), result.label());
         }
         object.number(key!("attempts"), self.outcome.attempts.into());
         if let Some(cache) = self.outcome.cache {

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use graticule_node_base::outcome::Role;
+use graticule_node_base::outcome::{RequestResult, Role};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_telemetry::otlp::{LogLine, ModelUse, Span};
 use opentelemetry::logs::{LogRecord, Logger, LoggerProvider, Severity};
@@ -85,7 +85,7 @@ fn span_data(span: &Span) -> SpanData {
 }
 
 fn has_failed(span: &Span) -> bool {
-    span.outcome.status.is_none_or(|status| status >= 500) || !span.outcome.complete
+    span.outcome.result().is_failure() || span.outcome.status.is_none() || !span.outcome.complete
 }
 
 fn attributes(span: &Span) -> Vec<KeyValue> {
@@ -95,6 +95,8 @@ fn attributes(span: &Span) -> Vec<KeyValue> {
     let failed_status =
         outcome.status.filter(|status| *status >= 500).map(|status| text(&status.to_string()));
     let error = outcome.reason.map(|reason| text(reason.row().label)).or(failed_status);
+    let result = outcome.result();
+    let other_error = if outcome.complete { result.label() } else { "incomplete" };
     let required = [
         ("graticule.tenant", text(request.tenant.as_str())),
         ("graticule.role", text(outcome.role.label())),
@@ -111,7 +113,9 @@ fn attributes(span: &Span) -> Vec<KeyValue> {
         ("http.route", span.route.as_deref().map(text)),
         ("network.protocol.version", span.protocol.version().map(text)),
         ("http.response.status_code", outcome.status.map(|status| integer(status.into()))),
-        ("error.type", error.or_else(|| has_failed(span).then(|| text("incomplete")))),
+        ("error.type", error.or_else(|| has_failed(span).then(|| text(other_error)))),
+        ("rpc.grpc.status_code", outcome.grpc_status.map(|status| integer(status.into()))),
+        ("graticule.result", (result != RequestResult::Succeeded).then(|| text(result.label()))),
         ("graticule.region", span.region.as_ref().map(|region| text(region.as_str()))),
         ("graticule.operation", span.operation.as_deref().map(text)),
         ("graticule.accepted_us", span.accepted.map(|time| integer(time.as_micros() as u64))),
@@ -255,6 +259,17 @@ pub(super) mod tests {
             span.outcome.status = status;
             span.outcome.complete = complete;
             assert_eq!(encoded(&span)["status"]["code"], code, "{status:?} {complete}");
+        }
+    }
+
+    #[test]
+    fn span_of_a_failed_grpc_call_is_an_error() {
+        for (grpc_status, code, error) in [(0, 0, None), (5, 0, None), (13, 2, Some("grpc-error"))] {
+            let mut span = span();
+            span.outcome.status = Some(200);
+            span.outcome.grpc_status = Some(grpc_status);
+            assert_eq!(encoded(&span)["status"]["code"], code, "{grpc_status}");
+            assert_eq!(attribute_of(&span, "error.type"), error.map(text), "{grpc_status}");
         }
     }
 

@@ -18,6 +18,7 @@ struct Counts {
     awaited_since: Cell<Option<Instant>>,
     /// How long it was awaited before that.
     awaited: Cell<Duration>,
+    has_upload_failed: Cell<bool>,
 }
 
 impl Traffic {
@@ -34,6 +35,20 @@ impl Traffic {
     /// Returns whether the last poll of the request's body is still waiting for data.
     pub(crate) fn is_upload_awaited(&self) -> bool {
         self.0.awaited_since.get().is_some()
+    }
+
+    pub(crate) fn has_upload_failed(&self) -> bool {
+        self.0.has_upload_failed.get()
+    }
+
+    /// Returns whether the request's body may be the reason why a backend does not respond.
+    pub(crate) fn may_explain_wait(&self) -> bool {
+        self.is_upload_awaited() || self.has_upload_failed() || self.up() > TIMED_UPLOAD_BYTES_MAX
+    }
+
+    /// Records that the request's body has broken off.
+    pub(crate) fn fail_upload(&self) {
+        self.0.has_upload_failed.set(true);
     }
 
     /// Returns how long the request's body has been awaited in total.
@@ -65,6 +80,9 @@ impl Traffic {
         self.0.down.set(self.down() + bytes as u64);
     }
 }
+
+/// The latency of a longer upload depends on its length.
+const TIMED_UPLOAD_BYTES_MAX: u64 = 256 * 1024;
 
 #[cfg(test)]
 mod tests {

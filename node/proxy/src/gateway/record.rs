@@ -9,7 +9,7 @@ use std::task::Context;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
-use graticule_node_base::outcome::{Outcome, Protocol};
+use graticule_node_base::outcome::{Interruption, Outcome, Protocol};
 use graticule_node_base::waf_outcome::WafOutcome;
 use graticule_node_base::{Reason, RegionIndex, Revocation};
 use graticule_node_http::headers::TraceContext;
@@ -19,6 +19,7 @@ use graticule_node_policy::policy::{AddressMask, ClientCountry, ConsumerName, Ga
 use graticule_node_routing::budget::Permits;
 use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
+use graticule_node_routing::usual_waits::EndpointKey;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
 use graticule_node_telemetry::usage::Amounts;
@@ -29,6 +30,7 @@ use super::slots::Slot;
 use super::snapshots::ActivePolicy;
 use super::terms::{Origin, Placement};
 use crate::body::Traffic;
+use crate::delivery::{Delivery, PolledFrame};
 use crate::message::{Response, UpstreamRequest};
 use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
@@ -40,6 +42,7 @@ mod export;
 mod fetches;
 mod logging;
 mod purpose;
+mod result;
 mod span_details;
 mod summary;
 
@@ -74,6 +77,9 @@ pub(crate) struct RequestRecord {
     /// Set once a backend has responded, if usage is recorded.
     usage: Option<MeteredRequest>,
     outcome: Outcome,
+    delivery: Delivery,
+    /// Set once the request is admitted.
+    endpoint: Option<EndpointKey>,
     /// The last attempt to send the request to a backend.
     last_attempt: LastAttempt,
     /// Known only if the request is logged, traced or watched.
@@ -137,6 +143,8 @@ impl RequestRecord {
         let outcome = Outcome {
             role: protocol.role(),
             status: None,
+            grpc_status: None,
+            interruption: None,
             reason: None,
             attempts: 0,
             bytes_up: 0,
@@ -165,6 +173,8 @@ impl RequestRecord {
             traffic: None,
             usage: None,
             outcome,
+            delivery: Delivery::default(),
+            endpoint: None,
             last_attempt: LastAttempt::default(),
             head: None,
             has_span: None,
@@ -252,6 +262,7 @@ impl RequestRecord {
     pub(crate) fn refused(&mut self, reason: Reason) {
         self.outcome.reason = Some(reason);
         self.outcome.status = Some(reason.row().status);
+        self.delivery.end_with(reason.row().status);
         // A response that this node generates is complete.
         self.outcome.complete = true;
     }
@@ -260,6 +271,7 @@ impl RequestRecord {
     pub(crate) fn refused_as_invalid(&mut self, status: u16) {
         self.outcome.reason = Some(Reason::RequestInvalid);
         self.outcome.status = Some(status);
+        self.delivery.end_with(status);
     }
 
     /// Returns the client's country according to the last decision.
@@ -278,7 +290,7 @@ impl RequestRecord {
     /// Records that the cache has the request, and has not forwarded it.
     pub(crate) fn enter_cache(&mut self) {
         if let Some((_, summary)) = &mut self.decision {
-            summary.label = "cache";
+            summary.label = CACHE;
         }
     }
 
@@ -306,6 +318,7 @@ impl RequestRecord {
         fetch.scope = Scope::Nothing;
         fetch.decision.clone_from(&self.decision);
         fetch.outcome.attempts = self.outcome.attempts;
+        fetch.delivery.overdue_after = self.delivery.overdue_after;
         fetch
     }
 
@@ -360,6 +373,9 @@ impl RequestRecord {
     pub(crate) fn attach_to(mut self: Box<Self>, response: &mut Response<ResponseBody>) {
         self.accepted = response.body().accepted();
         self.begin_response(response.status());
+        if self.outcome.reason.is_none() {
+            self.delivery.begin(response);
+        }
         response.body_mut().watch(self);
     }
 
@@ -370,6 +386,9 @@ impl RequestRecord {
         // A refusal in the format of gRPC has status 200, so the status of the reason is kept.
         if self.outcome.reason.is_none() {
             self.outcome.status = Some(status.as_u16());
+        }
+        if status == http::StatusCode::SWITCHING_PROTOCOLS {
+            self.delivery.end_with(status.as_u16());
         }
         self.slot.start_response();
         if self.recorder.meter.records_usage() && self.usage.is_none() {
@@ -448,7 +467,10 @@ impl RequestRecord {
         let served_here = self.outcome.reason.is_none()
             && !self.outcome.cache.is_some_and(|cache| cache.result.is_hit())
             && self.decision.as_ref().is_some_and(|(active, summary)| summary.region == Some(active.region));
-        Outcome { bytes_up, served_here, total: now.since(self.started_at), ..self.outcome }
+        let total = now.since(self.started_at);
+        let interruption = self.interruption(total);
+        let grpc_status = self.delivery.grpc_status;
+        Outcome { bytes_up, served_here, total, grpc_status, interruption, ..self.outcome }
     }
 
     fn count(&self, outcome: &Outcome) {
@@ -492,8 +514,19 @@ impl BodyObserver for RequestRecord {
         self.slot.record_response_bytes(bytes);
     }
 
+    fn yielded(&mut self, polled: &PolledFrame) {
+        self.delivery.observe(polled);
+    }
+
+    fn departed(&mut self) {
+        if !self.outcome.result().is_failure() {
+            self.outcome.interruption = Some(self.delivery.departure_after(self.outcome.latency()));
+        }
+    }
+
     fn ended(&mut self) {
         self.outcome.complete = true;
+        self.delivery.complete();
     }
 }
 
@@ -509,6 +542,9 @@ impl Drop for RequestRecord {
         {
             self.outcome.reason = Some(reason);
             self.outcome.complete = false;
+            if !self.outcome.result().is_failure() {
+                self.outcome.interruption = Some(Interruption::Cancelled);
+            }
         }
         if self.purpose.get().is_some() {
             self.count_purpose();
@@ -516,6 +552,7 @@ impl Drop for RequestRecord {
         let now = self.recorder.clock.now();
         let outcome = self.final_outcome(now);
         self.count(&outcome);
+        self.learn_wait(&outcome, now);
         self.witness_outcome();
         if let Some(calls) = self.recorder.calls() {
             self.hand_over_call(calls, &outcome, now);
@@ -530,3 +567,6 @@ impl Debug for RequestRecord {
         f.debug_struct("RequestRecord").field("outcome", &self.outcome).finish_non_exhaustive()
     }
 }
+
+/// The decision of a request that the cache has.
+const CACHE: &str = "cache";

@@ -1,5 +1,6 @@
 //! Where one worker's finished requests go: counters, the access log, request tails and traces.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -9,6 +10,7 @@ use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::usual_waits::UsualWaits;
 use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
 use graticule_node_state::{AccessLogBuffer, CallBuffer, LogSender, NodeState, SpanSender};
@@ -41,6 +43,7 @@ pub(crate) struct RequestRecorder {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) snapshots: Rc<SnapshotCache>,
     pub(super) meter: Rc<Meter>,
+    pub(super) usual_waits: RefCell<UsualWaits>,
 }
 
 impl RequestRecorder {
@@ -60,6 +63,7 @@ impl RequestRecorder {
             clock,
             snapshots,
             meter,
+            usual_waits: RefCell::default(),
         }
     }
 

@@ -17,10 +17,13 @@ use graticule_node_shared::Moment;
 use graticule_node_state::{HealthReports, NodeState};
 
 use crate::body::Traffic;
+use crate::delivery::Delivery;
 use crate::message::Response;
 use crate::response_body::ResponseBody;
 
-mod grpc;
+mod response;
+
+use response::AnsweredAttempt;
 
 /// The samples of one worker. Their number for each tick is limited, so that their cost does not grow with the traffic.
 #[derive(Debug)]
@@ -46,6 +49,7 @@ pub(crate) struct SampledAttempt<'a> {
     pub(crate) destination: Destination,
     pub(crate) source: Source,
     pub(crate) upload: Option<&'a Traffic>,
+    pub(crate) delivery: &'a Delivery,
 }
 
 /// An attempt that is being sampled. If this is dropped, its client has given up.
@@ -61,6 +65,7 @@ struct OpenAttempt {
     report: Report,
     began_at: Moment,
     upload: Option<Traffic>,
+    delivery: Delivery,
 }
 
 impl Sampler {
@@ -97,7 +102,7 @@ impl Sampler {
     }
 
     fn begin(self: &Rc<Self>, attempt: SampledAttempt<'_>) -> Observation {
-        let SampledAttempt { tenant, destination, source, upload, .. } = attempt;
+        let SampledAttempt { tenant, destination, source, upload, delivery, .. } = attempt;
         let sample = Sample {
             source,
             progress: Progress::Unanswered,
@@ -108,9 +113,13 @@ impl Sampler {
         let id = self.last_id.get() + 1;
         self.last_id.set(id);
         self.sampled.set(self.sampled.get() + 1);
-        self.open
-            .borrow_mut()
-            .insert(id, OpenAttempt { report, began_at: self.clock.now(), upload: upload.cloned() });
+        let open = OpenAttempt {
+            report,
+            began_at: self.clock.now(),
+            upload: upload.cloned(),
+            delivery: delivery.clone(),
+        };
+        self.open.borrow_mut().insert(id, open);
         self.start();
         Observation { sampler: Rc::clone(self), id }
     }
@@ -169,7 +178,7 @@ impl OpenAttempt {
         let age = now.since(self.began_at);
         let waited = match &self.upload {
             _ if last.waited.is_none() => None,
-            Some(upload) if upload.is_upload_awaited() || upload.up() > TIMED_UPLOAD_BYTES_MAX => None,
+            Some(upload) if upload.may_explain_wait() => None,
             Some(upload) => Some(age.saturating_sub(upload.upload_wait())),
             None => Some(age),
         };
@@ -178,36 +187,36 @@ impl OpenAttempt {
 }
 
 impl Observation {
-    /// Reports how the attempt has ended.
+    /// Reports how the attempt has ended, or has its body do that.
     pub(crate) fn finish(self, result: Result<&mut Response<ResponseBody>, Failure>) {
-        let Some(mut report) = self.close() else { return };
+        let Some(OpenAttempt { mut report, began_at, delivery, .. }) = self.close() else { return };
+        let age = || self.sampler.clock.now().since(began_at);
         let is_spilled = report.destination.placement != Placement::FirstChoice;
         report.sample.progress = match result {
             Ok(response) if is_cache_hit(response.headers()) => return,
-            Ok(response) if grpc::has_status_in_trailers(response) => {
-                return grpc::report_at_end(&self.sampler, report, response.body_mut());
+            Ok(response) => {
+                let sampler = Rc::clone(&self.sampler);
+                return AnsweredAttempt { sampler, report: Some(report), began_at, delivery }
+                    .follow(response);
             }
-            Ok(response) => match response.headers().get(grpc::STATUS) {
-                Some(status) if response.status().is_success() => Progress::of_grpc_status(status),
-                _ => Progress::of_status(response.status().as_u16()),
-            },
             Err(failure) if is_spilled && OUTAGES.contains(&failure.reason) => Progress::Failed,
             Err(failure) if failure.is_unprocessed() => Progress::Declined,
-            Err(failure) if failure.fault().is_some() => Progress::Failed,
+            Err(failure) if failure.fault().is_some() && !delivery.is_past_deadline(age) => Progress::Failed,
             Err(_) => Progress::Abandoned,
         };
         self.sampler.push(report);
     }
 
-    fn close(&self) -> Option<Report> {
-        let attempt = self.sampler.open.borrow_mut().remove(&self.id)?;
-        Some(Report { sample: attempt.sample(self.sampler.clock.now()), ..attempt.report })
+    fn close(&self) -> Option<OpenAttempt> {
+        let mut attempt = self.sampler.open.borrow_mut().remove(&self.id)?;
+        attempt.report.sample = attempt.sample(self.sampler.clock.now());
+        Some(attempt)
     }
 }
 
 impl Drop for Observation {
     fn drop(&mut self) {
-        if let Some(mut report) = self.close() {
+        if let Some(OpenAttempt { mut report, .. }) = self.close() {
             report.sample.progress = Progress::Abandoned;
             self.sampler.push(report);
         }
@@ -227,5 +236,3 @@ const TICK_REPORTS_MAX: usize = 4_096;
 const STALL_MIN: Duration = Duration::from_millis(200);
 /// An older attempt is reported only when it ends.
 const REPORTED_AGE_MAX: Duration = Duration::from_secs(30);
-/// The latency of a longer upload depends on its length.
-const TIMED_UPLOAD_BYTES_MAX: u64 = 256 * 1024;

@@ -1,4 +1,4 @@
-//! Detects an HTTP/1 client that leaves while its response pauses.
+//! Detects an HTTP/1 client that leaves before its response, or while that pauses.
 //!
 //! TCP reports a client that has only closed its sending side and one that has closed its socket in the same way.
 //! The first does so together with its request, and the second at any time. So the moment tells them apart.
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::client_io::ClientIo;
 
-/// What is known about the client of a response that has begun.
+/// What is known about the client of a response.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) enum Presence {
     /// The response has not had to wait yet.
@@ -67,7 +67,7 @@ impl Presence {
         self.check(io, framing, pause_max, cx)
     }
 
-    fn next(self, is_half_closed: bool) -> Self {
+    pub(super) fn next(self, is_half_closed: bool) -> Self {
         match self {
             Self::Unknown | Self::Uploading if is_half_closed => Self::Waiting,
             Self::Unknown => Self::Connected { since: Instant::now(), after_upload: false },

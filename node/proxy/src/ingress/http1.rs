@@ -266,12 +266,20 @@ async fn await_response(
     monitor: &ConnectionMonitor,
 ) -> Result<Response<TrackedBody>, End> {
     let mut pending_response = pin!(pending_response);
+    let mut presence = Presence::default();
     poll_fn(|cx| {
-        if let Poll::Ready(response) = pending_response.as_mut().poll(cx) {
+        if let Poll::Ready(mut response) = pending_response.as_mut().poll(cx) {
+            // It is still sent, because only the moment of the close suggests that nobody reads it.
+            if matches!(presence, Presence::Gone) {
+                response.body_mut().record_departure();
+            }
             return Poll::Ready(Ok(response));
         }
         if !monitor.needs_flush() {
             return Poll::Pending;
+        }
+        if monitor.probe_delay().is_some() {
+            presence = presence.next(io.is_half_closed(cx).map_err(|error| End::Failure(error.into()))?);
         }
         match Pin::new(&mut io.clone()).poll_flush(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(End::Failure(error.into()))),

@@ -159,6 +159,11 @@ fn head_too_large() -> Response<ResponseBody> {
 }
 
 impl TrackedBody {
+    /// Records that the client has given up before this response began.
+    pub(super) fn record_departure(&mut self) {
+        self.body.record_departure();
+    }
+
     /// Takes what the stream is connected to after this response; `None` unless the response
     /// accepts an upgrade.
     pub(super) fn take_upgrade(&mut self) -> Option<UpgradeTarget> {

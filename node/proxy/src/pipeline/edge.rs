@@ -114,6 +114,9 @@ async fn respond(edge: &mut EdgeRequest) -> EdgeResult {
     {
         return Ok(response);
     }
+    if let Some(tenant) = routed.tenant() {
+        edge.record.expect_response(tenant, &edge.facts.request);
+    }
     if cache::edge::applies(edge, routed) {
         cache::edge::respond(edge, routed, forward).await
     } else {

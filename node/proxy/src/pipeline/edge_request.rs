@@ -80,6 +80,7 @@ impl EdgeRequest {
             tenant: routed.tenant()?,
             source: Source::new(self.record.slot().client().number(), self.facts.path()),
             upload: self.body.stream.traffic(),
+            delivery: self.record.delivery(),
         })
     }
 

@@ -55,6 +55,7 @@ pub(super) async fn serve(
     let RegionalRequest { gateway, snapshot, record, ref target, eviction, .. } = *regional;
     let mut outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
     outgoing.client_host = client_host.as_deref();
+    outgoing.delivery = Some(record.delivery());
     let mut response = 'sent: {
         let failure =
             match pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await {

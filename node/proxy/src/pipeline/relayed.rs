@@ -165,6 +165,7 @@ impl RelayedRequest {
             destination,
             source: Source::new(self.record.slot().client().number(), self.request.target.path()),
             upload: self.body.traffic(),
+            delivery: self.record.delivery(),
         })
     }
 
@@ -222,6 +223,9 @@ impl RelayHandler for Gateway {
         let mut request = parse::relayed_request(&self, head);
         if is_deduplicated {
             request.honour_idempotency_key(&body);
+        }
+        if let Some(tenant) = snapshot.policy.tenant(tenant) {
+            record.expect_response(tenant, &request);
         }
         record.describe(|| LoggedHead {
             request: Rc::clone(&request),

@@ -18,7 +18,7 @@ use graticule_node_config::config::WorkerLimits;
 use graticule_node_http::headers::ConnectionAuth;
 use graticule_node_policy::policy::{Policy, Pool, PoolIndex, Protocol, TenantId, TenantIndex};
 use graticule_node_routing::fair;
-use graticule_node_routing::pool::{Fault, MemberId, PoolState, SelectionContext, Session, request_key};
+use graticule_node_routing::pool::{MemberId, PoolState, SelectionContext, Session, request_key};
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
@@ -29,10 +29,12 @@ use tokio::task::coop::unconstrained;
 
 use super::Trust;
 use crate::body::RequestBody;
+use crate::delivery::Delivery;
 use crate::http2::{SharedBudget, shared_budget};
 use crate::informational::InformationalSender;
 use crate::message::{Response, UpstreamRequest};
 
+mod attempt_report;
 mod backends;
 mod connect_queue;
 mod connection;
@@ -54,10 +56,12 @@ mod retries;
 mod send;
 mod session;
 mod sweeper;
+mod trial;
 mod upgraded;
 mod upload;
 mod uploads;
 
+use attempt_report::AttemptReport;
 use backends::Backends;
 use connection::Connection;
 use descriptors::Descriptors;
@@ -142,6 +146,8 @@ pub struct OutgoingRequest<'r> {
     pub tenant: Option<&'r TenantId>,
     /// The host that the client has asked for, if a rule may have replaced it.
     pub client_host: Option<&'r http::uri::Authority>,
+    /// What the client expects. Without it, no backend is blamed if the client leaves.
+    pub(crate) delivery: Option<&'r Delivery>,
 }
 
 /// The result of sending a request to one backend, or to a pool.
@@ -193,7 +199,7 @@ impl<'r> OutgoingRequest<'r> {
         body: &'r RequestBody,
         informational: Option<&'r InformationalSender>,
     ) -> Self {
-        Self { request, body, informational, tenant: None, client_host: None }
+        Self { request, body, informational, tenant: None, client_host: None, delivery: None }
     }
 
     /// Returns after which failures the request can be sent again.
@@ -206,7 +212,7 @@ impl Connections {
     /// Creates an empty set of connections. Must be called on the runtime that will use them.
     pub fn new(world: &World, context: PoolContext) -> Self {
         let backends = Rc::new(Backends::default());
-        let handles = Rc::new(PoolHandles::new(context.failing));
+        let handles = Rc::new(PoolHandles::new(context.failing, Arc::clone(&world.clock)));
         // The sweep polls every idle connection, which exceeds tokio's default budget for a task.
         let sweeping = unconstrained(sweeper::run(Rc::clone(&backends), Rc::clone(&handles)));
         let sweeper = task::spawn("backend connections", sweeping);
@@ -263,12 +269,20 @@ impl Connections {
         }
         let handle = self.handles.get(target, &self.backends);
         let key = request_key(target.pool, &outgoing.request.headers, target.client);
+        let pinned = target.cookie_member(outgoing.request);
+        let pool_request = PoolRequest { connections: self, target, handle: &handle, outgoing, auth };
+        if key.is_none()
+            && pinned.is_none()
+            && let Some(ejected) = trial::candidate(target.state, random)
+            && let Some(response) = Box::pin(pool_request.try_ejected(ejected, handle.now())).await
+        {
+            return Ok(response);
+        }
         let now = self.world.clock.now();
         let context = SelectionContext { tried: &[], key, turn: handle.next_turn(), random, now };
-        let Some(member) = target.cookie_member(outgoing.request).or_else(|| handle.choose(&context)) else {
+        let Some(member) = pinned.or_else(|| handle.choose(&context)) else {
             return Err(Failure::not_sent(Reason::BackendUnreachable));
         };
-        let pool_request = PoolRequest { connections: self, target, handle: &handle, outgoing, auth };
         let first = pool_request.send_to(member, now).await;
         let mut attempts = Attempts::new(member, context);
         match attempts.next_step(&pool_request, &first) {
@@ -303,19 +317,17 @@ struct PoolRequest<'a> {
 impl PoolRequest<'_> {
     /// Sends the request to one backend, and records the outcome and latency.
     async fn send_to(&self, member: usize, started_at: Moment) -> SendResult {
-        self.handle.begin(member, started_at);
-        let result = self.exchange_with(member).await;
-        let fault = match &result {
-            Ok(response) => Fault::of_status(response.status().as_u16())
-                .or_else(|| Fault::of_grpc_status(response.headers().get("grpc-status")?)),
-            Err(failure) => match failure.fault() {
-                None => return result,
-                Some(Fault::Unreachable) => Some(self.handle.unreachable(member)),
-                fault => fault,
-            },
-        };
-        let now = self.connections.world.clock.now();
-        self.handle.report(member, self.target.tenant, fault, now.since(started_at), now);
+        let delivery = self.outgoing.delivery.cloned().unwrap_or_default();
+        let report = AttemptReport::begin(self.handle, member, self.target.tenant, delivery, started_at);
+        let mut result = self.exchange_with(member).await;
+        match &mut result {
+            Ok(response) => {
+                if let Some(report) = report.handle_head(response) {
+                    response.body_mut().report_to(report);
+                }
+            }
+            Err(failure) => report.handle_failure(*failure),
+        }
         result
     }
 
@@ -323,7 +335,7 @@ impl PoolRequest<'_> {
     /// there is none, the backend closed the open one before it processed the request, or it was stale.
     async fn exchange_with(&self, member: usize) -> SendResult {
         let Self { connections, target, handle, outgoing, auth } = self;
-        let in_flight = connections.enter(handle, member, target.tenant)?;
+        let in_flight = connections.enter(handle, member)?;
         let address = in_flight.backend().endpoint.address;
         target.record_attempt(address);
         let load = RequestContent::of(outgoing, *auth);
@@ -342,9 +354,7 @@ impl PoolRequest<'_> {
         if may_be_processed {
             target.record_attempt(address);
         }
-        let again = async {
-            self.exchange_on_new_connection(connections.enter(handle, member, target.tenant)?, load).await
-        };
+        let again = async { self.exchange_on_new_connection(connections.enter(handle, member)?, load).await };
         match Box::pin(again).await {
             Err(failure) if may_be_processed && failure.is_unprocessed() => Err(BROKEN),
             done => done,
@@ -396,13 +406,8 @@ async fn read_first(outgoing: &OutgoingRequest<'_>) {
 }
 
 impl Connections {
-    fn enter(
-        &self,
-        handle: &Rc<PoolHandle>,
-        member: usize,
-        tenant: TenantIndex,
-    ) -> Result<InFlight, Failure> {
-        InFlight::enter(&self.backends, handle, member, tenant).ok_or(Failure::not_sent(Reason::Overloaded))
+    fn enter(&self, handle: &Rc<PoolHandle>, member: usize) -> Result<InFlight, Failure> {
+        InFlight::enter(&self.backends, handle, member).ok_or(Failure::not_sent(Reason::Overloaded))
     }
 
     /// Returns an open connection that can take the request.

@@ -15,6 +15,8 @@ const OUTCOME: Outcome = Outcome {
     bytes_up: 0,
     bytes_down: 0,
     complete: true,
+    grpc_status: None,
+    interruption: None,
     served_here: false,
     cache: None,
     head: None,

@@ -11,6 +11,8 @@ use graticule_node_shared::Moment;
 pub(super) struct Ejection {
     /// When the ejection ends; `None` if the backend is not ejected.
     until: Option<Moment>,
+    /// When the last ejection began.
+    since: Moment,
     last: Duration,
     /// When the last ejection ended.
     back: Moment,
@@ -23,7 +25,14 @@ impl Ejection {
     pub(super) fn eject(&mut self, rule: &EjectionRule, now: Moment) {
         let again = !self.last.is_zero() && now.since(self.back) < self.last;
         self.last = Backoff::new(rule.base, rule.max).after(again.then_some(self.last));
+        self.since = now;
         self.until = Some(now + self.last);
+    }
+
+    /// Lets the ejection expire as soon as possible. Returns its new end, if that is earlier.
+    pub(super) fn shorten(&mut self, now: Moment) -> Option<Moment> {
+        let end = now.max(self.since + SHORTENED_MIN);
+        (end < self.until?).then(|| *self.until.insert(end))
     }
 
     /// Returns whether the backend is ejected.
@@ -63,6 +72,9 @@ pub(super) fn may_eject(members: usize, out: usize) -> bool {
 pub(super) fn is_panic(members: usize, left: usize, panic_percent: u32) -> bool {
     left == 0 || left * 100 < members * panic_percent as usize
 }
+
+/// Keeps a pool that fails most requests from being rebuilt with every success.
+const SHORTENED_MIN: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {

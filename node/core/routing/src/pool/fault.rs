@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use graticule_node_base::outcome::{http_status_of_grpc, read_grpc_status};
+
 /// Why a request failed at a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -15,7 +17,7 @@ pub enum Fault {
     Untrusted,
     /// The connection broke, or the response was malformed.
     Broken,
-    /// The response did not start in time.
+    /// The response did not start or continue in time.
     Late,
     /// The response had this status.
     Status(u16),
@@ -40,15 +42,7 @@ impl Fault {
 
     /// Like [`of_status`](Self::of_status) for a `grpc-status`, by the HTTP status that `google.rpc.Code` gives it.
     pub fn of_grpc_status(status: &[u8]) -> Option<Self> {
-        match status {
-            // UNKNOWN, INTERNAL and DATA_LOSS
-            b"2" | b"13" | b"15" => Some(Self::Status(500)),
-            // UNAVAILABLE
-            b"14" => Some(Self::Status(503)),
-            // DEADLINE_EXCEEDED
-            b"4" => Some(Self::Status(504)),
-            _ => None,
-        }
+        Self::of_status(http_status_of_grpc(read_grpc_status(status)))
     }
 
     /// Returns the fault as a number other than 0.

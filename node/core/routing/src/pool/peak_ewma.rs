@@ -63,6 +63,23 @@ impl PeakEwma {
         self.answered(latency.max(Self::FAILURE), now);
     }
 
+    /// Records a response that rejects its request. That takes no work, so it never lowers the estimate.
+    pub fn rejected(&mut self, latency: Duration, now: Moment) {
+        if self.remembered(now).is_none_or(|expected| micros(latency) >= expected) {
+            self.answered(latency, now);
+        }
+    }
+
+    /// Records a request that was given up after `latency`. If the backend was silent for most of that time, it is put on
+    /// trial: to avoid it would only postpone the failures that eject it.
+    pub fn timed_out(&mut self, latency: Duration, now: Moment) {
+        if self.at.is_some_and(|at| now.since(at) < latency / 2) {
+            self.failed(latency, now);
+        } else {
+            self.at = None;
+        }
+    }
+
     /// Returns the estimate in microseconds; `None` if the latency is unknown and a request should be
     /// sent as a trial.
     #[inline]
@@ -93,6 +110,20 @@ pub(super) fn first_is_better(first: (Option<f32>, u32), second: (Option<f32>, u
     }
 }
 
+/// Decides between two random backends if one serves far fewer of its requests, which makes it look fast and idle. It
+/// competes only if it was drawn first, and if `is_its_turn`. So it gets less than its share, but can show its recovery.
+pub(super) fn first_serves_more(
+    first_unserved: f32,
+    second_unserved: f32,
+    is_its_turn: bool,
+) -> Option<bool> {
+    if second_unserved > first_unserved + UNSERVED_MARGIN {
+        Some(true)
+    } else {
+        (first_unserved > second_unserved + UNSERVED_MARGIN && !is_its_turn).then_some(false)
+    }
+}
+
 /// Returns the weight of older latencies after `passed`: close to `exp(-passed / MEMORY)`, but cheaper
 /// to compute.
 fn decay(passed: Duration) -> f32 {
@@ -104,6 +135,9 @@ fn decay(passed: Duration) -> f32 {
 fn micros(duration: Duration) -> f32 {
     duration.as_micros() as u64 as f32
 }
+
+/// Smaller differences between the shares of unserved requests are chance.
+const UNSERVED_MARGIN: f32 = 0.3;
 
 #[cfg(test)]
 mod tests;

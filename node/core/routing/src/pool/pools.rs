@@ -251,9 +251,16 @@ impl Pools {
     /// Handles consecutive failures of requests at a backend, which have begun or reached their limit.
     /// At the limit, the backend is ejected, unless too many are already. Otherwise, the failures are
     /// reported once per [`FAILING_PAUSE`](Self::FAILING_PAUSE). Removed backends are ignored.
+    ///
+    /// If a backend recovers that was spared only because too many were out, the fault was probably that of the whole
+    /// pool. So all ejections end, and those of backends that still fail begin again.
     pub fn handle_failures(&mut self, id: MemberId, row: StreakEvent, now: Moment) -> Option<PoolEvent> {
         let (at, member) = *self.members.get(&id)?;
         let entry = self.entries.get_mut(at)?;
+        if matches!(row, StreakEvent::Ended | StreakEvent::TrialsPassed) {
+            self.out.extend(entry.shorten_ejections((row == StreakEvent::TrialsPassed).then_some(id), now));
+            return None;
+        }
         let pool = entry.id().clone();
         let address = entry.address(member)?;
         let fault = entry.fault(member);

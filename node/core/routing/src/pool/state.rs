@@ -146,6 +146,11 @@ pub trait Loads {
 
     /// Returns the estimated latency of a member in microseconds; `None` if it is unknown.
     fn expected_micros(&self, member: usize, now: Moment) -> Option<f32>;
+
+    /// Returns the share of its latest requests that a member has rejected or failed.
+    fn unserved_share(&self, _member: usize) -> f32 {
+        0.0
+    }
 }
 
 impl Member {
@@ -176,6 +181,11 @@ impl Member {
             Condition::Ejected(_) => panic,
         }
     }
+}
+
+fn serves_more(context: &SelectionContext<'_>, loads: &impl Loads, one: usize, other: usize) -> Option<bool> {
+    let is_its_turn = context.random.is_multiple_of(2);
+    peak_ewma::first_serves_more(loads.unserved_share(one), loads.unserved_share(other), is_its_turn)
 }
 
 /// Returns the table for consistent hashing; `None` if no member receives requests.
@@ -329,12 +339,22 @@ impl PoolState {
     fn lowest_latency(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         let (one, other) = self.usable.draw_two(context.random)?;
         let seen = |member| (loads.expected_micros(member, context.now), loads.requests(member));
-        Some(self.better(context, one, other, || peak_ewma::first_is_better(seen(one), seen(other))))
+        let by_load = || peak_ewma::first_is_better(seen(one), seen(other));
+        Some(
+            self.better(context, one, other, || {
+                serves_more(context, loads, one, other).unwrap_or_else(by_load)
+            }),
+        )
     }
 
     fn least_requests(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         let (one, other) = self.usable.draw_two(context.random)?;
-        Some(self.better(context, one, other, || loads.requests(one) <= loads.requests(other)))
+        let by_load = || loads.requests(one) <= loads.requests(other);
+        Some(
+            self.better(context, one, other, || {
+                serves_more(context, loads, one, other).unwrap_or_else(by_load)
+            }),
+        )
     }
 
     /// Returns the better one of two selected members, unless only one of them takes the request.

@@ -21,6 +21,8 @@ fn outcome(status: u16, total_ms: u64) -> Outcome {
         bytes_up: 3,
         bytes_down: 5,
         complete: true,
+        grpc_status: None,
+        interruption: None,
         served_here: false,
         cache: None,
         head: None,
@@ -43,6 +45,22 @@ fn totals_are_summed_over_workers_by_role() {
     assert_eq!((totals.repeats, totals.broken), (2, 1));
     assert_eq!(request_counters.totals(FIRST, Role::Serving).requests(), 1);
     assert_eq!(request_counters.totals(Some(TenantIndex(1)), Role::Edge), Totals::default());
+}
+
+#[test]
+fn failures_with_status_200_keep_their_class() {
+    use graticule_node_base::outcome::Interruption::{Broken, Cancelled, TimedOut};
+
+    let request_counters = RequestCounters::new(&policy(1, vec![tenant("a")]), 1);
+    let served = Outcome { served_here: true, ..outcome(200, 1) };
+    for grpc_status in [0, 5, 13] {
+        request_counters.count(FIRST, 0, &Outcome { grpc_status: Some(grpc_status), ..served });
+    }
+    for interruption in [Broken, Cancelled, TimedOut] {
+        request_counters.count(FIRST, 0, &Outcome { interruption: Some(interruption), ..served });
+    }
+    let totals = request_counters.totals(FIRST, Role::Edge);
+    assert_eq!((totals.classes[1], totals.failures, totals.served_failures), (6, [0, 1, 1, 1], 3));
 }
 
 #[test]

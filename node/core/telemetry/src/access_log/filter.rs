@@ -12,19 +12,21 @@ pub struct EntryFilter {
     pub tenant: Option<String>,
     /// The name of the region that received or served the request.
     pub region: Option<String>,
-    /// A class of statuses such as `5xx`, a decision such as `relay`, a refusal reason, or
-    /// [`EntryFilter::REFUSED`].
+    /// A class of statuses such as `5xx`, a decision such as `relay`, a refusal reason,
+    /// [`EntryFilter::REFUSED`] or [`EntryFilter::FAILED`].
     pub outcome: Option<String>,
 }
 
 impl EntryFilter {
     /// The outcome of every refused request.
     pub const REFUSED: &str = "refused";
+    /// The outcome of every request whose result is a failure.
+    pub const FAILED: &str = "failed";
 
     /// Returns whether any request can have this outcome.
     #[inline]
     pub fn is_outcome(text: &str) -> bool {
-        text == Self::REFUSED
+        [Self::REFUSED, Self::FAILED].contains(&text)
             || DECISIONS.contains(&text)
             || Class::ALL.iter().any(|class| class.label() == text)
             || Reason::ALL.iter().any(|reason| reason.row().label == text)
@@ -37,6 +39,7 @@ impl EntryFilter {
         let is_outcome = |criterion: &str| {
             criterion == Class::of(status).label()
                 || criterion == entry.decision
+                || criterion == Self::FAILED && entry.outcome.result().is_failure()
                 || reason.is_some_and(|reason| criterion == Self::REFUSED || criterion == reason.row().label)
         };
         let is_region = |criterion: &str| entry.regions.iter().flatten().any(|region| *region == criterion);
@@ -82,10 +85,12 @@ mod tests {
         for selecting in [["", "", ""], ["acme", "us", "4xx"], ["", "eu", "relay"]] {
             assert!(admits(selecting, entry(&answered)), "{selecting:?}");
         }
-        for other in [["other", "", ""], ["", "ap", ""], ["", "", "5xx"], ["", "", "refused"]] {
+        for other in
+            [["other", "", ""], ["", "ap", ""], ["", "", "5xx"], ["", "", "failed"], ["", "", "refused"]]
+        {
             assert!(!admits(other, entry(&answered)), "{other:?}");
         }
-        for outcome in ["refused", "5xx", "no-compliant-region"] {
+        for outcome in ["refused", "failed", "5xx", "no-compliant-region"] {
             assert!(
                 EntryFilter::is_outcome(outcome) && admits(["", "", outcome], entry(&refused)),
                 "{outcome}"

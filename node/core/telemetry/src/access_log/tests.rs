@@ -15,6 +15,8 @@ const OUTCOME: Outcome = Outcome {
     bytes_up: 10,
     bytes_down: 1_234_567,
     complete: false,
+    grpc_status: None,
+    interruption: None,
     served_here: false,
     cache: None,
     head: None,
@@ -65,7 +67,8 @@ fn line(personal: Option<PersonalData<'_>>) -> String {
 fn line_has_all_fields_in_order() {
     let expected = concat!(
         r#"{"time":"1970-01-01T00:00:01.500Z","node":"eu-1","role":"edge","protocol":"HTTP/2","tenant":"acme","#,
-        r#""regions":["us","eu"],"decision":"relay","reason":"no-compliant-region","status":503,"attempts":2,"#,
+        r#""regions":["us","eu"],"decision":"relay","reason":"no-compliant-region","status":503,"#,
+        r#""result":"server-error","attempts":2,"#,
         r#""pool":"api","backend":"[2001:db8::7]:8080","backend_attempts":2,"bytes_up":10,"#,
         r#""bytes_down":1234567,"complete":false,"duration_ms":1234.567,"accepted_ms":3.000,"#,
         r#""first_byte_ms":null,"client":"203.0.113.0/24","method":"GET","host":"acme.example","path":"/a","#,

@@ -2,7 +2,7 @@
 
 use graticule_node_base::Reason;
 use graticule_node_base::cache_outcome::CacheResult;
-use graticule_node_base::outcome::{Class, Role};
+use graticule_node_base::outcome::{Class, RequestResult, Role};
 use graticule_node_routing::request_counters::{DURATION_BOUNDS_MS, LATENCY_BOUNDS_MS, Totals};
 
 use super::{ByRole, Exposition, Kind, TenantSeries};
@@ -54,6 +54,13 @@ fn write_classes(series: &Series<'_>, page: &mut Exposition) {
     }
 }
 
+fn write_failures(series: &Series<'_>, page: &mut Exposition) {
+    let [tenant, role] = series.labels;
+    for (result, count) in RequestResult::FAILURES.into_iter().zip(series.totals.failures) {
+        page.sample(&[tenant, role, ("result", result.label())], count as f64);
+    }
+}
+
 fn write_reasons(series: &Series<'_>, page: &mut Exposition) {
     let [tenant, role] = series.labels;
     for (reason, count) in Reason::ALL.into_iter().zip(series.totals.reasons) {
@@ -76,12 +83,18 @@ fn write_latencies(series: &Series<'_>, page: &mut Exposition) {
     page.histogram(&series.labels, &LATENCY_BOUNDS_MS, &series.totals.latencies, series.totals.latency_us);
 }
 
-const FAMILIES: [FamilyRow; 5] = [
+const FAMILIES: [FamilyRow; 6] = [
     (
         "graticule_requests_total",
         Kind::Counter,
         "Completed requests, by role of this node and class of status.",
         write_classes,
+    ),
+    (
+        "graticule_request_failures_total",
+        Kind::Counter,
+        "Requests that ended with a 5xx status, a gRPC error, a broken body or a timeout of the client.",
+        write_failures,
     ),
     (
         "graticule_refusals_total",

@@ -75,6 +75,7 @@ impl State {
             // whole body.
             (Some(Err(error)), _) => {
                 self.fault.set(Some(fault(&**error)));
+                self.traffic.fail_upload();
                 false
             }
             (None, _) | (_, None) => return,

@@ -264,6 +264,36 @@ fn early_disconnect_and_truncated_response_are_logged() {
 }
 
 #[test]
+fn broken_body_and_grpc_error_are_failures_at_both_nodes() {
+    run(async {
+        let backend = Backend::on_loopback(|request: Request<Incoming>| async move {
+            if request.uri().path() == "/call" {
+                return Response::builder().header("grpc-status", "13").body(full("")).unwrap();
+            }
+            let (frames, body) = graticule_node_state::testing::channel();
+            task::spawn_detached("body", async move {
+                frames.send(Ok(Frame::data(Bytes::from_static(b"<html>")))).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(300)).await;
+                let _ = frames.send(Err(std::io::ErrorKind::Other.into())).await;
+            });
+            Response::new(body.map_err(Into::into).boxed_unsync())
+        })
+        .await;
+        let (edge, node, _pair) = fleet(acme(&["DE", "US"], &[("eu", backend.address)])).await;
+        for path in ["/call", "/page"] {
+            assert_eq!(status(&edge.site.get(path, "").await), 200);
+        }
+        for (logged, role) in [(&edge, Role::Edge), (&node, Role::Serving)] {
+            logged.until_counted(Some(0), role, 2).await;
+            assert_eq!(logged.totals(Some(0), role).failures, [0, 1, 1, 0]);
+            let lines = logged.lines();
+            assert_eq!([&lines[0]["result"], &lines[1]["result"]], ["grpc-error", "broken"]);
+            assert_eq!(lines[0]["grpc_status"], 13);
+        }
+    });
+}
+
+#[test]
 fn request_refused_before_routing_is_logged() {
     run(async {
         let site = |requests_max| {

@@ -138,12 +138,12 @@ fn grpc_error_is_a_failure_in_the_head_and_in_trailers() {
         })
         .await;
         let fleet = start(backend.address, nowhere()).await;
-        for (path, failures) in [("/trailers", 0), ("/head", 1)] {
+        for (path, failures) in [("/trailers", 1), ("/head", 2)] {
             assert_eq!(status(&fleet.edge.get(path, "te: trailers\r\n").await), 200);
             until_only_failed(&fleet.edge).await;
             let snapshot = fleet.edge.gateway.shared.snapshot();
             let pool = snapshot.pools.pool(TenantIndex(0), PoolIndex::UNNAMED).unwrap();
-            assert_eq!(pool.members()[0].streak.failures(), failures, "only the head counts for ejection");
+            assert_eq!(pool.members()[0].streak.failures(), failures, "{path}");
         }
     });
 }

@@ -35,6 +35,8 @@ pub(super) struct Backend {
     pub(super) multiplexed: Http2Connections,
     in_flight: Cell<u32>,
     ewma: Cell<PeakEwma>,
+    /// The share of its latest requests that it has rejected or failed.
+    pub(super) unserved_share: Cell<f32>,
     /// Why the last attempt to connect failed.
     unreachable: Cell<Fault>,
     /// Idle HTTP/1.1 connections. The most recently used one is last, and is taken first.
@@ -78,6 +80,12 @@ impl Backend {
         self.in_flight.set(self.in_flight.get() - 1);
     }
 
+    pub(super) fn count_result(&self, is_served: bool) {
+        let share = self.unserved_share.get() * (1.0 - SMOOTHING) + f32::from(!is_served) * SMOOTHING;
+        // Arithmetic with numbers that are almost zero is slow.
+        self.unserved_share.set(if share < 0.001 { 0.0 } else { share });
+    }
+
     /// Updates the latency estimate with the outcome of a request.
     pub(super) fn learn(&self, learn: impl FnOnce(&mut PeakEwma)) {
         let mut ewma = self.ewma.get();
@@ -95,6 +103,7 @@ impl Backends {
             multiplexed: Http2Connections::default(),
             in_flight: Cell::default(),
             ewma: Cell::default(),
+            unserved_share: Cell::default(),
             unreachable: Cell::new(Fault::Unreachable),
             idle: RefCell::default(),
         };
@@ -193,6 +202,8 @@ impl Backends {
     }
 }
 
+/// The weight of one request in a share.
+const SMOOTHING: f32 = 1.0 / 8.0;
 /// The maximum number of idle connections of one worker to one backend.
 const IDLE_PER_BACKEND_MAX: usize = 256;
 /// The maximum number of idle connections of one worker to all backends.

@@ -48,9 +48,4 @@ impl Exchange {
     pub(super) fn connection_mut(&mut self) -> &mut Connection {
         &mut self.connection
     }
-
-    /// Records that the response ended early.
-    pub(super) fn record_truncated_response(&self) {
-        self.in_flight.record_truncated_response();
-    }
 }

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_policy::policy::{Pool, PoolIndex, TenantIndex};
-use graticule_node_routing::pool::{Fault, Loads, MemberId, PoolState, SelectionContext};
+use graticule_node_routing::pool::{Condition, Fault, Loads, MemberId, PoolState, SelectionContext};
+use graticule_node_runtime::world::Clock;
 use graticule_node_shared::{Breaker, BreakerGuard, Moment, StreakEvent};
 use tokio::sync::mpsc;
 
@@ -25,6 +26,7 @@ pub(super) struct PoolHandles {
     /// The pools that tenants share, by the keys of their counts.
     shared: RefCell<BTreeMap<NonZeroU64, Rc<PoolHandle>>>,
     failing: mpsc::Sender<(MemberId, StreakEvent)>,
+    clock: Arc<dyn Clock>,
 }
 
 /// A pool in one state.
@@ -43,13 +45,14 @@ pub(super) struct PoolHandle {
     /// The sweeper's tick when the pool was last used.
     used: Cell<u32>,
     failing: mpsc::Sender<(MemberId, StreakEvent)>,
+    clock: Arc<dyn Clock>,
 }
 
 impl PoolHandles {
-    /// Creates an empty set. `failing` receives a report when a streak of failures begins or reaches the
-    /// limit.
-    pub(super) fn new(failing: mpsc::Sender<(MemberId, StreakEvent)>) -> Self {
-        Self { pools: RefCell::default(), shared: RefCell::default(), failing }
+    /// Creates an empty set. `failing` receives a report when a streak of failures begins, reaches the
+    /// limit, or ends after that.
+    pub(super) fn new(failing: mpsc::Sender<(MemberId, StreakEvent)>, clock: Arc<dyn Clock>) -> Self {
+        Self { pools: RefCell::default(), shared: RefCell::default(), failing, clock }
     }
 
     /// Returns the handle for a pool in its current state.
@@ -68,7 +71,7 @@ impl PoolHandles {
             return self.get_shared(target, backends);
         }
         let turn = known.map_or(0, |handle| handle.turn.get());
-        let handle = Rc::new(PoolHandle::new(target, turn, backends, self.failing.clone()));
+        let handle = Rc::new(PoolHandle::new(target, turn, backends, self));
         if pools.len() <= tenant {
             pools.resize(tenant + 1, Vec::new());
         }
@@ -80,7 +83,7 @@ impl PoolHandles {
     }
 
     fn get_shared(&self, target: &TargetPool<'_>, backends: &Backends) -> Rc<PoolHandle> {
-        let create = |turn| Rc::new(PoolHandle::new(target, turn, backends, self.failing.clone()));
+        let create = |turn| Rc::new(PoolHandle::new(target, turn, backends, self));
         let mut shared = self.shared.borrow_mut();
         let handle = shared.entry(target.state.counts().key()).or_insert_with(|| create(0));
         if !Arc::ptr_eq(&handle.state, target.state) {
@@ -100,12 +103,7 @@ impl PoolHandles {
 }
 
 impl PoolHandle {
-    fn new(
-        target: &TargetPool<'_>,
-        turn: u32,
-        backends: &Backends,
-        failing: mpsc::Sender<(MemberId, StreakEvent)>,
-    ) -> Self {
+    fn new(target: &TargetPool<'_>, turn: u32, backends: &Backends, handles: &PoolHandles) -> Self {
         let Pool { limits, protocol, tls, ejection, idle_timeout, .. } = target.pool;
         let is_provider = target.index == PoolIndex::MODELS && tls.is_some();
         let provider = if is_provider { target.pool.backends.first() } else { None };
@@ -130,7 +128,8 @@ impl PoolHandle {
             is_shared: target.shared.is_some(),
             turn: Cell::new(turn),
             used: Cell::new(backends.ticks()),
-            failing,
+            failing: handles.failing.clone(),
+            clock: Arc::clone(&handles.clock),
         }
     }
 
@@ -191,21 +190,55 @@ impl PoolHandle {
         latency: Duration,
         now: Moment,
     ) {
-        self.count(member, tenant, fault);
         let Some(backend) = self.members.get(member) else { return };
+        let Some(fault) = fault else {
+            backend.learn(|ewma| ewma.answered(latency, now));
+            return self.count_answer(member, true);
+        };
+        self.count_failure(member, tenant, fault);
+        backend.count_result(false);
+        let failures = self.failures_at(member);
         match fault {
-            None => backend.learn(|ewma| ewma.answered(latency, now)),
             // One tenant's errors must not steer the requests of others away from the backend.
-            Some(fault) if self.may_blame_tenant(fault) && self.failures_at(member) < 2 => {}
-            Some(_) => backend.learn(|ewma| ewma.failed(latency, now)),
+            _ if self.may_blame_tenant(fault) && failures < 2 => {}
+            Fault::Late if failures < self.failures.min(TIMEOUTS_ON_TRIAL_MAX) => {
+                backend.learn(|ewma| ewma.timed_out(latency, now));
+            }
+            _ => backend.learn(|ewma| ewma.failed(latency, now)),
         }
     }
 
-    /// Counts a success of a member, or a failure with `fault`. The control runtime is notified when a
-    /// series of failures begins, and when it reaches the pool's limit.
-    pub(super) fn count(&self, member: usize, tenant: TenantIndex, fault: Option<Fault>) {
+    /// Counts a success of a member, or else a rejection. The control runtime is notified if that shows a repair.
+    pub(super) fn count_answer(&self, member: usize, is_success: bool) {
+        let Some((backend, member)) = self.members.get(member).zip(self.state.members().get(member)) else {
+            return;
+        };
+        backend.count_result(is_success);
+        let event = match member.condition {
+            _ if !is_success => None,
+            Condition::Ejected(_) => member.streak.passed_trial(),
+            _ => (member.streak.failures() >= self.failures).then_some(StreakEvent::Ended),
+        };
+        member.streak.succeeded();
+        if let Some(event) = event {
+            // If the channel is full, the ejections last until the next trials.
+            let _ = self.failing.try_send((member.id, event));
+        }
+    }
+
+    /// Returns whether the last request has failed at a member.
+    pub(super) fn is_failing(&self, member: usize) -> bool {
+        let member = self.state.members().get(member);
+        member.is_some_and(|member| member.streak.failures() > 0 || member.streak.is_suspected())
+    }
+
+    pub(super) fn now(&self) -> Moment {
+        self.clock.now()
+    }
+
+    /// The control runtime is notified when a series of failures begins, and when it reaches the pool's limit.
+    fn count_failure(&self, member: usize, tenant: TenantIndex, fault: Fault) {
         let Some(member) = self.state.members().get(member) else { return };
-        let Some(fault) = fault else { return member.streak.succeeded() };
         let event = if self.may_blame_tenant(fault) {
             member.streak.failed_for(tenant.0, self.failures, fault.number())
         } else {
@@ -238,18 +271,16 @@ impl Loads for PoolHandle {
     fn expected_micros(&self, member: usize, now: Moment) -> Option<f32> {
         self.members.get(member)?.expected(now)
     }
+
+    fn unserved_share(&self, member: usize) -> f32 {
+        self.members.get(member).map_or(0.0, |backend| backend.unserved_share.get())
+    }
 }
 
 /// The circuit breaker of a pool's requests. It refers to the pool's handle, whose references are
 /// counted per worker.
 #[derive(Debug)]
 pub(super) struct Requests(Rc<PoolHandle>);
-
-impl Requests {
-    pub(super) fn handle(&self) -> &Rc<PoolHandle> {
-        &self.0
-    }
-}
 
 impl Deref for Requests {
     type Target = Breaker;
@@ -271,5 +302,7 @@ impl Deref for Connecting {
     }
 }
 
+/// A backend that is still not ejected after this many timeouts is avoided like any other that fails.
+const TIMEOUTS_ON_TRIAL_MAX: u32 = 5;
 /// Lets a burst pass in several rounds of handshakes, also in a pool with a short `connect_timeout`.
 const CONNECT_QUEUE_TIMEOUT_MIN: Duration = Duration::from_secs(3);

@@ -2,8 +2,6 @@
 
 use std::rc::Rc;
 
-use graticule_node_policy::policy::TenantIndex;
-use graticule_node_routing::pool::Fault;
 use graticule_node_shared::BreakerGuard;
 
 use super::backends::{Backend, Backends};
@@ -15,33 +13,20 @@ use super::handle::{PoolHandle, Requests};
 pub(super) struct InFlight {
     backends: Rc<Backends>,
     backend: Rc<Backend>,
-    member: usize,
-    tenant: TenantIndex,
-    requests: BreakerGuard<Requests>,
+    _requests: BreakerGuard<Requests>,
 }
 
 impl InFlight {
     /// Counts a request to a member of a pool, unless the pool is at its limit.
-    pub(super) fn enter(
-        backends: &Rc<Backends>,
-        handle: &Rc<PoolHandle>,
-        member: usize,
-        tenant: TenantIndex,
-    ) -> Option<Self> {
+    pub(super) fn enter(backends: &Rc<Backends>, handle: &Rc<PoolHandle>, member: usize) -> Option<Self> {
         let backend = Rc::clone(handle.backend(member)?);
         let requests = handle.enter()?;
         backend.add_request();
-        Some(Self { backends: Rc::clone(backends), backend, member, tenant, requests })
+        Some(Self { backends: Rc::clone(backends), backend, _requests: requests })
     }
 
     pub(super) fn backend(&self) -> &Rc<Backend> {
         &self.backend
-    }
-
-    /// Records that the response ended early, which counts as a failure of the backend like a missing
-    /// response.
-    pub(super) fn record_truncated_response(&self) {
-        self.requests.holder().handle().count(self.member, self.tenant, Some(Fault::Broken));
     }
 
     /// Keeps the connection for another request, if it is reusable and the limits allow it.

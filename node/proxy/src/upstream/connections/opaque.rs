@@ -65,7 +65,7 @@ impl Connections {
     ) -> Result<BackendConnection, Failure> {
         let started_at = self.world.clock.now();
         handle.begin(member, started_at);
-        let in_flight = self.enter(handle, member, target.tenant)?;
+        let in_flight = self.enter(handle, member)?;
         let _waiting = handle
             .connecting(target.tenant, target.pool.connect_timeout)
             .await

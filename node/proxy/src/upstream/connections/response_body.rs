@@ -7,6 +7,7 @@ use bytes::Bytes;
 use graticule_node_base::BodyError;
 use http_body::{Body, Frame, SizeHint};
 
+use super::attempt_report::AttemptReport;
 use super::connection::Connection;
 use super::exchange::Exchange;
 use super::http1::Http1;
@@ -18,7 +19,14 @@ use super::upgraded::Upgraded;
 #[derive(Debug)]
 pub struct PooledBody {
     source: Source,
-    exchange: Option<Box<Exchange>>,
+    open: Option<Box<OpenResponse>>,
+}
+
+/// What a body holds until its end.
+#[derive(Debug)]
+struct OpenResponse {
+    exchange: Exchange,
+    report: Option<AttemptReport>,
 }
 
 /// Where the body of a response is read from.
@@ -46,18 +54,25 @@ impl PooledBody {
     }
 
     fn new(source: Source, exchange: Exchange) -> Self {
-        let mut body = Self { source, exchange: Some(Box::new(exchange)) };
+        let mut body = Self { source, open: Some(Box::new(OpenResponse { exchange, report: None })) };
         if body.is_end_stream()
-            && let Some(exchange) = body.exchange.take()
+            && let Some(open) = body.open.take()
         {
-            exchange.finish();
+            open.exchange.finish();
         }
         body
     }
 
+    /// Lets `report` follow the body to its end.
+    pub(super) fn report_to(&mut self, report: AttemptReport) {
+        if let Some(open) = &mut self.open {
+            open.report = Some(report);
+        }
+    }
+
     /// Returns the connection that the body is read from, until its end.
     fn connection(&self) -> Option<&Http1> {
-        match self.exchange.as_ref()?.connection() {
+        match self.open.as_ref()?.exchange.connection() {
             Connection::Http1(connection) => Some(connection),
             Connection::Http2(_) => None,
         }
@@ -65,7 +80,7 @@ impl PooledBody {
 
     /// Creates the body of an upgraded connection, which cannot be reused.
     pub(super) fn upgraded(upgraded: Upgraded, exchange: Exchange) -> Self {
-        Self { source: Source::Upgraded(Box::new(upgraded)), exchange: Some(Box::new(exchange)) }
+        Self::new(Source::Upgraded(Box::new(upgraded)), exchange)
     }
 
     /// Creates the body of an upgraded HTTP/2 stream.
@@ -83,10 +98,10 @@ impl Body for PooledBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let body = self.get_mut();
-        let frame = match (&mut body.source, body.exchange.as_deref_mut().map(Exchange::connection_mut)) {
-            (Source::Http1, Some(Connection::Http1(connection))) => ready!(connection.poll_frame(cx)),
+        let polled = match (&mut body.source, body.open.as_mut().map(|open| open.exchange.connection_mut())) {
+            (Source::Http1, Some(Connection::Http1(connection))) => connection.poll_frame(cx),
             (Source::Http1, _) => return Poll::Ready(None),
-            (Source::Http2(incoming), _) => ready!(incoming.poll_frame(cx)),
+            (Source::Http2(incoming), _) => incoming.poll_frame(cx),
             (Source::UpgradedHttp2(incoming), _) => return incoming.poll_upgraded(cx),
             (Source::Upgraded(upgraded), _) => {
                 let piece = ready!(upgraded.poll_piece(cx))?;
@@ -94,16 +109,20 @@ impl Body for PooledBody {
             }
         };
         // The reader may not poll again after the last byte of a known length, nor after trailers.
-        let has_ended = match &frame {
-            Some(Ok(frame)) => frame.is_trailers() || body.is_end_stream(),
-            Some(Err(_)) | None => true,
+        let has_ended = match &polled {
+            Poll::Ready(Some(Ok(frame))) => frame.is_trailers() || body.is_end_stream(),
+            Poll::Ready(Some(Err(_)) | None) => true,
+            Poll::Pending => false,
         };
-        match body.exchange.take_if(|_| has_ended) {
-            Some(exchange) if matches!(frame, Some(Err(_))) => exchange.record_truncated_response(),
-            Some(exchange) => exchange.finish(),
-            None => {}
+        if let Some(report) = body.open.as_mut().and_then(|open| open.report.as_mut()) {
+            report.handle_frame(&polled, has_ended);
         }
-        Poll::Ready(frame)
+        if let Some(open) = body.open.take_if(|_| has_ended)
+            && !matches!(polled, Poll::Ready(Some(Err(_))))
+        {
+            open.exchange.finish();
+        }
+        polled
     }
 
     fn is_end_stream(&self) -> bool {

@@ -122,6 +122,7 @@ async fn fetch(connections: &Connections, backends: &[SocketAddr]) -> Bytes {
 
 mod authentication;
 mod idle;
+mod outcomes;
 mod quiet;
 mod requests;
 mod responses;

@@ -60,6 +60,24 @@ fn fast_failure_counts_as_slow() {
 }
 
 #[test]
+fn quick_rejection_does_not_lower_the_estimate() {
+    let mut ewma = PeakEwma::default();
+    ewma.answered(millis(50), START);
+    ewma.rejected(millis(1), START + millis(9_000));
+    assert_eq!(ewma.expected(START + millis(9_000)), Some(50_000.0));
+}
+
+#[test]
+fn timeout_puts_a_silent_backend_on_trial_and_avoids_one_that_answers_others() {
+    for (answered_ms, expected) in [(0, None), (4_000, Some(5_000_000.0))] {
+        let mut ewma = PeakEwma::default();
+        ewma.answered(millis(20), START + millis(answered_ms));
+        ewma.timed_out(millis(5_000), START + millis(6_000));
+        assert_eq!(ewma.expected(START + millis(6_000)), expected);
+    }
+}
+
+#[test]
 fn unknown_backends_are_preferred_and_then_less_busy_ones() {
     assert!(first_is_better((None, 1), (Some(1.0), 0)));
     assert!(!first_is_better((Some(1.0), 0), (None, 1)));

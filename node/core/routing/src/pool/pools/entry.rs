@@ -177,6 +177,16 @@ impl Entry {
         member.ejection.poll_timeout()
     }
 
+    /// Shortens the ejection of one member, or of all. Returns the new ends.
+    pub(super) fn shorten_ejections(
+        &mut self,
+        only: Option<MemberId>,
+        now: Moment,
+    ) -> Vec<(Moment, MemberId)> {
+        let members = self.members.iter_mut().filter(|member| only.is_none_or(|id| id == member.id));
+        members.filter_map(|member| Some((member.ejection.shorten(now)?, member.id))).collect()
+    }
+
     /// Ends the ejection of a backend if it has expired. Returns whether it has.
     pub(super) fn handle_timeout(&mut self, member: usize, now: Moment) -> bool {
         let Some(member) = self.members.get_mut(member) else { return false };

@@ -184,6 +184,26 @@ fn only_backend_without_responses_is_reported_once_a_minute() {
 }
 
 #[test]
+fn ejection_ends_early_after_trials_and_when_the_rest_of_the_pool_recovers() {
+    for (last, event, back) in
+        [(1, StreakEvent::TrialsPassed, &[1, 3, 4][..]), (3, StreakEvent::Ended, &[1, 2, 3, 4])]
+    {
+        let mut pools = adopted(vec![Some(pool(&[1, 2, 3, 4], None))]);
+        for failing in 1..=4 {
+            pools.handle_failures(id(&pools, failing), StreakEvent::Full, START);
+        }
+        pools.handle_failures(id(&pools, last), event, seconds(1));
+        assert_eq!(pools.poll_return_timeout(), Some(seconds(3)));
+        pools.handle_timeout(seconds(3));
+        assert_eq!(usable(&pools, 0), addresses(back));
+
+        pools.handle_failures(id(&pools, 1), StreakEvent::Full, seconds(4));
+        pools.handle_timeout(seconds(30));
+        assert_eq!(usable(&pools, 0), addresses(&[2, 3, 4]), "the planned end does not end a later ejection");
+    }
+}
+
+#[test]
 fn at_most_half_of_a_pool_is_ejected() {
     let mut pools = adopted(vec![Some(pool(&[1, 2, 3, 4], None))]);
     let out = (1..=4)

@@ -1,0 +1,57 @@
+//! Tells a client that has timed out from one that has merely left, by what is usual for its endpoint.
+
+use std::time::Duration;
+
+use graticule_node_base::outcome::{Interruption, Outcome, RequestResult};
+use graticule_node_policy::policy::Tenant;
+use graticule_node_routing::usual_waits::EndpointKey;
+use graticule_node_shared::Moment;
+
+use super::{CACHE, RequestRecord};
+use crate::delivery::Delivery;
+use crate::message::UpstreamRequest;
+
+impl RequestRecord {
+    /// Looks up how long the endpoint of an admitted request usually takes.
+    pub(crate) fn expect_response(&mut self, tenant: &Tenant, request: &UpstreamRequest) {
+        let endpoint = EndpointKey::new(tenant, self.outcome.role, &request.method, &request.target);
+        let overdue_after = self.recorder.usual_waits.borrow().overdue_after(endpoint);
+        self.delivery = Delivery::new(request, self.traffic.as_ref(), overdue_after);
+        self.endpoint = Some(endpoint);
+    }
+
+    /// Returns what each attempt copies to follow its own response.
+    pub(crate) fn delivery(&self) -> &Delivery {
+        &self.delivery
+    }
+
+    /// Returns what has interrupted a request that ends after `total`.
+    pub(super) fn interruption(&self, total: Duration) -> Option<Interruption> {
+        match self.outcome.interruption.or_else(|| self.delivery.interruption(|| total)) {
+            Some(Interruption::TimedOut) if !self.has_left_queues() => Some(Interruption::Cancelled),
+            interruption => interruption,
+        }
+    }
+
+    /// Returns whether the request is with a backend, a peer or the cache, and does not wait for a hold or for its turn.
+    fn has_left_queues(&self) -> bool {
+        self.last_attempt.get().is_some()
+            || self.decision.as_ref().is_some_and(|(active, summary)| {
+                summary.label == CACHE || summary.region.is_some_and(|region| region != active.region)
+            })
+    }
+
+    /// Learns how long the endpoint takes. Redirects and rejections are quick even at a long poll, so they count only if late.
+    pub(super) fn learn_wait(&self, outcome: &Outcome, now: Moment) {
+        if let Some(endpoint) = self.endpoint
+            && let result @ (RequestResult::Succeeded | RequestResult::Rejected) = outcome.result()
+            && !outcome.cache.is_some_and(|cache| cache.result.is_hit())
+        {
+            let wait = self.delivery.without_upload(outcome.latency()).max(self.delivery.longest_silence);
+            let is_success = result == RequestResult::Succeeded && outcome.status < Some(300);
+            if is_success || self.delivery.overdue_after.is_some_and(|limit| wait >= limit) {
+                self.recorder.usual_waits.borrow_mut().learn(endpoint, wait, now);
+            }
+        }
+    }
+}
