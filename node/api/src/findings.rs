@@ -51,8 +51,10 @@ pub struct RecentTraffic {
     pub seconds: f64,
     /// The requests from clients.
     pub received: u32,
-    /// Those of them with status 5xx.
+    /// Those of them that have failed.
     pub errors: u32,
+    /// The same by result, such as `timed-out`.
+    pub failures: BTreeMap<String, u32>,
     /// Those with status 4xx.
     pub rejected: u32,
     /// Those that a node has refused, by reason.
@@ -72,7 +74,7 @@ pub struct RecentTraffic {
 pub struct UsualTraffic {
     /// The 10th and the 90th percentile of the requests per second from clients.
     pub received_per_s: Option<[f64; 2]>,
-    /// The share with status 5xx, from 0 to 1.
+    /// The share that fails, from 0 to 1.
     pub error_share: Option<f64>,
     /// The share with status 4xx.
     pub rejected_share: Option<f64>,

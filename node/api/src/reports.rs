@@ -115,7 +115,7 @@ pub struct Traffic {
     /// The durations of received requests.
     #[serde(default)]
     pub latencies: Latencies,
-    /// The requests by which problems are found.
+    /// The requests by which problems are found. `(other)` has only `received` and `errors`, of its quiet tenants.
     #[serde(default)]
     pub recent: RecentTraffic,
     /// What they are compared with.

@@ -4,7 +4,7 @@ pub(crate) fn is_slower(ms: f64, usual_ms: f64) -> bool {
     ms >= usual_ms * 2.0 && ms >= usual_ms + 50.0
 }
 
-/// Compares shares of responses with status 5xx.
+/// Compares shares of failed requests.
 pub(crate) fn has_more_errors(share: f64, usual: f64) -> bool {
     share >= usual * 5.0 && share >= 0.01
 }

@@ -5,17 +5,19 @@ use std::collections::BTreeMap;
 
 use graticule_node_api::{Finding, RecentTraffic, Reported, Traffic, UsualTraffic};
 use graticule_node_base::Reason;
+use graticule_node_base::outcome::RequestResult;
 
 use crate::departure::{has_dropped, has_more_errors, has_more_rejections, has_surged, is_slower};
 use crate::kind::{Kind, Severity};
 use crate::reports::Reports;
-use crate::traffic::BUSIEST_MAX;
+use crate::traffic::{BUSIEST_MAX, is_quiet};
 use crate::words::{figure, listed, percent};
 
 /// What all nodes report about one tenant.
 #[derive(Debug, Default)]
 struct TenantReports<'r>(Vec<&'r Reported<Traffic>>);
 
+#[derive(Clone)]
 struct Symptom {
     kind: Kind,
     severity: Severity,
@@ -35,7 +37,18 @@ pub(crate) fn findings(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
     let lost_factor = reports.nodes.len().max(1) as f64
         / reports.nodes.iter().filter(|node| node.alive).count().max(1) as f64;
     let mut groups = BTreeMap::<_, Vec<_>>::new();
+    let mut quiet = TenantReports(
+        reports.traffic.iter().filter(|traffic| traffic.item.tenant == Traffic::OTHER).collect(),
+    );
+    let mut quiet_with_failures = Vec::new();
     for (id, tenant) in tenants {
+        let failing = tenant.failing();
+        if failing.is_none() && tenant.items().all(|traffic| is_quiet(&traffic.recent)) {
+            quiet.0.extend(&tenant.0);
+            if tenant.sum(|recent| recent.errors) > 0 {
+                quiet_with_failures.push(id);
+            }
+        }
         let explains_slowness = |finding: &Finding| {
             [Kind::RegionSlow, Kind::BackendsDown, Kind::TenantHeldBack]
                 .iter()
@@ -46,7 +59,7 @@ pub(crate) fn findings(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
         let listed_rates = tenant.0.iter().filter_map(|traffic| unlisted.get(traffic.reporter.as_str()));
         let unlisted_per_s = unlisted.values().sum::<f64>() - listed_rates.sum::<f64>();
         let symptoms = [
-            tenant.failing(),
+            failing,
             tenant.locked_out().or_else(|| tenant.throttled()).or_else(|| tenant.rejected()),
             tenant.slow().filter(|_| !known.iter().any(explains_slowness)),
             tenant.changed_rate(unlisted_per_s, lost_factor),
@@ -54,6 +67,12 @@ pub(crate) fn findings(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
         for symptom in symptoms.into_iter().flatten() {
             groups.entry((symptom.kind, symptom.severity, symptom.state)).or_default().push((id, symptom));
         }
+    }
+    if quiet_with_failures.len() > SEPARATE_MAX
+        && let Some(symptom) = quiet.failing_together()
+    {
+        let group = groups.entry((symptom.kind, symptom.severity, symptom.state)).or_default();
+        group.extend(quiet_with_failures.into_iter().map(|id| (id, symptom.clone())));
     }
     groups.into_values().flat_map(describe).collect()
 }
@@ -98,12 +117,35 @@ impl TenantReports<'_> {
         let share = self.share(|recent| recent.errors.into())?;
         let has_risen =
             self.usual(|usual| usual.error_share).is_some_and(|usual| has_more_errors(share, usual));
-        (share >= 0.05 || has_risen).then(|| Symptom {
+        (share >= FAILED_SHARE_MIN || has_risen).then(|| self.failure(share))
+    }
+
+    /// Judges the reports of many tenants, none of which has enough requests alone.
+    fn failing_together(&self) -> Option<Symptom> {
+        let share =
+            self.sum(|recent| recent.errors) as f64 / self.sum(|recent| recent.received).max(1) as f64;
+        let symptom = (share >= FAILED_SHARE_MIN).then(|| self.failure(share))?;
+        Some(Symptom { cause: format!("{}, counted over all quiet tenants", symptom.cause), ..symptom })
+    }
+
+    fn failure(&self, share: f64) -> Symptom {
+        let count = |result: RequestResult| {
+            self.sum(|recent| recent.failures.get(result.label()).copied().unwrap_or(0))
+        };
+        // Nodes of earlier releases report no results, and only 5xx.
+        let most = RequestResult::FAILURES.into_iter().rev().max_by_key(|result| count(*result));
+        let cause = match most {
+            Some(RequestResult::GrpcError) => format!("{} get gRPC errors", percent(share)),
+            Some(RequestResult::Broken) => format!("{} get bodies that break off", percent(share)),
+            Some(RequestResult::TimedOut) => format!("{} time out at their clients", percent(share)),
+            _ => self.cause(share, 5, "its backends"),
+        };
+        Symptom {
             kind: Kind::TenantFailing,
             severity: Severity::critical_if(share >= 0.5),
             state: "failing",
-            cause: self.cause(share, 5, "its backends"),
-        })
+            cause,
+        }
     }
 
     fn locked_out(&self) -> Option<Symptom> {
@@ -220,6 +262,10 @@ impl TenantReports<'_> {
         self.mean(|traffic| Some(count(&traffic.recent) as f64 / f64::from(traffic.recent.received.max(1))))
     }
 
+    fn sum(&self, count: impl Fn(&RecentTraffic) -> u32) -> u64 {
+        self.items().map(|traffic| u64::from(count(&traffic.recent))).sum()
+    }
+
     fn usual(&self, value: impl Fn(&UsualTraffic) -> Option<f64>) -> Option<f64> {
         self.mean(|traffic| value(&traffic.usual))
     }
@@ -247,6 +293,7 @@ fn refusal(share: f64, reason: Reason) -> String {
     format!("{} get {} {reason}: {}", percent(share), reason.row().status, reason.row().title)
 }
 
+const FAILED_SHARE_MIN: f64 = 0.05;
 const REQUESTS_MIN: u64 = 3;
 /// More tenants with the same problem probably have a common cause.
 const SEPARATE_MAX: usize = 5;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use graticule_node_api::{Refusals, Traffic, UsualTraffic};
+use graticule_node_api::{RecentTraffic, Refusals, Traffic, UsualTraffic};
 use graticule_node_shared::Moment;
 
 use crate::departure::{is_slower, is_unusual_rate};
@@ -249,9 +249,20 @@ fn listed(mut all: Vec<(Traffic, Counts)>, seconds: f64) -> Vec<Traffic> {
     others.sort_by(|(one, _), (other, _)| suspicion(other).total_cmp(&suspicion(one)));
     let suspects = others.iter().take(SUSPECTS_MAX).filter(|(traffic, _)| suspicion(traffic) > 0.0).count();
     all.extend(others.drain(..suspects));
-    let sum = (!others.is_empty())
-        .then(|| Counts::sum(others.iter().map(|(_, counts)| counts)).rates(Traffic::OTHER, seconds));
+    let sum = (!others.is_empty()).then(|| {
+        let mut sum = Counts::sum(others.iter().map(|(_, counts)| counts)).rates(Traffic::OTHER, seconds);
+        for (Traffic { recent, .. }, _) in others.iter().filter(|(traffic, _)| is_quiet(&traffic.recent)) {
+            sum.recent.received += recent.received;
+            sum.recent.errors += recent.errors;
+        }
+        sum
+    });
     all.into_iter().map(|(traffic, _)| traffic).chain(sum).collect()
+}
+
+/// Returns whether a tenant has so few requests that it is also judged together with others like it.
+pub(crate) fn is_quiet(recent: &RecentTraffic) -> bool {
+    u64::from(recent.received) < RECENT_REQUESTS
 }
 
 /// Returns how likely a tenant has a problem, from 0 to 1.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_node_api::Traffic;
 use graticule_node_base::Reason;
-use graticule_node_base::outcome::{Class, Role};
+use graticule_node_base::outcome::{Class, RequestResult, Role};
 use graticule_node_diagnosis::traffic::{Counter, Counts, Cumulative, TrafficMonitor, TrafficReport};
 use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
@@ -91,10 +91,11 @@ impl Cumulative for Reader<'_> {
             (Counter::CacheHits, edge.cache_hits() + serving.cache_hits()),
         ];
         let refusals = Reason::ALL.into_iter().map(Counter::Refused).zip(edge.reasons);
+        let failures = RequestResult::FAILURES.into_iter().map(Counter::Failed).zip(edge.failures);
         let received =
             self.0.received_latencies().map(|(micros, count)| (Counter::AnsweredIn(micros), count));
         let served = self.0.served_latencies().map(|(micros, count)| (Counter::ServedIn(micros), count));
-        totals.into_iter().chain(refusals).chain(received).chain(served).collect()
+        totals.into_iter().chain(refusals).chain(failures).chain(received).chain(served).collect()
     }
 }
 

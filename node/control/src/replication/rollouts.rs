@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::Reason;
-use graticule_node_base::outcome::{Class, Role};
+use graticule_node_base::outcome::Role;
 use graticule_node_consensus::history::{
     Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, MoveCheck,
     RejectedDocument, Request, Response, RolloutStep, Rollouts, Stage, TenantReport, examine_change,
@@ -315,7 +315,7 @@ fn tenant_report(tenant: TenantIndex, snapshot: &Snapshot) -> TenantReport {
             report.local_failures = Some(totals.served_failures);
         }
         report.requests += totals.classes.iter().sum::<u64>();
-        report.failures += totals.classes[Class::ServerError as usize].saturating_sub(excused);
+        report.failures += totals.failures.iter().sum::<u64>().saturating_sub(excused);
     }
     // Neighbours that still have the previous documents hide a change that breaks the tenant's pool.
     let hidden = snapshot.pools.of(tenant).map_or(0, |pools| pools.budget.served_by_neighbours());

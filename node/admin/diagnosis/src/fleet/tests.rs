@@ -2,6 +2,7 @@
 
 use graticule_node_api::{Pool, Status, Traffic};
 use graticule_node_base::Reason;
+use graticule_node_base::outcome::RequestResult;
 use graticule_node_shared::Moment;
 use serde_json::{from_value, json};
 
@@ -9,6 +10,8 @@ use super::*;
 use crate::ProblemSeries;
 use crate::local::{self, Certificate};
 use crate::traffic::{Counter, Counts, Cumulative, TrafficMonitor};
+
+const SERVER_ERROR: Counter = Counter::Failed(RequestResult::ServerError);
 
 /// Requests that one node receives each second.
 #[derive(Clone)]
@@ -30,7 +33,7 @@ fn served(node: &'static str, tenant: &str, per_s: u64, ms: u32) -> Load {
 }
 
 fn refused(node: &'static str, tenant: &str, per_s: u64, reason: Reason) -> Load {
-    let class = if reason.row().status >= 500 { Counter::Errors } else { Counter::Rejected };
+    let class = if reason.row().status >= 500 { SERVER_ERROR } else { Counter::Rejected };
     let counters = vec![Counter::Received, class, Counter::Refused(reason), Counter::AnsweredIn(50)];
     Load { node, tenant: tenant.to_owned(), per_s, counters }
 }
@@ -165,7 +168,7 @@ fn tenants_are_named_by_how_their_requests_fail_worst_first() {
         refused("eu-1", "locked", 1, Reason::ConsumerExpired),
         refused("eu-1", "unpaid", 9, Reason::TenantSuspended),
         refused("eu-1", Traffic::NO_TENANT, 90, Reason::UnknownTenant),
-        with(served("eu-1", "broken", 5, 9), Counter::Errors),
+        with(served("eu-1", "broken", 5, 9), SERVER_ERROR),
         with(served("eu-1", "own-login", 5, 9), Counter::Rejected),
     ];
     let problems = Fleet::default().run(8, &loads);
@@ -203,6 +206,24 @@ fn small_tenant_is_found_among_many_and_rates_add_up() {
 }
 
 #[test]
+fn quiet_tenants_are_judged_together() {
+    let problems = |timed_out: usize| {
+        let load = |at: usize| {
+            let load = served("eu-1", &format!("small-{at}"), 1, 9);
+            if at < timed_out { with(load, Counter::Failed(RequestResult::TimedOut)) } else { load }
+        };
+        let mut fleet = Fleet::default();
+        let busy = served("eu-1", "busy", 5_000, 9);
+        fleet.run(2, std::slice::from_ref(&busy));
+        fleet.run(1, &(0..500).map(load).chain([busy]).collect::<Vec<_>>())
+    };
+    assert_eq!(problems(10), []);
+    let [problem] = &problems(500)[..] else { panic!("{:?}", problems(500)) };
+    assert_eq!((problem.kind.as_str(), problem.severity.as_str()), ("tenant-failing", "critical"));
+    assert!(problem.cause.contains("100 % time out"), "{problem:?}");
+}
+
+#[test]
 fn many_tenants_with_one_problem_take_one_entry() {
     let loads: Vec<_> =
         (0..150).map(|number| refused("us-1", &format!("t{number}"), 2, Reason::NoCompliantRegion)).collect();
@@ -228,7 +249,7 @@ fn slowness_is_flagged_each_time_until_it_is_accepted() {
 #[test]
 fn slowness_and_errors_outlast_pauses_and_restarts_but_not_the_tenant() {
     let healthy = [served("eu-1", "acme", 100, 20)];
-    let impaired = [served("eu-1", "acme", 98, 200), with(served("eu-1", "acme", 2, 200), Counter::Errors)];
+    let impaired = [served("eu-1", "acme", 98, 200), with(served("eu-1", "acme", 2, 200), SERVER_ERROR)];
     let warnings = |fleet: &mut Fleet, seconds, loads: &[Load]| {
         let mut problems = fleet.run(seconds, loads);
         problems.retain(|problem| problem.severity != "notice");
@@ -342,7 +363,7 @@ fn rates_and_errors_are_compared_with_the_past_of_the_whole_fleet() {
     assert_eq!(after(&[served("eu-1", "acme", 600, 5)]), "traffic-surged/acme");
     assert_eq!(after(&[served("eu-2", "acme", 102, 5)]), "", "its clients have only moved");
     assert_eq!(
-        after(&[served("eu-1", "acme", 98, 5), with(served("eu-1", "acme", 2, 5), Counter::Errors)]),
+        after(&[served("eu-1", "acme", 98, 5), with(served("eu-1", "acme", 2, 5), SERVER_ERROR)]),
         "tenant-failing/acme"
     );
 }

@@ -2,6 +2,7 @@
 
 use graticule_node_api::{Latencies, RecentTraffic, Traffic};
 use graticule_node_base::Reason;
+use graticule_node_base::outcome::RequestResult;
 
 /// What is counted. All but `Served` and `ServedIn` count requests from clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -9,6 +10,8 @@ pub enum Counter {
     Received,
     /// With status 5xx.
     Errors,
+    /// With this result, whatever the status.
+    Failed(RequestResult),
     /// With status 4xx.
     Rejected,
     /// From this node's cache, in either role.
@@ -92,10 +95,14 @@ impl Counts {
             latencies.quantile_ms(0.5).filter(|_| self.get(counter) >= MEDIAN_REQUESTS_MIN)
         };
         let [received, served] = self.latencies(1.0);
+        let failures =
+            RequestResult::FAILURES.map(|result| (result.label(), self.get(Counter::Failed(result))));
+        let failures = || failures.into_iter().filter(|(_, count)| *count > 0);
         RecentTraffic {
             seconds: rounded(seconds),
             received: narrow(self.get(Counter::Received)),
-            errors: narrow(self.get(Counter::Errors)),
+            errors: narrow(failures().map(|(_, count)| count).sum()),
+            failures: failures().map(|(label, count)| (label.to_owned(), narrow(count))).collect(),
             rejected: narrow(self.get(Counter::Rejected)),
             refusals: self.refusals().map(|(reason, count)| (reason.to_string(), narrow(count))).collect(),
             exceeded_budgets: Vec::new(),

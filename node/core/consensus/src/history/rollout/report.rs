@@ -23,7 +23,7 @@ pub struct TenantReport {
     /// Requests of clients and of other nodes.
     #[n(0)]
     pub requests: u64,
-    /// Those of them that failed: responses with 5xx, except for causes that are no tenant's fault.
+    /// Those of them that failed, except for causes that are no tenant's fault.
     #[n(1)]
     pub failures: u64,
     /// Whether the tenant has pools in the node's region, but no usable backend there.
