@@ -54,11 +54,14 @@ groups:
   - name: graticule-tenants
     rules:
       - alert: GraticuleTenantErrors
+        # 5xx are taken from the metric that nodes of every release have.
         # In this rule and the next, the short range keeps an outage that is over from paging.
         expr: |
-          sum by (tenant) (rate(graticule_requests_total{role="edge",class="5xx",tenant!~"\\(.*"}[5m]))
+          sum by (tenant) (rate(graticule_requests_total{role="edge",class="5xx",tenant!~"\\(.*"}[5m])
+              or rate(graticule_request_failures_total{role="edge",result!="server-error",tenant!~"\\(.*"}[5m]))
             / sum by (tenant) (rate(graticule_requests_total{role="edge",tenant!~"\\(.*"}[5m])) > 0.05
-          unless sum by (tenant) (rate(graticule_requests_total{role="edge",class="5xx"}[90s]))
+          unless sum by (tenant) (rate(graticule_requests_total{role="edge",class="5xx"}[90s])
+              or rate(graticule_request_failures_total{role="edge",result!="server-error"}[90s]))
             / sum by (tenant) (rate(graticule_requests_total{role="edge"}[90s])) == 0
         for: 5m
         labels:
@@ -68,7 +71,8 @@ groups:
           summary: "{{ $labels.tenant }}: {{ $value | humanizePercentage }} of requests fail"
           nodes: >-
             {{ range printf `graticule_node_info and on (job, instance)
-            (rate(graticule_requests_total{role="edge",class="5xx",tenant=%q}[5m]) > 0)`
+            (rate(graticule_requests_total{role="edge",class="5xx",tenant=%[1]q}[5m]) > 0
+            or rate(graticule_request_failures_total{role="edge",tenant=%[1]q}[5m]) > 0)`
             $labels.tenant | query | sortByLabel "node" }}{{ .Labels.node }} ({{ .Labels.region }}) {{ end }}
           action: Look at graticule_refusals_total by reason; without refusals the errors are the backends' own.
           runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#tenant-failing

@@ -215,6 +215,24 @@ tests:
               nodes: "a (eu) "
               action: Look at graticule_refusals_total by reason; without refusals the errors are the backends' own.
               runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#tenant-failing
+  - name: failures with status 200 alert too, and a 5xx counts once
+    interval: 1m
+    input_series:
+      - series: graticule_requests_total{instance="a",tenant="acme",role="edge",class="2xx"}
+        values: 0+100x20
+      - series: graticule_request_failures_total{instance="a",tenant="acme",role="edge",result="grpc-error"}
+        values: 0+10x20
+      - series: graticule_requests_total{instance="a",tenant="beta",role="edge",class="2xx"}
+        values: 0+96x20
+      - series: graticule_requests_total{instance="a",tenant="beta",role="edge",class="5xx"}
+        values: 0+4x20
+      - series: graticule_request_failures_total{instance="a",tenant="beta",role="edge",result="server-error"}
+        values: 0+4x20
+    promql_expr_test:
+      - expr: count by (tenant) (ALERTS{alertname="GraticuleTenantErrors",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{tenant="acme"}', value: 1}
   - name: a short burst of refusals does not alert and a lasting one does
     interval: 1m
     input_series:
