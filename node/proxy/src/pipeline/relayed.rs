@@ -170,6 +170,7 @@ impl RelayedRequest {
             ),
             headers: &self.request.headers,
             upload: self.body.traffic(),
+            delivery: self.record.delivery(),
         })
     }
 
@@ -227,6 +228,9 @@ impl RelayHandler for Gateway {
         let mut request = parse::relayed_request(&self, head);
         if is_deduplicated {
             request.honour_idempotency_key(&body);
+        }
+        if let Some(tenant) = snapshot.policy.tenant(tenant) {
+            record.expect_response(tenant, &request);
         }
         record.describe(|| LoggedHead {
             request: Rc::clone(&request),
