@@ -63,6 +63,7 @@ impl Check<'_> {
         warnings.extend(own.into_iter().flat_map(|own| self.key_warnings(loaded, &own.own().region)));
         warnings.extend(own.into_iter().flat_map(|own| self.feature_warnings(loaded, &own.own().region)));
         let (admin, unnamed) = self.admin_certificate_faults();
+        let rollbacks = loaded.map(|loaded| lives::rollback_faults(self.world, self.config, loaded));
         let documents = documents.err().map(StartError::Documents);
         let region_error = region_error.map(StartError::Region);
         let errors = [
@@ -79,9 +80,7 @@ impl Check<'_> {
         let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
         errors
             .flat_map(|error| error.diagnostics(self.config))
-            .chain(
-                loaded.into_iter().flat_map(|loaded| lives::rollback_faults(self.world, self.config, loaded)),
-            )
+            .chain(rollbacks.into_iter().flatten())
             .chain(certificate_warnings)
             .chain(warnings)
             .chain(unnamed)

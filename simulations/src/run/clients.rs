@@ -235,15 +235,14 @@ fn request(
     let host = context.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host).unwrap_or_default();
     let joint = if load.path.contains('?') { '&' } else { '?' };
     let mark = format!("{MARK}{}/{number}", load.name);
-    let mut request = match context.scenario.call(load) {
-        Some(call) => call.head(&mark),
-        None => {
-            let head = Request::builder()
-                .method(load.method.clone())
-                .uri(format!("{}{joint}{mark}", load.path))
-                .header(header::HOST, host);
-            load.headers.iter().fold(head, |head, (name, value)| head.header(name, value))
-        }
+    let mut request = if let Some(call) = context.scenario.call(load) {
+        call.head(&mark)
+    } else {
+        let head = Request::builder()
+            .method(load.method.clone())
+            .uri(format!("{}{joint}{mark}", load.path))
+            .header(header::HOST, host);
+        load.headers.iter().fold(head, |head, (name, value)| head.header(name, value))
     };
     request =
         request.header(TRACEPARENT, trace_of(position, number, context.scenario.fleet.collector.is_some()));

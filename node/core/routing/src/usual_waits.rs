@@ -38,7 +38,7 @@ impl EndpointKey {
             Some(pool) => pool.as_str().hash(&mut hasher),
             None => (tenant.id.as_str(), &tenant.life).hash(&mut hasher),
         }
-        (role, method, Source::new(0, target.path()).endpoint).hash(&mut hasher);
+        (role, method, Source::new(0, method, target.path()).endpoint).hash(&mut hasher);
         for parameter in target.query().into_iter().flat_map(|query| query.split('&').take(PARAMETERS_MAX)) {
             parameter.split('=').next().hash(&mut hasher);
         }

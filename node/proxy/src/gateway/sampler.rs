@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_cache_core::is_cache_hit;
+use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::retry::Failure;
 use graticule_node_routing::spill::{Destination, Placement, Progress, Report, Sample, Source};
@@ -48,6 +49,7 @@ pub(crate) struct SampledAttempt<'a> {
     pub(crate) tenant: &'a Arc<Tenant>,
     pub(crate) destination: Destination,
     pub(crate) source: Source,
+    pub(crate) headers: &'a Headers,
     pub(crate) upload: Option<&'a Traffic>,
     pub(crate) delivery: &'a Delivery,
 }
@@ -88,7 +90,7 @@ impl Sampler {
         // Requests that stay and requests that are spilled are compared, so they must be sampled alike.
         let first = match attempt.destination.placement {
             Placement::SpilledFrom(region) => region,
-            Placement::FirstChoice | Placement::SpilledByPeer => attempt.destination.pool.region,
+            _ => attempt.destination.pool.region,
         };
         let row = attempt.index.0 as usize * 5 + first.position();
         let column = usize::from(attempt.source.client ^ attempt.source.endpoint) % ROW_CELLS;
@@ -102,9 +104,9 @@ impl Sampler {
     }
 
     fn begin(self: &Rc<Self>, attempt: SampledAttempt<'_>) -> Observation {
-        let SampledAttempt { tenant, destination, source, upload, delivery, .. } = attempt;
+        let SampledAttempt { tenant, destination, source, headers, upload, delivery, .. } = attempt;
         let sample = Sample {
-            source,
+            source: source.with_headers(headers),
             progress: Progress::Unanswered,
             waited: Some(Duration::ZERO),
             waited_before: Duration::ZERO,
@@ -191,7 +193,7 @@ impl Observation {
     pub(crate) fn finish(self, result: Result<&mut Response<ResponseBody>, Failure>) {
         let Some(OpenAttempt { mut report, began_at, delivery, .. }) = self.close() else { return };
         let age = || self.sampler.clock.now().since(began_at);
-        let is_spilled = report.destination.placement != Placement::FirstChoice;
+        let is_guest = report.destination.placement.is_guest();
         report.sample.progress = match result {
             Ok(response) if is_cache_hit(response.headers()) => return,
             Ok(response) => {
@@ -199,7 +201,7 @@ impl Observation {
                 return AnsweredAttempt { sampler, report: Some(report), began_at, delivery }
                     .follow(response);
             }
-            Err(failure) if is_spilled && OUTAGES.contains(&failure.reason) => Progress::Failed,
+            Err(failure) if is_guest && OUTAGES.contains(&failure.reason) => Progress::Failed,
             Err(failure) if failure.is_unprocessed() => Progress::Declined,
             Err(failure) if failure.fault().is_some() && !delivery.is_past_deadline(age) => Progress::Failed,
             Err(_) => Progress::Abandoned,
@@ -223,7 +225,7 @@ impl Drop for Observation {
     }
 }
 
-/// A region that refuses spilled requests for these reasons is not full, but no help.
+/// A region that refuses its guests for these reasons is not full, but no help.
 const OUTAGES: [Reason; 3] =
     [Reason::BackendUnreachable, Reason::AuthorizerUnavailable, Reason::WafUnavailable];
 const CELLS: usize = 512;

@@ -9,7 +9,7 @@ use graticule_node_routing::pool::{Condition, Fault, Member};
 use graticule_node_routing::spill::{Destination, Placement, RegionalPool, Source, Ticket};
 
 use super::pool;
-use crate::gateway::Gateway;
+use crate::gateway::{Gateway, RequestRecord};
 
 /// A request of another region that is offered to a pool of this region.
 pub(super) struct Offer<'a> {
@@ -42,8 +42,11 @@ pub(super) fn announce_counted(headers: &mut Headers) {
     headers.append(tenant_header::NAME, COUNTED);
 }
 
-pub(super) fn is_counted(headers: &Headers) -> bool {
-    headers.get_all(tenant_header::NAME).any(|line| line == COUNTED.as_bytes())
+/// Copies to the record of a relayed request what its edge has announced.
+#[cold]
+pub(super) fn mark(record: &mut RequestRecord, headers: &Headers) {
+    record.is_spilled = announced(headers) == Placement::SpilledByPeer;
+    record.is_already_counted = headers.get_all(tenant_header::NAME).any(|line| line == COUNTED.as_bytes());
 }
 
 /// Returns the pool whose health a relayed request shows; `None` if such requests are never spilled.

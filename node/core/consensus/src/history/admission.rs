@@ -35,9 +35,9 @@ impl Admissions<'_> {
         signed: &SignedDocument,
         tenant: &TenantDocument,
     ) -> Vec<Diagnostic> {
-        let signer = self.rights.listed(&signed.key);
         let held: Vec<_> = in_force(self.catalogue, &signed.path).filter_map(|old| self.read(old)).collect();
-        Admission { signer, fleet: self.fleet, plans: self.plans_after }.errors_of_tenant_token(tenant, &held)
+        Admission { signer: self.rights.listed(&signed.key), fleet: self.fleet, plans: self.plans_after }
+            .errors_of_tenant_token(tenant, &held)
     }
 
     /// Returns the first of [`errors`](Self::errors).

@@ -59,8 +59,8 @@ impl Admission<'_> {
         let diagnostics = document.diagnostics();
         let refuse = |location, what: &str| {
             let message = format!("a token that is limited to tenants cannot add {what}");
-            let help = "use what the tenant's plan has, or let an operator add it";
-            diagnostics.error_with(location, message, help);
+            let advice = "use what the tenant's plan has, or let an operator add it";
+            diagnostics.error_with(location, message, advice);
         };
         if !self.signer.is_some_and(Signer::states_servers) {
             let plan = document.plan().and_then(|name| self.plans.by_name.get(name));

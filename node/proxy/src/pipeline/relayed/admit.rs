@@ -9,9 +9,9 @@ use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_http::{headers, path};
 use graticule_node_mesh::framing::RequestHead;
-use graticule_node_policy::policy::{Content, PoolIndex, TenantIndex};
+use graticule_node_policy::policy::{Content, PoolIndex, Tenant, TenantIndex};
 use graticule_node_routing::decide::{PrimaryUse, RelayedRequest, Snapshot, serve, serve_portal};
-use graticule_node_routing::spill::{Destination, Placement};
+use graticule_node_routing::spill::Destination;
 use graticule_node_state::AppliedRule;
 
 use super::gate::RelayedGate;
@@ -101,11 +101,7 @@ pub(super) fn relayed(
         return Err(Reason::PrimaryHeld);
     }
     let (_, pool) = if completed.is_some() { select(&relayed)? } else { selected? };
-    let is_portal_here =
-        document.portal_host.is_some() && document.is_portal_host(headers::without_port(&head.authority));
-    if is_portal_here || is_for_another_life(document, head) || is_from_another_listener(document, head) {
-        return Err(Reason::PolicySkew);
-    }
+    check_addressee(document, head)?;
     idempotency::check_relayed(document, head, &path.path)?;
     let is_deduplicated = idempotency::is_deduplicated(document, &head.method, &path.path, &head.headers);
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
@@ -126,18 +122,17 @@ pub(super) fn relayed(
         return Err(Reason::NoCompliantRegion);
     }
     let destination = spill::destination_of_relayed(&snapshot, document, &content, &head.headers);
-    if let Some(destination) = destination
-        && destination.placement.is_guest()
-        && !Offer::of_relayed(tenant, pool, destination, head, client_key).is_accepted(gateway, &snapshot)
-    {
+    let guest = destination.filter(|destination| destination.placement.is_guest());
+    let offer = guest.map(|destination| Offer::of_relayed(tenant, pool, destination, head, client_key));
+    if offer.is_some_and(|offer| !offer.is_accepted(gateway, &snapshot)) {
         return Err(Reason::Overloaded);
     }
     let slot = gateway.slots.take(client_key, guard);
     slot.assign(&snapshot, tenant)?;
     let mut record = RequestRecord::begin(&gateway.recorder, Protocol::Tunnel, slot);
-    record.is_spilled =
-        destination.is_some_and(|destination| destination.placement == Placement::SpilledByPeer);
-    record.is_already_counted = record.is_spilled && spill::is_counted(&head.headers);
+    if guest.is_some() {
+        spill::mark(&mut record, &head.headers);
+    }
     record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
     if let Some(witness) = &gateway.witness {
         let rule = AppliedRule::of(document, &path.path, head.client);
@@ -160,6 +155,17 @@ pub(super) fn relayed(
         primary,
         record,
     })
+}
+
+/// Checks that the edge has meant the backends of the tenant that this node knows by the id.
+#[inline]
+fn check_addressee(document: &Tenant, head: &RequestHead) -> Result<(), Reason> {
+    let is_portal_here =
+        document.portal_host.is_some() && document.is_portal_host(headers::without_port(&head.authority));
+    if is_portal_here || is_for_another_life(document, head) || is_from_another_listener(document, head) {
+        return Err(Reason::PolicySkew);
+    }
+    Ok(())
 }
 
 /// Returns the address that is forwarded to backends. If the edge does not send it, all clients of the edge count as one.

@@ -30,22 +30,16 @@ impl Setup {
     /// Returns the errors of a tenant of `pro` whose versions in force have the keys `held`.
     #[track_caller]
     fn errors(&self, id: &str, keys: &str, held: &[&str]) -> String {
-        self.judge(id, keys, held, |admission, new, held| admission.errors(new, held))
+        self.judge(id, keys, held, false)
     }
 
     #[track_caller]
     fn token_errors(&self, keys: &str, held: &[&str]) -> String {
-        self.judge("acme", keys, held, |admission, new, held| admission.errors_of_tenant_token(new, held))
+        self.judge("acme", keys, held, true)
     }
 
     #[track_caller]
-    fn judge(
-        &self,
-        id: &str,
-        keys: &str,
-        held: &[&str],
-        errors: impl Fn(&Admission<'_>, &TenantDocument, &[Arc<TenantDocument>]) -> Vec<Diagnostic>,
-    ) -> String {
+    fn judge(&self, id: &str, keys: &str, held: &[&str], has_tenant_token: bool) -> String {
         let (fleet, found) = check_fleet(&self.fleet);
         let fleet = fleet.unwrap_or_else(|| panic!("{}", shown(&found)));
         let plans = Plans::read(self.plans.clone());
@@ -54,6 +48,7 @@ impl Setup {
             document.unwrap_or_else(|| panic!("{keys}: {}", shown(&found)))
         };
         let admission = Admission { signer: fleet.fleet().signers.first(), fleet: &fleet, plans: &plans };
+        let errors = if has_tenant_token { Admission::errors_of_tenant_token } else { Admission::errors };
         shown(&errors(&admission, &read(keys), &held.iter().map(|keys| read(keys)).collect::<Vec<_>>()))
     }
 

@@ -135,7 +135,7 @@ impl Words<'_> {
             match word.split_at_checked(1) {
                 Some(("+", digits)) => record.listed.push(number(digits)?),
                 Some(("-", digits)) => {
-                    record.revoked.push(Revoked { fingerprint: number(digits)?, final_s: 0 })
+                    record.revoked.push(Revoked { fingerprint: number(digits)?, final_s: 0 });
                 }
                 _ => {}
             }

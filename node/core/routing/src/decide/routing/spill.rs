@@ -132,7 +132,7 @@ fn is_failover(input: &RoutingInput<'_>, chosen: RegionIndex) -> bool {
     let is_down = |region| {
         obstacle(input, region).is_some_and(|verdict| !matches!(verdict, Verdict::NoPool | Verdict::Standby))
     };
-    for tier in permission.tiers.iter() {
+    for tier in &permission.tiers {
         if tier.contains(chosen) {
             let is_nearer =
                 |region| region != chosen && snapshot.mesh.prefer(region, chosen, request.random) == region;

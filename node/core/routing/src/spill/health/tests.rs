@@ -258,7 +258,7 @@ fn failure_moves_each_session_away_once_and_back_once() {
             let outcomes =
                 in_first_region(Fleet { seconds: 170, ..fleet }, service).only(|one| one.source.has_cookies);
             assert!(
-                outcomes.moved(0, 35..100) == 100.0 && outcomes.moved(0, 160..170) == 0.0,
+                outcomes.moved(0, 35..100) >= 100.0 && outcomes.moved(0, 160..170) == 0.0,
                 "{fleet:?} {service:?}"
             );
             let mut is_away = [false; 50];

@@ -28,14 +28,14 @@ async fn ask(connections: &Connections, pool: &OnePool, random: u32, is_known: b
 }
 
 /// Sends a part of the body, and then breaks off or stalls.
-async fn partial(breaks: bool) -> Response<AnyBody> {
+fn partial(breaks: bool) -> std::future::Ready<Response<AnyBody>> {
     let (frames, body) = channel();
     task::spawn_detached("body", async move {
         frames.send(Ok(Frame::data(Bytes::from_static(b"<html>")))).await.unwrap();
         tokio::time::sleep(Duration::from_millis(if breaks { 5 } else { 60_000 })).await;
         let _ = frames.send(Err(io::ErrorKind::Other.into())).await;
     });
-    Response::new(body.map_err(Into::into).boxed_unsync())
+    std::future::ready(Response::new(body.map_err(Into::into).boxed_unsync()))
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
