@@ -1,6 +1,6 @@
 //! Records the outcome of a request in counters, logs and traces, once the response has ended.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -78,6 +78,8 @@ pub(crate) struct RequestRecord {
     usage: Option<MeteredRequest>,
     outcome: Outcome,
     delivery: Delivery,
+    /// Whether the client has given up before the response began. It exists only for sampled requests.
+    has_departed: OnceCell<Rc<Cell<bool>>>,
     /// Set once the request is admitted.
     endpoint: Option<EndpointKey>,
     /// The last attempt to send the request to a backend.
@@ -177,6 +179,7 @@ impl RequestRecord {
             usage: None,
             outcome,
             delivery: Delivery::default(),
+            has_departed: OnceCell::new(),
             endpoint: None,
             last_attempt: LastAttempt::default(),
             head: None,
@@ -540,6 +543,9 @@ impl BodyObserver for RequestRecord {
     }
 
     fn departed(&mut self) {
+        if let Some(has_departed) = self.has_departed.get() {
+            has_departed.set(true);
+        }
         if !self.outcome.result().is_failure() {
             self.outcome.interruption = Some(self.delivery.departure_after(self.outcome.latency()));
         }

@@ -17,6 +17,7 @@ use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
 use graticule_node_state::{HealthReports, NodeState};
 
+use super::RequestRecord;
 use crate::body::Traffic;
 use crate::delivery::Delivery;
 use crate::message::Response;
@@ -51,7 +52,7 @@ pub(crate) struct SampledAttempt<'a> {
     pub(crate) source: Source,
     pub(crate) headers: &'a Headers,
     pub(crate) upload: Option<&'a Traffic>,
-    pub(crate) delivery: &'a Delivery,
+    pub(crate) record: &'a RequestRecord,
 }
 
 /// An attempt that is being sampled. If this is dropped, its client has given up.
@@ -68,6 +69,7 @@ struct OpenAttempt {
     began_at: Moment,
     upload: Option<Traffic>,
     delivery: Delivery,
+    has_departed: Rc<Cell<bool>>,
 }
 
 impl Sampler {
@@ -104,7 +106,7 @@ impl Sampler {
     }
 
     fn begin(self: &Rc<Self>, attempt: SampledAttempt<'_>) -> Observation {
-        let SampledAttempt { tenant, destination, source, headers, upload, delivery, .. } = attempt;
+        let SampledAttempt { tenant, destination, source, headers, upload, record, .. } = attempt;
         let sample = Sample {
             source: source.with_headers(headers),
             progress: Progress::Unanswered,
@@ -119,7 +121,8 @@ impl Sampler {
             report,
             began_at: self.clock.now(),
             upload: upload.cloned(),
-            delivery: delivery.clone(),
+            delivery: record.delivery().clone(),
+            has_departed: record.departure(),
         };
         self.open.borrow_mut().insert(id, open);
         self.start();
@@ -191,14 +194,16 @@ impl OpenAttempt {
 impl Observation {
     /// Reports how the attempt has ended, or has its body do that.
     pub(crate) fn finish(self, result: Result<&mut Response<ResponseBody>, Failure>) {
-        let Some(OpenAttempt { mut report, began_at, delivery, .. }) = self.close() else { return };
+        let Some(OpenAttempt { mut report, began_at, delivery, has_departed, .. }) = self.close() else {
+            return;
+        };
         let age = || self.sampler.clock.now().since(began_at);
         let is_guest = report.destination.placement.is_guest();
         report.sample.progress = match result {
             Ok(response) if is_cache_hit(response.headers()) => return,
             Ok(response) => {
                 let sampler = Rc::clone(&self.sampler);
-                return AnsweredAttempt { sampler, report: Some(report), began_at, delivery }
+                return AnsweredAttempt { sampler, report: Some(report), began_at, delivery, has_departed }
                     .follow(response);
             }
             Err(failure) if is_guest && OUTAGES.contains(&failure.reason) => Progress::Failed,

@@ -82,7 +82,7 @@ impl EdgeRequest {
             source: self.source(),
             headers: &self.facts.request.headers,
             upload: self.body.stream.traffic(),
-            delivery: self.record.delivery(),
+            record: &self.record,
         })
     }
 

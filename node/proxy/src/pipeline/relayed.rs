@@ -170,7 +170,7 @@ impl RelayedRequest {
             ),
             headers: &self.request.headers,
             upload: self.body.traffic(),
-            delivery: self.record.delivery(),
+            record: &self.record,
         })
     }
 

@@ -54,7 +54,7 @@ impl Admission {
         }
         self.spills.update(fresh, FLOOR, true, now);
         // A somewhat longer queue is better than refusals.
-        let strain = fresh.late + (fresh.strain - fresh.late) / 2.0;
+        let strain = fresh.late + (fresh.strain - fresh.late) * QUEUE_WEIGHT;
         let fresh = Tally { failed: fresh.shed.min(fresh.failed), strain, ..fresh };
         let excessive = Load::Excessive { throttle: Throttle::new(FIRST_LEVEL, now), starved: None };
         self.load = match self.load {
@@ -123,6 +123,7 @@ fn is_overloaded(tally: Tally) -> bool {
 }
 
 const FLOOR: f32 = 0.02;
+const QUEUE_WEIGHT: f32 = 0.75;
 const FIRST_LEVEL: f32 = 0.7;
 const OVERLOADED_TICKS_MIN: u8 = 3;
 const STARVED_LEVEL: f32 = 0.15;

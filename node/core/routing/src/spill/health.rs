@@ -296,7 +296,7 @@ impl RegionHealth {
         let share = Some(spill.throttle.share()).filter(|share| *share >= COLLAPSED_LEVEL).unwrap_or(0.0);
         let lacks_results = now.since(spill.throttle.updated_at()) >= SILENCE_MAX;
         // A read that fails is repeated elsewhere, so it costs little.
-        let is_repeated = spill.has_failed && self.witness != Kind::Write;
+        let is_repeated = spill.has_failed && self.witness != Kind::Write && !self.incident.breaks_bodies;
         let (per_s, share_max) = if is_repeated { REPEATED_PROBES } else { EXPOSED_PROBES };
         let probes = Probes {
             kind: self.witness,

@@ -11,6 +11,8 @@ pub(super) struct Incident {
     pub(super) results: Tallies,
     /// Above 1, the pool hangs. See [`LOST`].
     loss: f32,
+    /// Whether the last failure was in a body.
+    pub(super) breaks_bodies: bool,
     usual_failures: Mean,
     /// The share of [rejections](Progress::Rejected) among the answers, for each kind of request.
     usual_rejections: [Mean; 3],
@@ -32,6 +34,9 @@ impl Incident {
     }
 
     pub(super) fn handle_sample(&mut self, sample: Sample, late_s: Option<f32>, strain: f32) {
+        if matches!(sample.progress, Progress::Failed | Progress::Unavailable | Progress::Broken) {
+            self.breaks_bodies = sample.progress == Progress::Broken;
+        }
         let hang_s = late_s.map_or(f32::INFINITY, |late_s| HANG_S_MIN.max(2.0 * late_s));
         let begins_to_hang = sample.waited_before.as_secs_f32() < hang_s
             && sample.waited.is_some_and(|waited| waited.as_secs_f32() >= hang_s);

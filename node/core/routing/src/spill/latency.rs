@@ -64,7 +64,7 @@ pub(super) fn grade(sample: Sample, late_s: Option<f32>, strain: f32) -> Option<
     match sample.progress {
         _ if is_late(sample.waited_before) => None,
         _ if sample.waited.is_some_and(is_late) => Some(Grade::Late),
-        Progress::Failed => Some(Grade::Failed),
+        Progress::Failed | Progress::Broken => Some(Grade::Failed),
         Progress::Unavailable => Some(Grade::Shed),
         // With a short deadline, no request waits for long enough to be late.
         Progress::Abandoned if strain > 0.0 => Some(Grade::Late),

@@ -55,6 +55,8 @@ pub enum Progress {
     Rejected,
     /// A backend has responded with a server error, broken the connection or timed out.
     Failed,
+    /// A failure in the body, when it is too late to repeat the request.
+    Broken,
     /// A failure with status 503, by which backends shed load.
     Unavailable,
     /// No backend has seen the request.

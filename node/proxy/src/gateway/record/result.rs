@@ -1,5 +1,7 @@
 //! Tells a client that has timed out from one that has merely left, by what is usual for its endpoint.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_node_base::outcome::{Interruption, Outcome, RequestResult};
@@ -23,6 +25,11 @@ impl RequestRecord {
     /// Returns what each attempt copies to follow its own response.
     pub(crate) fn delivery(&self) -> &Delivery {
         &self.delivery
+    }
+
+    /// Returns a flag that is set if the client turns out to have given up before its response.
+    pub(crate) fn departure(&self) -> Rc<Cell<bool>> {
+        Rc::clone(self.has_departed.get_or_init(Rc::default))
     }
 
     /// Returns what has interrupted a request that ends after `total`.

@@ -1,5 +1,6 @@
 //! Reports a sampled attempt once its body has shown whether the status was true.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ pub(super) struct AnsweredAttempt {
     pub(super) report: Option<Report>,
     pub(super) began_at: Moment,
     pub(super) delivery: Delivery,
+    pub(super) has_departed: Rc<Cell<bool>>,
 }
 
 impl AnsweredAttempt {
@@ -38,7 +40,8 @@ impl AnsweredAttempt {
         let Delivery { status, grpc_status, .. } = self.delivery;
         report.sample.progress = match (self.delivery.result_of_backend(age), status, grpc_status) {
             (RequestResult::Broken | RequestResult::GrpcError, ..) if age() >= AGE_MAX => return,
-            (RequestResult::Broken | RequestResult::TimedOut, ..) => Progress::Failed,
+            _ if self.has_departed.get() => Progress::Abandoned,
+            (RequestResult::Broken | RequestResult::TimedOut, ..) => Progress::Broken,
             (RequestResult::Cancelled, ..) | (_, None, _) => Progress::Abandoned,
             (_, Some(..400), Some(code)) => Progress::of_grpc_status(code.to_string().as_bytes()),
             (_, Some(status), _) => Progress::of_status(status),
