@@ -200,12 +200,13 @@ impl Monitored {
         }
         let is_known = self.follow_tenant(snapshot) && self.backends == Some(set);
         let facts = self.facts(snapshot);
-        let usable = if is_known { facts.usable } else { 1.0 };
+        // The health checks of a tenant's own pool may fail for that tenant alone.
+        let usable = if is_known && facts.is_shared { facts.usable } else { 1.0 };
         let facts = PoolFacts { usable, is_credible: self.agreement.is_reached(now), ..facts };
         let mut weight = self.health.handle_tick(facts, now);
         // Busy tenants limit their failovers by their own results, so quiet ones are refused last.
-        weight.whole.failovers_accepted =
-            weight.whole.failovers_accepted.saturating_mul(QUIET_FACTOR).min(100);
+        let accepted = &mut weight.whole.failovers_accepted;
+        *accepted = if facts.is_credible { accepted.saturating_mul(QUIET_FACTOR).min(100) } else { 100 };
         if !weight.is_full() {
             weights.insert_set(self.pool.region, set, weight);
         }

@@ -3,20 +3,23 @@
 //! A spilled request can return to its first region, so any harm is a reason to decline it. A failover that is declined
 //! may be lost, so only an overload is one: a queue or 503s that go away with less traffic.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use graticule_node_shared::Moment;
 
 use super::throttle::Throttle;
-use super::window::{AGE_MAX, Tally, Window};
+use super::window::{AGE_MAX, Grade, Tally, Window};
 
 /// Exists while a pool has guests.
 #[derive(Debug)]
 pub(super) struct Admission {
     spills: Throttle,
     load: Load,
-    /// The smoothed latency of responses, as a multiple of a late one. A 503 counts as [`SHED_PRESSURE`].
+    /// The smoothed latency of responses, as a multiple of a late one.
     pressure: f32,
+    /// The smoothed share of responses with status 503.
+    shed_share: f32,
     /// Until then, an overload counts as proven.
     proven_until: Moment,
     guest_at: Moment,
@@ -35,7 +38,14 @@ enum Load {
 impl Admission {
     pub(super) fn new(now: Moment) -> Self {
         let spills = Throttle::new(1.0, now);
-        Self { spills, load: Load::Bearable(0), pressure: 0.0, proven_until: now, guest_at: now }
+        Self {
+            spills,
+            load: Load::Bearable(0),
+            pressure: 0.0,
+            shed_share: 0.0,
+            proven_until: now,
+            guest_at: now,
+        }
     }
 
     pub(super) fn note_guest(&mut self, now: Moment) {
@@ -43,14 +53,20 @@ impl Admission {
     }
 
     pub(super) fn note_response(&mut self, lateness: f32, is_shed: bool) {
-        let pressure = if is_shed { SHED_PRESSURE } else { lateness };
-        self.pressure += (pressure - self.pressure) * SMOOTHING;
+        self.shed_share += (f32::from(is_shed) - self.shed_share) * SMOOTHING / 2.0;
+        if !is_shed {
+            self.pressure += (lateness - self.pressure) * SMOOTHING;
+        }
     }
 
     /// Handles the results of a tick, without the failures that the pool has anyway.
-    pub(super) fn handle_tick(&mut self, fresh: Tally, window: &Window, is_hanging: bool, now: Moment) {
+    pub(super) fn handle_tick(&mut self, mut fresh: Tally, window: &Window, is_hanging: bool, now: Moment) {
         if fresh.all == 0.0 {
-            return;
+            if now.since(self.spills.updated_at()) < IDLE_TIME {
+                return;
+            }
+            // The shares may have fallen below the place of every client.
+            fresh.add(Grade::Served(0.0));
         }
         self.spills.update(fresh, FLOOR, true, now);
         // A somewhat longer queue is better than refusals.
@@ -67,16 +83,22 @@ impl Admission {
                 throttle.update(fresh, FLOOR, true, now);
                 self.after_excessive(throttle, starved, is_hanging, now)
             }
-            Load::Unrelated(limit) if self.pressure > limit || is_hanging => {
+            Load::Unrelated(limit)
+                if self.pressure > limit || self.shed_share > SHED_SHARES.end || is_hanging =>
+            {
                 self.proven_until = now + PROOF_TIME;
                 excessive
             }
-            Load::Unrelated(_) if self.pressure < CALM_PRESSURE => Load::Bearable(0),
+            Load::Unrelated(_)
+                if self.pressure < CALM_PRESSURE && self.shed_share < SHED_SHARES.start / 2.0 =>
+            {
+                Load::Bearable(0)
+            }
             unrelated @ Load::Unrelated(_) => unrelated,
         };
     }
 
-    /// Returns whether guests have stayed away for long. While they are declined, nothing shows that they still come.
+    /// Returns whether guests have stayed away for long.
     pub(super) fn is_over(&self, now: Moment) -> bool {
         now.since(self.guest_at) >= AGE_MAX
     }
@@ -111,7 +133,9 @@ impl Admission {
         let is_steady = |before: f32| (self.pressure - before).abs() <= STEADY_MARGIN * before.max(1.0);
         let (since, before) =
             starved.filter(|(_, before)| is_steady(*before)).unwrap_or((now, self.pressure));
-        if now.since(since) >= STARVED_TIME && (CALM_PRESSURE..PRESSURE_MAX).contains(&self.pressure) {
+        let lasts =
+            (CALM_PRESSURE..PRESSURE_MAX).contains(&self.pressure) || SHED_SHARES.contains(&self.shed_share);
+        if now.since(since) >= STARVED_TIME && lasts {
             return Load::Unrelated(1.5 * self.pressure + 0.5);
         }
         Load::Excessive { throttle, starved: Some((since, before)) }
@@ -131,7 +155,9 @@ const STARVED_TIME: Duration = Duration::from_secs(3);
 const STEADY_MARGIN: f32 = 0.2;
 const PROOF_TIME: Duration = Duration::from_mins(1);
 const SMOOTHING: f32 = 1.0 / 16.0;
-const SHED_PRESSURE: f32 = 3.0;
+/// With more 503s, a failover has little to lose by a refusal.
+const SHED_SHARES: Range<f32> = 0.1..0.6;
+const IDLE_TIME: Duration = Duration::from_secs(1);
 const CALM_PRESSURE: f32 = 0.5;
 /// Such a long queue may drain too slowly to notice.
 const PRESSURE_MAX: f32 = 8.0;

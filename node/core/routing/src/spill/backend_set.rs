@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use graticule_node_policy::policy::Tenant;
 use siphasher::sip::SipHasher13;
 
-use super::weights::RegionalPool;
+use super::report::RegionalPool;
 
 /// A hash that all nodes agree on. Tenants whose regions are interchangeable are judged apart from the others, because
 /// other requests move for them.
@@ -14,10 +14,13 @@ pub(crate) struct BackendSet(pub(crate) u64);
 
 impl BackendSet {
     pub(crate) fn of(tenant: &Tenant, RegionalPool { region, pool }: RegionalPool) -> Option<Self> {
-        let backends = tenant.pool_at(region, pool)?.backends.iter();
-        let hashes = backends.map(|backend| hash(&(&backend.host, backend.port)));
+        let backends = tenant.pool_at(region, pool)?.backends.as_slice();
+        let hashes =
+            backends.iter().take(HASHED_BACKENDS_MAX).map(|backend| hash(&(&backend.host, backend.port)));
         // A sum does not depend on their order.
-        Some(Self(hashes.fold(tenant.is_interchangeable.into(), u64::wrapping_add)))
+        Some(Self(
+            hashes.fold(2 * backends.len() as u64 + u64::from(tenant.is_interchangeable), u64::wrapping_add),
+        ))
     }
 }
 
@@ -31,3 +34,6 @@ fn hash(value: &impl Hash) -> u64 {
     value.hash(&mut hasher);
     hasher.finish()
 }
+
+/// Requests may have to hash them during an incident.
+const HASHED_BACKENDS_MAX: usize = 16;

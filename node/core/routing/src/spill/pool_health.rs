@@ -146,6 +146,9 @@ impl PoolHealth {
     /// Begins with a neighbour's verdict, unless its own results speak against it.
     pub(crate) fn adopt(&mut self, part: Option<Part>, verdict: &Verdict, now: Moment) {
         let Some(part) = part else { return self.whole.adopt(verdict, now) };
+        if self.records[part.position()].is_good() && self.whole.is_clean(now) {
+            return;
+        }
         self.follow(part, now);
         if let Some((_, health)) = self.parts.iter_mut().find(|(known, _)| *known == part) {
             health.adopt(verdict, now);

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use graticule_node_base::RegionIndex;
-use graticule_node_policy::policy::Tenant;
+use graticule_node_policy::policy::{PoolIndex, Tenant};
 
 use super::sample::Sample;
-use super::weights::RegionalPool;
 
 /// A sample, and what it is about.
 #[derive(Debug, Clone)]
@@ -21,6 +20,13 @@ pub struct Report {
 pub struct Destination {
     pub pool: RegionalPool,
     pub placement: Placement,
+}
+
+/// One of a tenant's pools in one region. The pools of a split count as its first one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RegionalPool {
+    pub region: RegionIndex,
+    pub pool: PoolIndex,
 }
 
 /// Why an attempt has gone to its region.

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use graticule_node_base::RegionIndex;
-use graticule_node_policy::policy::{Life, PoolIndex, Tenant, TenantId};
+use graticule_node_policy::policy::{Life, Tenant, TenantId};
 use minicbor::{Decode, Encode};
 
 use super::backend_set::BackendSet;
+use super::report::RegionalPool;
 use super::sample::{Kind, Source};
 use super::weight::{Shift, Weight};
 
@@ -18,13 +19,6 @@ pub struct Weights {
     sets: BTreeMap<RegionIndex, BTreeMap<BackendSet, PoolWeight>>,
 }
 
-/// One of a tenant's pools in one region. The pools of a split count as its first one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RegionalPool {
-    pub region: RegionIndex,
-    pub pool: PoolIndex,
-}
-
 /// The weight of a pool, and those of its parts that fare worse.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PoolWeight {
@@ -32,7 +26,7 @@ pub struct PoolWeight {
     pub(crate) parts: Vec<(Part, Weight)>,
 }
 
-/// Requests that can fail while the others of their pool succeed.
+/// Requests that can fail while the others of their pool succeed. Earlier releases would read a new variant as the whole pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum Part {
     #[n(0)]
@@ -93,7 +87,12 @@ impl PoolWeight {
             |weight: &Self| weight.parts.iter().map(|(_, part)| part.kept).fold(weight.whole.kept, u8::min);
         let accepted = self.whole.accepted.min(backends.whole.accepted);
         let failovers_accepted = self.whole.failovers_accepted.min(backends.whole.failovers_accepted);
-        let chosen = if kept(&self) < kept(backends) { self } else { backends.clone() };
+        // Its own standby may lack what those of the other tenants have.
+        let no_better = self.whole.no_better;
+        let mut chosen = if kept(&self) < kept(backends) { self } else { backends.clone() };
+        for weight in chosen.parts.iter_mut().map(|(_, part)| part).chain([&mut chosen.whole]) {
+            weight.no_better = weight.no_better.union(no_better);
+        }
         Self { whole: Weight { accepted, failovers_accepted, ..chosen.whole }, ..chosen }
     }
 

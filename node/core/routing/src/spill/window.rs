@@ -122,10 +122,11 @@ impl Window {
         None
     }
 
-    /// Returns whether the latest results, including those of outliers, are many, recent and good.
+    /// Returns whether the latest results, including those of outliers, are many, recent and nearly all good.
     pub(super) fn is_clean(&self, now: Moment) -> bool {
-        let is_good = |entry: &&Entry| !entry.grade.is_bad() && now.since(entry.tick) < AGE_MAX / 2;
-        self.results.iter().rev().take(CLEAN_RESULTS).take_while(is_good).count() == CLEAN_RESULTS
+        let recent = self.results.iter().rev().take_while(|entry| now.since(entry.tick) < AGE_MAX / 2);
+        let good_among = |count| recent.clone().take(count).filter(|entry| !entry.grade.is_bad()).count();
+        good_among(CLEAN_RESULTS) == CLEAN_RESULTS || good_among(2 * CLEAN_RESULTS) >= 2 * CLEAN_RESULTS - 2
     }
 
     /// Returns the results that count, the latest first.

@@ -43,7 +43,9 @@ async fn until_only_failed(node: &TestNode) {
     eventually("the failure is reported", || {
         let reports = node.gateway.shared.health.take().concat();
         assert!(reports.iter().all(|report| report.sample.progress != Progress::Succeeded));
-        reports.iter().any(|report| report.sample.progress == Progress::Failed)
+        reports
+            .iter()
+            .any(|report| matches!(report.sample.progress, Progress::Failed | Progress::Unavailable))
     })
     .await;
 }
@@ -120,6 +122,52 @@ fn declined_request_still_fails_over_to_that_region() {
         weigh_own_pool(&fleet.edge, Weight { kept: 0, ..Weight::FULL });
         weigh_own_pool(&fleet.node, Weight { accepted: 0, ..Weight::FULL });
         assert_eq!(post(&fleet, 4).await, "eu");
+    });
+}
+
+#[test]
+fn read_is_repeated_once_and_only_a_success_replaces_its_response() {
+    run(async {
+        let respond = |status, retry_after: bool| {
+            let response = Response::builder().status(status);
+            if retry_after { response.header("retry-after", "9") } else { response }.body(full("")).unwrap()
+        };
+        let near = Backend::on_loopback(move |request: Request<Incoming>| async move {
+            respond(503, request.uri().path() == "/later")
+        })
+        .await;
+        let far = Backend::on_loopback(move |request: Request<Incoming>| async move {
+            respond(if request.uri().path() == "/missing" { 404 } else { 200 }, false)
+        })
+        .await;
+        let fleet = start(near.address, far.address).await;
+        for (method, path, rest, expected, repeats) in [
+            ("GET", "/", "\r\n", (200, "eu"), 1),
+            ("GET", "/missing", "\r\n", (503, "us"), 2),
+            ("GET", "/later", "\r\n", (503, "us"), 2),
+            ("GET", "/", "cookie: a=1\r\n\r\n", (503, "us"), 2),
+            ("POST", "/", "content-length: 0\r\n\r\n", (503, "us"), 2),
+        ] {
+            let answer = fleet.edge.ask(method, path, rest).await;
+            assert_eq!(
+                (status(&answer), &*values(&answer, "x-graticule-region").concat()),
+                expected,
+                "{answer}"
+            );
+            assert_eq!(far.seen.requests.get(), repeats, "{method} {path}");
+        }
+    });
+}
+
+#[test]
+fn failover_is_refused_at_once_only_by_a_region_that_is_overloaded() {
+    run(async {
+        let far = Backend::on_loopback(echo).await;
+        let fleet = start(nowhere(), far.address).await;
+        weigh_own_pool(&fleet.node, Weight { failovers_accepted: 0, ..Weight::FULL });
+        let answer = fleet.edge.get("/", "").await;
+        assert!(status(&answer) == 503 && answer.contains("overloaded"), "{answer}");
+        assert_eq!(far.seen.requests.get(), 0);
     });
 }
 

@@ -14,14 +14,17 @@ use crate::pipeline::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
 use crate::pipeline::route::route;
 use crate::response_body::ResponseBody;
 
-/// Returns whether routing is asked for another region. A backend that sends `Retry-After` wants no further load.
+/// Returns whether routing is asked for another region. A backend that sends `Retry-After` wants no further load,
+/// but a probe would not have gone to it anyway.
 #[inline]
 pub(super) fn is_considered(edge: &EdgeRequest, routed: &Routed, response: &Response<ResponseBody>) -> bool {
     let Some(destination) = routed.explained.rationale.destination else { return false };
-    let status = response.status().as_u16();
-    let is_bad =
-        if destination.placement == Placement::Probe { !is_success(response) } else { status >= 500 };
-    is_bad && routed.is_forwarded() && is_plain_read(edge) && response.headers().get("retry-after").is_none()
+    let is_bad = if destination.placement == Placement::Probe {
+        !is_success(response)
+    } else {
+        response.status().is_server_error() && response.headers().get("retry-after").is_none()
+    };
+    is_bad && routed.is_forwarded() && is_plain_read(edge)
 }
 
 pub(super) fn is_plain_read(edge: &EdgeRequest) -> bool {
@@ -43,6 +46,8 @@ pub(super) async fn elsewhere(
     let Some(budget) = pools.map(|pools| Arc::clone(&pools.budget)) else { return Ok(first) };
     let is_probe = routed.explained.rationale.placement() == Placement::Probe;
     edge.failover.repeat = Some(Repeat { from: routed.region(), status: first.status().as_u16(), is_probe });
+    // The client of a probe would have gone to the other region anyway.
+    let is_lost = is_probe && first.status().is_server_error();
     let mut recorded = None;
     // The first response is finished with the rules that it was requested under.
     while Arc::ptr_eq(&gateway.snapshot().policy, &routed.snapshot.policy) {
@@ -68,7 +73,7 @@ pub(super) async fn elsewhere(
             continue;
         }
         match result {
-            Ok(response) if is_success(&response) || is_probe && !response.status().is_server_error() => {
+            Ok(response) if is_success(&response) || is_lost && !response.status().is_server_error() => {
                 budget.succeeded();
                 *routed = next;
                 return Ok(response);

@@ -3,6 +3,7 @@
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_policy::policy::{Mode, Permission, SpillScope, Tenant, TrafficSplit};
+use http::Method;
 
 use super::{RoutingInput, choose_among, is_cordoned, obstacle};
 use crate::decide::{Repeat, Verdict};
@@ -84,7 +85,11 @@ fn relief(input: &RoutingInput<'_>, first: RegionIndex, own: &Weight) -> Option<
         return None;
     }
     let region = next_region(input, first, own)?;
-    let is_probe = own.is_probe(ticket) && !is_failover(input, first);
+    // Of the safe methods, only these are repeated if they fail.
+    let is_suitable = ticket.source.is_write
+        || matches!(*input.request.method, Method::GET | Method::HEAD)
+            && input.request.headers.get("sec-websocket-version").is_none();
+    let is_probe = is_suitable && own.is_probe(ticket);
     Some(if is_probe { (first, Placement::Probe) } else { (region, Placement::SpilledFrom(first)) })
 }
 
@@ -93,7 +98,7 @@ fn relief(input: &RoutingInput<'_>, first: RegionIndex, own: &Weight) -> Option<
 fn repetition(input: &RoutingInput<'_>, repeat: Repeat) -> Option<(RegionIndex, Placement)> {
     let own = weight(input, repeat.from).unwrap_or(Weight::FULL);
     // The client of a probe belongs to the other region by now, where it may have logged in.
-    let is_wanted = repeat.is_probe
+    let is_wanted = repeat.is_probe && (repeat.status >= 500 || ticket(input).source.has_cookies)
         || ticket(input).is_divisible
             && (matches!(repeat.status, 502..=504) || repeat.status == 500 && own.has_errors);
     is_wanted

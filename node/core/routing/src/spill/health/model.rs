@@ -45,9 +45,13 @@ pub(super) struct Service {
     pub(super) patience_s: f64,
     /// Further requests queue, also if their clients give up.
     pub(super) capacity_per_s: f64,
+    /// The share of the requests that get status 503 whatever the load is.
+    pub(super) unavailable: f64,
     /// A request that would queue for longer gets status 503.
     pub(super) queue_s_max: f64,
     pub(super) usable: f32,
+    /// Whether clients send such a request at all.
+    pub(super) is_sent: bool,
 }
 
 pub(super) const WELL: Service = Service {
@@ -56,8 +60,10 @@ pub(super) const WELL: Service = Service {
     rejections: 0.0,
     patience_s: 6.0,
     capacity_per_s: 1e9,
+    unavailable: 0.0,
     queue_s_max: 1e9,
     usable: 1.0,
+    is_sent: true,
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -154,7 +160,9 @@ impl Fleet {
             while TICK * model.tick <= at {
                 model.close_tick([0, 1].map(|region| service(Request { region, ..request }).usable));
             }
-            outcomes[region].push(model.send(request, &service));
+            if service(request).is_sent {
+                outcomes[region].push(model.send(request, &service));
+            }
             let pause = Duration::from_secs_f64(-(1.0 - model.uniform()).ln() / self.per_s[region]);
             arrivals.push(Reverse((at + pause, region)));
         }
@@ -183,7 +191,8 @@ impl Model {
         let region = node % 2;
         let service = service(Request { region, ..request });
         let start_s = self.free_at_s[region].max(request.at_s);
-        let is_shed = start_s - request.at_s > service.queue_s_max;
+        let is_shed = start_s - request.at_s > service.queue_s_max
+            || service.unavailable > 0.0 && self.uniform() < service.unavailable;
         if !is_shed {
             self.free_at_s[region] = start_s + 1.0 / service.capacity_per_s;
         }

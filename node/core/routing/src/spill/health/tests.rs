@@ -309,11 +309,23 @@ fn failover_is_not_refused_for_what_it_has_not_caused() {
             (Service { errors: 0.3, ..WELL }, 20),
             (Service { latency_s: 0.3, ..WELL }, 20),
             (Service { latency_s: 1.0, ..WELL }, 40),
+            (Service { unavailable: 0.25, ..WELL }, 50),
         ] {
             let moved = during_failover(fleet, service).moved(0, from..100);
             assert!(moved >= 95.0, "{fleet:?} {service:?} {moved}");
         }
     }
+}
+
+#[test]
+fn traffic_returns_after_the_requests_that_failed_have_stopped() {
+    let fleet = Fleet { sources: 50, seconds: 160, kinds: &[Kind::Read, Kind::Write], ..API };
+    let outcomes = fleet.run(|request| match (request.source.is_write, request.at_s) {
+        (true, 20.0..40.0) if request.region == 0 => FAILING,
+        (true, 40.0..) => Service { is_sent: false, ..WELL },
+        _ => WELL,
+    });
+    assert!(outcomes.moved(0, 30..60) >= 90.0 && outcomes.moved(0, 130..160) == 0.0);
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use graticule_node_shared::Moment;
 use minicbor::{Decode, Encode};
 
-use super::{COLLAPSED_LEVEL, FLOOR, Phase, RegionHealth, Spill};
+use super::spill::{COLLAPSED_LEVEL, Spill};
+use super::{FLOOR, Phase, RegionHealth};
 use crate::spill::baseline::Baseline;
 use crate::spill::latency::BASELINES;
 use crate::spill::sample::Kind;
