@@ -23,6 +23,8 @@ pub struct PeakEwma {
     at: Option<Moment>,
     /// When the last trial began, if there has been no response since.
     tried: Option<Moment>,
+    /// The number of trials since the last response that was no failure.
+    trials: u8,
 }
 
 impl PeakEwma {
@@ -39,6 +41,7 @@ impl PeakEwma {
     pub fn request_sent(&mut self, now: Moment) {
         if self.expected(now).is_none() {
             self.tried = Some(now);
+            self.trials = self.trials.saturating_add(1);
         }
     }
 
@@ -56,11 +59,14 @@ impl PeakEwma {
         }
         self.at = Some(now);
         self.tried = None;
+        self.trials = 0;
     }
 
     /// Records a request that failed after `latency`.
     pub fn failed(&mut self, latency: Duration, now: Moment) {
+        let trials = self.trials;
         self.answered(latency.max(Self::FAILURE), now);
+        self.trials = trials;
     }
 
     /// Records a response that rejects its request. That takes no work, so it never lowers the estimate.
@@ -84,7 +90,8 @@ impl PeakEwma {
     /// sent as a trial.
     #[inline]
     pub fn expected(&self, now: Moment) -> Option<f32> {
-        let on_trial = || self.tried.filter(|tried| now.since(*tried) < Self::TRIAL);
+        let pause = if self.trials < QUICK_TRIALS_MAX { Self::TRIAL } else { Self::MEMORY };
+        let on_trial = || self.tried.filter(|tried| now.since(*tried) < pause);
         // During a trial, it is unknown whether the backend responds at all.
         self.remembered(now).or_else(|| on_trial().map(|_| micros(Self::FAILURE)))
     }
@@ -136,6 +143,8 @@ fn micros(duration: Duration) -> f32 {
     duration.as_micros() as u64 as f32
 }
 
+/// As many as eject a backend by default. Further trials of one that hangs would only cost more requests.
+const QUICK_TRIALS_MAX: u8 = 5;
 /// Smaller differences between the shares of unserved requests are chance.
 const UNSERVED_MARGIN: f32 = 0.3;
 

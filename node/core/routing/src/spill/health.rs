@@ -199,7 +199,7 @@ impl RegionHealth {
         }
         self.update_admission(fresh, now);
         if !self.is_spilling() {
-            self.incident.learn(fresh);
+            self.incident.learn(fresh, self.is_healthy());
             if !self.is_warm(now) {
                 return;
             }
@@ -260,7 +260,7 @@ impl RegionHealth {
     }
 
     pub(super) fn has_bad_results(&self, now: Moment) -> bool {
-        self.window.latest(now, |tally| tally.bad() > 0.0).is_some()
+        self.window.has_bad_results(now)
     }
 
     pub(super) fn bad_share(&self) -> f32 {
@@ -332,7 +332,7 @@ impl RegionHealth {
         // The results that have raised the suspicion are selected for being bad, so most are left out of the comparison.
         self.incident.results = fresh;
         self.note_bad(now);
-        let is_usual = self.incident.is_usual(self.window.total());
+        let is_usual = self.incident.is_usual(&self.window, now);
         self.trials.iter_mut().for_each(|trial| trial.reopen(is_usual, now));
         Phase::Suspect(Suspicion { since: now, bad_ticks: 1, trial_since: None, widening: 0.0 })
     }
@@ -350,7 +350,7 @@ impl RegionHealth {
         if has_faded && all >= 16.0 || is_over || now.since(self.bad_at) >= AGE_MAX {
             return Phase::Healthy;
         }
-        let is_usual = self.incident.is_usual(self.window.total());
+        let is_usual = self.incident.is_usual(&self.window, now);
         for trial in self.trials.iter_mut().filter(|trial| trial.is_lost()) {
             trial.reopen(is_usual, now);
             suspicion.trial_since = suspicion.trial_since.and(Some(now));

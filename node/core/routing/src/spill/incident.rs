@@ -1,8 +1,10 @@
 //! What is wrong with a pool, and whether that is unusual for it.
 
+use graticule_node_shared::Moment;
+
 use super::sample::{Kind, Progress, Sample};
 use super::weight::Cause;
-use super::window::{Tallies, Tally};
+use super::window::{Tallies, Tally, Window};
 
 /// The latest results of a pool, beside what it usually does.
 #[derive(Debug, Clone, Default)]
@@ -54,10 +56,14 @@ impl Incident {
         self.loss += (loss - self.loss) * LOSS_SMOOTHING;
     }
 
-    /// Learns from the results of a tick in which the pool has had all its traffic.
-    pub(super) fn learn(&mut self, fresh: Tally) {
+    /// Learns from the results of a tick in which the pool has had all its traffic. An incident becomes usual only slowly,
+    /// even if little is known.
+    pub(super) fn learn(&mut self, fresh: Tally, is_healthy: bool) {
         if fresh.all > 0.0 {
-            self.usual_failures.add(fresh.share(fresh.failed), FAILURE_MEMORY_TICKS);
+            let Mean { value, samples } = self.usual_failures;
+            let mut usual = Mean { value, samples: if is_healthy { samples } else { FAILURE_MEMORY_TICKS } };
+            usual.add(fresh.share(fresh.failed), FAILURE_MEMORY_TICKS);
+            self.usual_failures = if is_healthy { usual } else { Mean { samples, ..usual } };
         }
     }
 
@@ -76,9 +82,10 @@ impl Incident {
     }
 
     /// Returns whether the incident consists of errors that the pool has had for minutes, or from the start.
-    pub(super) fn is_usual(&self, recent: Tally) -> bool {
+    pub(super) fn is_usual(&self, window: &Window, now: Moment) -> bool {
         let usual = (2.0 * self.usual_failures.value + FAILURE_MARGIN).min(USUAL_FAILURES_MAX);
-        self.cause() == Cause::Errors && recent.failed <= usual * recent.all + FAILURES_BY_CHANCE
+        let is_unusual = |recent: Tally| recent.failed > usual * recent.all + FAILURES_BY_CHANCE;
+        self.cause() == Cause::Errors && window.latest(now, is_unusual).is_none()
     }
 
     pub(super) fn usual_rejections(&self, kind: Kind) -> f32 {
@@ -115,7 +122,7 @@ const LOSS_SMOOTHING: f32 = 1.0 / 16.0;
 /// At least two minutes.
 const FAILURE_MEMORY_TICKS: f32 = 480.0;
 const FAILURE_MARGIN: f32 = 0.1;
-const FAILURES_BY_CHANCE: f32 = 4.0;
+const FAILURES_BY_CHANCE: f32 = 5.0;
 const USUAL_FAILURES_MAX: f32 = 0.75;
 const REJECTION_MEMORY: f32 = 32.0;
 const WITNESS_SHARE_MIN: f32 = 0.1;

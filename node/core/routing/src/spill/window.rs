@@ -129,6 +129,11 @@ impl Window {
         good_among(CLEAN_RESULTS) == CLEAN_RESULTS || good_among(2 * CLEAN_RESULTS) >= 2 * CLEAN_RESULTS - 2
     }
 
+    /// Returns whether a recent result is bad, even that of an outlier.
+    pub(super) fn has_bad_results(&self, now: Moment) -> bool {
+        self.results.iter().any(|entry| entry.grade.is_bad() && now.since(entry.tick) < AGE_MAX)
+    }
+
     /// Returns the results that count, the latest first.
     fn counted(&self) -> impl Iterator<Item = &Entry> {
         self.results.iter().rev().filter(|entry| !self.excludes(entry.keys))

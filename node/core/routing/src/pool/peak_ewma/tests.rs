@@ -193,3 +193,15 @@ proptest! {
         prop_assert!(ewma.expected(now + millis(1)) <= ewma.expected(now));
     }
 }
+
+#[test]
+fn backend_that_never_responds_gets_five_trials_and_then_one_in_ten_seconds() {
+    let mut ewma = PeakEwma::default();
+    let is_tried = |second: &u64| {
+        let now = Moment::from_millis(second * 1_000);
+        let is_due = ewma.expected(now).is_none();
+        ewma.request_sent(now);
+        is_due
+    };
+    assert_eq!(Vec::from_iter((0..30).filter(is_tried)), [0, 1, 2, 3, 4, 14, 24]);
+}

@@ -17,6 +17,8 @@ pub(super) struct Fleet {
     pub(super) per_s: [f64; 2],
     /// The number of clients, and of endpoints.
     pub(super) sources: u64,
+    /// Another number of endpoints, for reads and for writes each.
+    pub(super) endpoints: Option<u64>,
     pub(super) seconds: u32,
     /// Each request has one of these, at random. With session reads, writes have cookies too.
     pub(super) kinds: &'static [Kind],
@@ -29,6 +31,7 @@ pub(super) const API: Fleet = Fleet {
     nodes: 1,
     per_s: [100.0, 0.0],
     sources: 3,
+    endpoints: None,
     seconds: 100,
     kinds: &[Kind::Write],
     is_interchangeable: true,
@@ -152,7 +155,10 @@ impl Fleet {
             let kind = self.kinds[model.next() as usize % self.kinds.len()];
             let source = Source {
                 client: shorten(client + 1_000 * region as u64),
-                endpoint: endpoint as u16,
+                endpoint: self
+                    .endpoints
+                    .map_or(endpoint, |count| endpoint % count * 2 + u64::from(kind == Kind::Write))
+                    as u16,
                 is_write: kind == Kind::Write,
                 has_cookies: self.kinds.contains(&Kind::SessionRead) && kind != Kind::Read,
             };

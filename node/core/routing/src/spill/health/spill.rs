@@ -159,8 +159,8 @@ impl PoolFacts {
 }
 
 const STICKY_FACTOR: f32 = 3.0;
-/// The probes that are wanted in a second, and their largest share.
-const REPEATED_PROBES: (f32, f32) = (1.0, 0.5);
+/// The probes that are wanted in a second, and their largest share. The typical request of `explain` is never one.
+const REPEATED_PROBES: (f32, f32) = (1.0, 0.4);
 const EXPOSED_PROBES: (f32, f32) = (0.5, 0.08);
 pub(super) const COLLAPSED_LEVEL: f32 = 0.1;
 const FIRST_RETURN_LEVEL: f32 = 0.12;

@@ -205,6 +205,19 @@ fn endpoint_that_begins_to_fail_moves_alone() {
 }
 
 #[test]
+fn few_writes_a_second_leave_soon_with_default_settings() {
+    for seed in 0..10 {
+        let fleet = Fleet { seed, per_s: [3.0, 0.0], sources: 40, is_interchangeable: false, ..API };
+        assert!(in_first_region(fleet, FAILING).moved(0, 35..100) >= 85.0, "{fleet:?}");
+        let fleet = Fleet { per_s: [8.0, 0.0], kinds: &[Kind::Read, Kind::Read, Kind::Write], ..fleet };
+        let is_write = |request: Request| request.source.is_write;
+        assert!(for_some(fleet, FAILING, is_write).only(is_write).moved(0, 40..100) >= 85.0, "{fleet:?}");
+        let fleet = Fleet { endpoints: Some(1), ..fleet };
+        assert!(for_some(fleet, FAILING, is_write).only(is_write).moved(0, 40..100) >= 85.0, "{fleet:?}");
+    }
+}
+
+#[test]
 fn long_poll_moves_nothing() {
     for fleet in fleets().filter(|fleet| fleet.sources == 3) {
         let outcomes = fleet.run(|request| {
