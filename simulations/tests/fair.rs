@@ -194,10 +194,10 @@ fn a_client_that_times_out_before_its_backend_responds_causes_no_violation() {
 
 #[test]
 fn a_pool_at_its_limit_refuses_requests() {
-    // More than 1,024 simultaneous requests, the ceiling of a shared pool's adaptive limit.
+    // More than a shared pool of unknown capacity takes at once and queues, which is 1,024 and 4,096 requests.
     let tenant = "residency = { allow = [\"country:US\"] }\nshared_weight = 1";
     let stage = Stage { duration: "4s", latency: "2s", edges: "[\"us-1\"]", tenant };
-    let many = "\n[load.many]\ntenant = \"t\"\nedges = [\"us-1\"]\ncountry = \"US\"\nper_second = 2000\n";
+    let many = "\n[load.many]\ntenant = \"t\"\nedges = [\"us-1\"]\ncountry = \"US\"\nper_second = 3500\n";
     let text = outcome(&stage, many);
     assert!(text.violations.is_empty(), "{:#?}", text.violations.first());
     let mut fates: Vec<_> = text.requests.iter().map(|requests| &*requests.fate).collect();

@@ -80,8 +80,8 @@ fn returning_primary_serves_neither_writes_nor_reads_after_a_failover() {
                 {{ kind = 'failover', at = '8s', from = 'ie', to = 'us', through = ['us-1'] }},
             ]
             objective = [
-                {{ kind = 'served', load = 'late', by = ['us'], least = 1 }},
-                {{ kind = 'served', load = 'reads', by = ['de', 'us'], least = 1 }},
+                {{ kind = 'served', load = 'late', by = ['region:us'], least = 1 }},
+                {{ kind = 'served', load = 'reads', by = ['region:de', 'region:us'], least = 1 }},
             ]"
         ));
     }
@@ -97,7 +97,7 @@ fn primary_that_was_cut_off_with_its_clients_takes_no_write_when_they_return() {
             {{ kind = 'partition', at = '2s', for = '18s', groups = [['ie-1'], ['de-1', 'us-1']] }},
             {{ kind = 'failover', at = '8s', from = 'ie', to = 'us', through = ['us-1'] }},
         ]
-        objective = [{{ kind = 'served', load = 'late', by = ['us'], least = 1 }}]"
+        objective = [{{ kind = 'served', load = 'late', by = ['region:us'], least = 1 }}]"
     );
     assert_eq!(run(&parse(1, text).unwrap(), 1).unwrap().findings(), [""; 0]);
 }

@@ -256,7 +256,9 @@ fn reads_that_fail_are_repeated_in_the_next_region() {
             let run = fleet.simulate(period.end, [AMPLE; 2], &[SHOP, &reads, &fault]);
             let failed = run.percent("de", period.clone(), |bucket| bucket.fate != "served");
             let attempts = run.attempts_per_request(period);
-            assert!(failed < 1.0 && attempts < 1.3, "{fleet:?}, {status}: {failed}, {attempts}");
+            // Each node sends a probe a second, which its pool tries three times before it is repeated.
+            let probing = 3.0 * f64::from(fleet.nodes) / f64::from(fleet.per_s);
+            assert!(failed < 1.0 && attempts < 1.2 + probing, "{fleet:?}, {status}: {failed}, {attempts}");
         }
     }
 }

@@ -199,7 +199,7 @@ impl RegionHealth {
         }
         self.update_admission(fresh, now);
         if !self.is_spilling() {
-            self.incident.learn(fresh, self.is_healthy());
+            self.incident.learn(fresh);
             if !self.is_warm(now) {
                 return;
             }
@@ -353,7 +353,7 @@ impl RegionHealth {
         let is_usual = self.incident.is_usual(&self.window, now);
         for trial in self.trials.iter_mut().filter(|trial| trial.is_lost()) {
             trial.reopen(is_usual, now);
-            suspicion.trial_since = suspicion.trial_since.and(Some(now));
+            suspicion.trial_since = if is_usual { None } else { suspicion.trial_since.and(Some(now)) };
         }
         let is_proven = self.trials.iter().any(|trial| trial.standing == Standing::Better);
         // A wide trial may have left no client here to confirm that the incident lasts.
@@ -374,7 +374,8 @@ impl RegionHealth {
         };
         suspicion.bad_ticks = suspicion.bad_ticks.saturating_add(1);
         let has_traffic = || self.window.latest(now, |tally| tally.all >= RECENT_RESULTS_MIN).is_some();
-        if !self.may_try(pool, is_usual) {
+        // A trial that has begun goes on, or its clients would go back and forth.
+        if !self.may_try(pool, is_usual && suspicion.trial_since.is_none()) {
             suspicion.trial_since = None;
         } else if let Some(since) = suspicion.trial_since {
             if now.since(since) >= SILENCE_MAX && self.trials.iter().all(Trial::is_empty) {

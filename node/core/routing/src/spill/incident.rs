@@ -56,14 +56,14 @@ impl Incident {
         self.loss += (loss - self.loss) * LOSS_SMOOTHING;
     }
 
-    /// Learns from the results of a tick in which the pool has had all its traffic. An incident becomes usual only slowly,
-    /// even if little is known.
-    pub(super) fn learn(&mut self, fresh: Tally, is_healthy: bool) {
+    /// Learns from the results of a tick in which the pool has had all its traffic. The first few set the standard, and
+    /// later errors become usual only slowly.
+    pub(super) fn learn(&mut self, fresh: Tally) {
         if fresh.all > 0.0 {
-            let Mean { value, samples } = self.usual_failures;
-            let mut usual = Mean { value, samples: if is_healthy { samples } else { FAILURE_MEMORY_TICKS } };
-            usual.add(fresh.share(fresh.failed), FAILURE_MEMORY_TICKS);
-            self.usual_failures = if is_healthy { usual } else { Mean { samples, ..usual } };
+            if self.usual_failures.samples >= FIRST_TICKS {
+                self.usual_failures.samples = FAILURE_MEMORY_TICKS;
+            }
+            self.usual_failures.add(fresh.share(fresh.failed), FAILURE_MEMORY_TICKS);
         }
     }
 
@@ -121,6 +121,7 @@ const HANG_S_MIN: f32 = 10.0;
 const LOSS_SMOOTHING: f32 = 1.0 / 16.0;
 /// At least two minutes.
 const FAILURE_MEMORY_TICKS: f32 = 480.0;
+const FIRST_TICKS: f32 = 16.0;
 const FAILURE_MARGIN: f32 = 0.1;
 const FAILURES_BY_CHANCE: f32 = 5.0;
 const USUAL_FAILURES_MAX: f32 = 0.75;

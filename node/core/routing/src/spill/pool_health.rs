@@ -123,9 +123,12 @@ impl PoolHealth {
         weight
     }
 
-    /// Returns whether it has moved traffic, or has so many good results that the verdict of others does not apply.
+    /// Returns whether it has moved traffic, has traced its bad results to a part, or has so many good ones that the verdict of
+    /// others does not apply.
     pub(crate) fn has_own_verdict(&self, now: Moment) -> bool {
-        self.is_spilling() || self.whole.is_clean(now)
+        let has_sick_part =
+            self.whole.is_healthy() && self.parts.iter().any(|(_, health)| !health.is_healthy());
+        self.is_spilling() || has_sick_part || self.whole.is_clean(now)
     }
 
     pub(crate) fn is_spilling(&self) -> bool {

@@ -205,6 +205,20 @@ fn endpoint_that_begins_to_fail_moves_alone() {
 }
 
 #[test]
+fn some_errors_move_one_write_a_second_with_default_settings() {
+    let moved = (0..10).map(|seed| {
+        let fleet =
+            Fleet { seed, per_s: [1.0, 0.0], sources: 250, seconds: 400, is_interchangeable: false, ..API };
+        let failing = Service { errors: 0.4, ..WELL };
+        fleet
+            .run(|request| if request.region == 0 && request.at_s >= 20.0 { failing } else { WELL })
+            .moved(0, 200..400)
+    });
+    let moved = Vec::from_iter(moved);
+    assert!(moved.iter().all(|moved| *moved >= 75.0), "{moved:?}");
+}
+
+#[test]
 fn few_writes_a_second_leave_soon_with_default_settings() {
     for seed in 0..10 {
         let fleet = Fleet { seed, per_s: [3.0, 0.0], sources: 40, is_interchangeable: false, ..API };
