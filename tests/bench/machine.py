@@ -15,6 +15,7 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 PACKAGES = {"nginx": "nginx", "haproxy": "haproxy", "wrk": "wrk", "openssl": "openssl",
             "h2load": "nghttp2-client"}
 PORT_FIRST, PORT_LAST = 20_000, 30_000
+TCP_PORTS = iter(random.sample(range(PORT_FIRST, PORT_LAST), PORT_LAST - PORT_FIRST))
 UDP_BLOCK_ATTEMPTS_MAX = 200
 POLICY = Path("/usr/sbin/policy-rc.d")
 
@@ -127,10 +128,12 @@ def cores():
 
 
 def tcp_port():
-    """Returns a free TCP port on loopback."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """Returns a free TCP port on loopback. Connections never get these ports, so none takes it before its server starts."""
+    for port in TCP_PORTS:
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise Unable(f"no free TCP port between {PORT_FIRST} and {PORT_LAST}")
 
 
 def udp_block(count):
