@@ -203,5 +203,5 @@ fn backend_that_never_responds_gets_five_trials_and_then_one_in_ten_seconds() {
         ewma.request_sent(now);
         is_due
     };
-    assert_eq!(Vec::from_iter((0..30).filter(is_tried)), [0, 1, 2, 3, 4, 14, 24]);
+    assert_eq!((0..30).filter(is_tried).collect::<Vec<_>>(), [0, 1, 2, 3, 4, 14, 24]);
 }

@@ -214,7 +214,7 @@ fn some_errors_move_one_write_a_second_with_default_settings() {
             .run(|request| if request.region == 0 && request.at_s >= 20.0 { failing } else { WELL })
             .moved(0, 200..400)
     });
-    let moved = Vec::from_iter(moved);
+    let moved: Vec<_> = moved.collect();
     assert!(moved.iter().all(|moved| *moved >= 75.0), "{moved:?}");
 }
 
