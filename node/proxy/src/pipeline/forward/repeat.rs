@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use graticule_node_routing::decide::{Decision, Repeat};
 use graticule_node_routing::spill::{Placement, Progress};
-use http::Method;
 
 use super::spilled;
 use crate::message::Response;
@@ -24,13 +23,7 @@ pub(super) fn is_considered(edge: &EdgeRequest, routed: &Routed, response: &Resp
     } else {
         response.status().is_server_error() && response.headers().get("retry-after").is_none()
     };
-    is_bad && routed.is_forwarded() && is_plain_read(edge)
-}
-
-pub(super) fn is_plain_read(edge: &EdgeRequest) -> bool {
-    matches!(edge.facts.request.method, Method::GET | Method::HEAD)
-        && edge.body.stream.is_empty()
-        && edge.facts.upgrade.is_none()
+    is_bad && routed.is_forwarded() && spilled::is_plain_read(edge)
 }
 
 /// Returns the response of another region if it is better than `first`. A standby without the data would turn a 503, which

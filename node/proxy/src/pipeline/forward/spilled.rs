@@ -7,10 +7,10 @@ use graticule_node_routing::decide::Decision;
 use graticule_node_routing::retry::{Failure, Replay};
 use graticule_node_routing::spill::{Destination, Placement};
 use graticule_node_shared::Breaker;
+use http::Method;
 use tokio::time::timeout;
 
 use super::attempt::attempt_with_options;
-use super::repeat;
 use crate::pipeline::AttemptResult;
 use crate::pipeline::edge_request::{Caching, EdgeRequest, Routed};
 use crate::pipeline::spill::Offer;
@@ -66,14 +66,20 @@ async fn probe(
     caching: Caching,
 ) -> AttemptResult {
     let weight = routed.tenant().and_then(|tenant| routed.snapshot.weights.get(tenant, destination.pool));
-    let limit = weight
-        .and_then(|weight| weight.of(edge.source()).probes?.timeout)
-        .filter(|_| repeat::is_plain_read(edge));
+    let limit =
+        weight.and_then(|weight| weight.of(edge.source()).probes?.timeout).filter(|_| is_plain_read(edge));
     let attempting = attempt_with_options(edge, routed, caching);
     match limit {
         Some(limit) => timeout(limit, attempting).await.unwrap_or(Err(Failure::sent(Reason::BackendTimeout))),
         None => attempting.await,
     }
+}
+
+/// Returns whether the request is of the kind that is repeated in another region.
+pub(super) fn is_plain_read(edge: &EdgeRequest) -> bool {
+    matches!(edge.facts.request.method, Method::GET | Method::HEAD)
+        && edge.body.stream.is_empty()
+        && edge.facts.upgrade.is_none()
 }
 
 /// Counts the attempt, and returns whether the request is routed again as if it had not been spilled to that region.
