@@ -5,7 +5,7 @@ on:
   push:
     branches: [main]
   pull_request:
-    paths: [Cargo.lock, deny.toml, .ci/dependencies, .github/workflows/advisories.yml]
+    paths: [Cargo.lock, deny.toml, .ci/checks/dependencies, .github/workflows/advisories.yml]
   schedule:
     - cron: "17 5 * * 1"
   workflow_dispatch:
@@ -24,4 +24,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/dependencies advisories
+      - run: .ci/checks/dependencies advisories

@@ -18,7 +18,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: .ci/versions "$GITHUB_REF_NAME"
+      - run: .ci/checks/versions "$GITHUB_REF_NAME"
       - name: Name the image after the repository, in lower case
         id: name
         env:

@@ -70,7 +70,7 @@ jobs:
         id: cache
         with:
           path: /var/cache/ci/graticule/tools
-          key: tools-${{ matrix.group }}-${{ matrix.part }}-${{ hashFiles('.ci/*', 'tests/**/run*', 'tests/**/requirements.txt') }}
+          key: tools-${{ matrix.group }}-${{ matrix.part }}-${{ hashFiles('.ci/**', 'tests/**/run*', 'tests/**/requirements.txt') }}
           restore-keys: tools-${{ matrix.group }}-${{ matrix.part }}-
       - name: Run the suites
         shell: bash

@@ -16,7 +16,7 @@ run_untaken_files() { # DIRECTORY NAME...; runs those that no other call has tak
     for name in "${@:2}"; do
         mkdir "$work/$name.taken" 2>/dev/null || continue
         # An empty environment has no proxy, and no setting for nodes.
-        isolated env -i PATH="$PATH" HOME="$work" TMPDIR="$work" PYTHONPATH="$PWD/$1:$PWD/tests:$PWD/tests/docs" \
+        isolated env -i PATH="$PATH" HOME="$work" TMPDIR="$work" PYTHONPATH="$PWD/$1:$PWD/tests:$PWD/tests/suites/docs" \
             "${test_environment[@]}" timeout --foreground 900 python3 -Bu -m unittest --verbose "test_$name" \
             >"$work/$name.log" 2>&1 || continue
         touch "$work/$name.passed"

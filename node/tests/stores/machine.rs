@@ -25,7 +25,7 @@ use tempfile::TempDir;
 /// The files of a stopped node. Their keys protect nothing.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Recording {
-    /// The archive, below `tests/released`.
+    /// The archive, below `tests/fixtures/released`.
     pub(crate) path: &'static str,
     /// A time just after the node has stopped, in seconds since 1970. The machine's clock begins there.
     pub(crate) stopped_s: u64,
@@ -61,7 +61,7 @@ pub(crate) struct Hardware {
 impl Recording {
     pub(crate) fn unpack(&self) -> TempDir {
         let home = TempDir::new().unwrap();
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released").join(self.path);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/released").join(self.path);
         let archive = flate2::read::GzDecoder::new(fs::File::open(path).unwrap());
         tar::Archive::new(archive).unpack(home.path()).unwrap();
         home

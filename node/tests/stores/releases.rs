@@ -1,4 +1,4 @@
-//! Opens what a node of each release has stored: `tests/released/VERSION/node.tar.gz`, with keys that protect nothing.
+//! Opens what a node of each release has stored: `tests/fixtures/released/VERSION/node.tar.gz`, with keys that protect nothing.
 //!
 //! The node `eu-1` was the only voter. It has served 37 requests of `kept`, changed `changed` once, and removed `removed`. From
 //! 0.3.0 on, `acme` has signed up, and used 7 of its 10 requests a month. The node of 0.1.0 stored only `generation`, in the same

@@ -1,4 +1,4 @@
-//! Tests with several nodes that share objects in memory. `tests/durability` has those with S3 and directories.
+//! Tests with several nodes that share objects in memory. `tests/suites/durability` has those with S3 and directories.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

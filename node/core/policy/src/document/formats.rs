@@ -212,9 +212,9 @@ mod tests {
 
     #[test]
     fn documents_with_all_keys_of_the_first_release_have_format_7() {
-        assert_eq!(unknown(7, include_str!("../../../../../tests/released/0.1.0/fleet.toml")), None);
+        assert_eq!(unknown(7, include_str!("../../../../../tests/fixtures/released/0.1.0/fleet.toml")), None);
         assert_eq!(
-            unknown(7, include_str!("../../../../../tests/released/0.1.0/tenants/every-key.toml")),
+            unknown(7, include_str!("../../../../../tests/fixtures/released/0.1.0/tenants/every-key.toml")),
             None
         );
     }

@@ -98,7 +98,7 @@ fn route_keeps_the_tables_that_it_does_not_have() {
 
 #[test]
 fn no_spelling_of_a_protected_path_is_open() {
-    let corpus = include_str!("../../../../../../tests/corpus/protected-paths.txt");
+    let corpus = include_str!("../../../../../../tests/fixtures/corpus/protected-paths.txt");
     let spellings: Vec<_> =
         corpus.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     assert!(spellings.len() > 50);

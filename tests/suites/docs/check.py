@@ -1,0 +1,136 @@
+"""Checks the manual against the repository and the programs in PATH. `.ci/checks/docs` runs it."""
+
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import examples
+import links
+import tutorial
+
+ROOT = Path(__file__).resolve().parents[3]
+REFERENCE = ROOT / "docs/reference"
+SKIPPED = 77  # as in .ci/lib.sh
+TEMPLATE_VALUES = {
+    "id": "tenant",
+    "allow": "country:DE",
+    "name": "eu-central",
+    "region.port": "3000",
+    "jsonencode(backends)": '["10.1.0.11:3000"]',
+}
+
+
+def check_commands():
+    """The reference has a row for each command of `--help`, and for no other."""
+    page = (REFERENCE / "commands.md").read_text()
+    documented = set(re.findall(r"^\| `(graticule(?:-sim)?(?: [a-z][a-z-]*)+)", page, re.MULTILINE))
+    existing = {*commands(["graticule"]), *commands(["graticule-sim"])}
+    for command in sorted(existing - documented):
+        yield f"docs/reference/commands.md lacks `{command}`"
+    # `--help` need not list aliases.
+    for command in sorted(documented - existing):
+        if run([*command.split(), "--help"]).returncode != 0:
+            yield f"docs/reference/commands.md has `{command}`, which does not exist"
+
+
+def commands(command):
+    """Yields the commands below `command` that run without a further subcommand."""
+    text = run([*command, "--help"]).stdout
+    if re.search(r"^Usage: .*$", text, re.MULTILINE)[0].split()[-1] != "<COMMAND>":
+        yield " ".join(command)
+    listing = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    for name in re.findall(r"^  (\S+)", listing, re.MULTILINE):
+        if name != "help":
+            yield from commands([*command, name])
+
+
+def check_example():
+    """The complete example is valid, and has every key of a tenant."""
+    example = ROOT / "docs/examples/complete"
+    result = run(["graticule", "check", str(example)])
+    if result.returncode != 0 or result.stderr:
+        yield f"the complete example has errors or warnings:\n{result.stderr}"
+    text = re.sub(r"#.*", "", (example / "tenants/shop.toml").read_text())
+    section = (REFERENCE / "tenant.md").read_text().split("\n## ")[1]
+    for key in table_keys(section, "key|policy"):
+        if not re.search(rf"^\[*{key}\b", text, re.MULTILINE):
+            yield f"the complete example lacks `{key}`"
+
+
+def check_terraform():
+    """The documents of the Terraform examples have no warnings, in a fleet like those that Terraform writes."""
+    pool = {"backends": ["10.1.0.11:3000"]}
+    fleet = examples.BASES["fleet"] | {"pools": {"app": {"eu-central": pool, "us-east": pool}}}
+    for source in sorted(ROOT.glob("terraform/examples/*/documents")):
+        with tempfile.TemporaryDirectory() as directory:
+            shutil.copytree(source, directory, dirs_exist_ok=True)
+            examples.write(Path(directory, "fleet.toml"), "\n".join(examples.assignments(fleet)))
+            for template in source.parent.glob("*.toml.tftpl"):
+                text = re.sub(r"%\{.*\}", "", template.read_text())
+                text = re.sub(r"\$\{(.*?)\}", lambda match: TEMPLATE_VALUES[match[1]], text)
+                examples.write(Path(directory, "tenants", template.stem), text)
+            result = run(["graticule", "check", "--fail-on-warnings", directory])
+        if result.returncode != 0:
+            yield f"{source.relative_to(ROOT)} has errors or warnings:\n{result.stderr}"
+
+
+def check_keys():
+    """The overview of a tenant names every key that a page about its tables describes."""
+    overview = (REFERENCE / "tenant.md").read_text().split("\n## ")[1]
+    for page in "tenant", "pools", "budgets", "consumers", "request-policies":
+        for key in table_keys((REFERENCE / f"{page}.md").read_text(), "key"):
+            if f"`{key}`" not in overview:
+                yield f"the overview in docs/reference/tenant.md lacks `{key}` of {page}.md"
+
+
+def table_keys(text, heading):
+    """Returns the keys in the first column of all tables whose first heading matches `heading`."""
+    tables = re.findall(rf"^\| (?:{heading}) \|.*\n((?:\|.*\n)+)", text, re.MULTILINE)
+    cells = [row.split("|")[1] for table in tables for row in table.splitlines()]
+    keys = [key for cell in cells for key in re.findall(r"`(\w+)`", cell)]
+    assert keys, f"no table of keys in: {text[:40]}"
+    return keys
+
+
+def run(command):
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+
+
+CHECKS = {
+    "links": lambda: links.check(ROOT),
+    "commands": check_commands,
+    "example": check_example,
+    "examples": lambda: examples.check([ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]),
+    "keys": check_keys,
+    "terraform": check_terraform,
+    "tutorial": lambda: tutorial.check(ROOT / "docs/tutorial.md"),
+}
+
+
+def main():
+    names = sys.argv[1:] or list(CHECKS)
+    if not set(names) <= set(CHECKS):
+        sys.exit(f"usage: .ci/checks/docs [CHECK...]; the checks are {', '.join(CHECKS)}")
+    # Exit through the `finally` blocks, which stop the tutorial's processes.
+    for number in signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, lambda *_: sys.exit(1))
+    status = 0
+    for name in names:
+        try:
+            errors = list(CHECKS[name]())
+        except tutorial.Unavailable as reason:
+            print(f"docs: {name}: SKIPPED: {reason}")
+            status = status or SKIPPED
+            continue
+        print(*errors, f"docs: {name}: {'FAILED' if errors else 'passed'}", sep="\n", flush=True)
+        if errors:
+            status = 1
+    sys.exit(status)
+
+
+if __name__ == "__main__":
+    main()
