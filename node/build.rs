@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let directory = PathBuf::from(env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?);
     let script = directory.join("hot-functions.ld");
-    fs::write(&script, linker_script(include_str!("hot-functions.txt"))?)?;
+    fs::write(&script, linker_script(include_str!("packaging/hot-functions.txt"))?)?;
     let argument = format!("-T{}", script.display());
     if can_link_with(&argument, &flags, &directory)? {
         println!("cargo::rustc-link-arg-bins={argument}");

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_access::{node_token, unless_silent};
+use graticule_cli_common::{node_token, unless_silent};
 use graticule_node_api::{
     Call, ClientError, ConnectionFault, DrainQuery, Method, Session, client, client_tls,
 };

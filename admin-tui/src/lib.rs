@@ -19,6 +19,6 @@ mod text;
 pub mod theme;
 pub mod view;
 
-pub use graticule_node_access::contexts;
+pub use graticule_cli_common::contexts;
 #[doc(hidden)]
 pub use subscriptions as wanted;

@@ -8,7 +8,7 @@ use graticule_tui::console;
 use graticule_tui::options::{Options, program};
 
 fn main() -> ExitCode {
-    let options: Options = graticule_node_help::parse(program());
+    let options: Options = graticule_cli_common::help::parse(program());
     match options.completions.map_or_else(|| console::run(&options), write_completions) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser};
-use graticule_node_access::contexts::Contexts;
-use graticule_node_access::{AccessOptions, Origin, Target};
+use graticule_cli_common::contexts::Contexts;
+use graticule_cli_common::{AccessOptions, Origin, Target};
 
 use crate::connection::Access;
 use crate::theme::Theme;
@@ -67,7 +67,7 @@ impl Options {
 
 /// Returns the description of all flags.
 pub fn program() -> clap::Command {
-    graticule_node_help::documented(Options::command(), EXAMPLES)
+    graticule_cli_common::help::documented(Options::command(), EXAMPLES)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn help_has_valid_examples() {
-        assert_eq!(graticule_node_help::faults(&program(), EXAMPLES), [""; 0]);
+        assert_eq!(graticule_cli_common::help::faults(&program(), EXAMPLES), [""; 0]);
     }
 
     #[test]

@@ -45,7 +45,7 @@ async fn run_node(options: NodeOptions, sockets: InheritedSockets) -> Result<(),
     diagnostics.iter().for_each(output::print_error);
     let mut config = config.ok_or(Failure::Found)?;
     check_sockets(&sockets, &config)?;
-    let log = graticule_node_export::start(&config)
+    let log = graticule_node_telemetry::start(&config)
         .map_err(|error| Failure::with_cause("cannot set up logging", error))?;
     // The watcher compares what is written, so it gets the configuration before that is fitted.
     let settings = ConfigWatcher::new(settings, config.clone(), log);

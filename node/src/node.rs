@@ -10,15 +10,15 @@ use graticule_gossip_core::View;
 use graticule_node_admin::StartLog;
 use graticule_node_calls::CallLog;
 use graticule_node_config::config::NodeConfig;
-use graticule_node_control::usage::UsageLog;
 use graticule_node_data::DataDirectory;
 use graticule_node_evidence::Recorder;
-use graticule_node_export::{AccessLog, Exporter};
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::task::{Task, Threads};
 use graticule_node_runtime::world::{InheritedSockets, World};
 use graticule_node_state::{DrainControl, NodeState, Phase};
+use graticule_node_telemetry::{AccessLog, Exporter};
+use graticule_node_usage::UsageLog;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 

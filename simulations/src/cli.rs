@@ -60,7 +60,7 @@ enum Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    let Arguments { command } = graticule_node_help::parse(program());
+    let Arguments { command } = graticule_cli_common::help::parse(program());
     let mut status = ExitCode::SUCCESS;
     let failure = output::result("graticule-sim", dispatch(command, &mut status));
     if failure == ExitCode::SUCCESS { status } else { failure }
@@ -68,7 +68,7 @@ pub fn main() -> ExitCode {
 
 /// Returns the description of all commands and flags.
 fn program() -> clap::Command {
-    graticule_node_help::documented(Arguments::command(), EXAMPLES)
+    graticule_cli_common::help::documented(Arguments::command(), EXAMPLES)
 }
 
 /// Runs a command. One that has more exit statuses than [`Failure`] sets `status`.
@@ -107,6 +107,6 @@ mod tests {
 
     #[test]
     fn every_command_has_valid_examples() {
-        assert_eq!(graticule_node_help::faults(&program(), EXAMPLES), [""; 0]);
+        assert_eq!(graticule_cli_common::help::faults(&program(), EXAMPLES), [""; 0]);
     }
 }

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use graticule_node_atomics::Moment;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use tokio::time::Instant;
 
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Waker};
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use link::{Delivery, Links};
 use tcp::{Segment, Tcp};
 use tokio::sync::Notify;

@@ -7,8 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use graticule_node_control::storage::history::{Contents, Store, StoreProblem, Transaction};
 use graticule_node_runtime::world::{Disk, DiskFile};
-use graticule_node_storage::history::{Contents, Store, StoreProblem, Transaction};
 use graticule_sim::MemoryDisk;
 use proptest::collection::vec;
 use proptest::option;

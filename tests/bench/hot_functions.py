@@ -7,7 +7,7 @@ from pathlib import Path
 
 from machine import REPOSITORY, find
 
-FILE = REPOSITORY / "node/hot-functions.txt"
+FILE = REPOSITORY / "node/packaging/hot-functions.txt"
 HEADING = "# The symbols of the functions that requests pass, for build.rs. Written by `tests/bench/train --order`.\n"
 # Functions with a smaller share of all calls, such as those of handshakes, are left out.
 CALLS_SHARE_MIN = 1 / 100_000

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use graticule_node_access::Silent;
+use graticule_cli_common::Silent;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use graticule_node_access::AccessOptions;
-use graticule_node_access::contexts::Contexts;
+use graticule_cli_common::AccessOptions;
+use graticule_cli_common::contexts::Contexts;
 use graticule_node_api::client_tls;
 
 use crate::connection::Access;

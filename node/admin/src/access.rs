@@ -9,12 +9,12 @@ use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use graticule_gossip_core::View;
-use graticule_node_access::node_token::FILE_HEADER;
+use graticule_node_api::node_token::FILE_HEADER;
 use graticule_node_api::{List, Problem, Route, Session};
+use graticule_node_atomics::Moment;
 use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_control::tokens::{AdminTokens, bearer, insufficient_role};
 use graticule_node_http::headers::gateway_mark;
-use graticule_node_shared::Moment;
 use graticule_node_tenant_api::caller::Caller;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

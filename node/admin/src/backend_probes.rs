@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use graticule_node_api::{DownPool, PoolSurvey};
+use graticule_node_atomics::Moment;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{Condition, Fault, Member, MemberId, PoolId};
-use graticule_node_shared::Moment;
 use tokio::time::{sleep, timeout};
 
 use super::{Observer, pools};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use graticule_node_api::Budget;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::quota::Contact;
 use graticule_node_policy::policy::{self, BudgetLimit, TenantIndex};
 use graticule_node_routing::budget::{Enforcement, Limiter};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_shared::Moment;
 use graticule_node_state::LeaseStatus;
 use graticule_node_tenant_api::quotas::unit_shown;
 

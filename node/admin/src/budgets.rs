@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_node_api::{BudgetQuery, List, Problem};
 use graticule_node_control::problems::tenant_index;
-use graticule_node_telemetry::access_log::EntryFilter;
+use graticule_node_telemetry_core::access_log::EntryFilter;
 use tokio::time::timeout;
 
 use super::AdminState;

@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
 use graticule_node_control::tokens::bearer;
-use graticule_node_telemetry::metrics::Exposition;
+use graticule_node_telemetry_core::metrics::Exposition;
 
 use super::problems::{by_a_page, in_background, parameters, problem};
 use super::{AdminState, drain as leave, events, forecast as forecasts, lists, responses, why as explain};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The metrics page for Prometheus. It is rendered at most once a second, regardless of the number of
 /// requests. Cheap to clone.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_api::{Finding, ModelTraffic};
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::cost::Cost;
 use graticule_node_diagnosis::local;
@@ -12,7 +13,6 @@ use graticule_node_policy::policy::{
     ClientCountry, ModelAlias, ModelTarget, Policy, Provider, Tenant, TenantId,
 };
 use graticule_node_routing::providers::ProviderRules;
-use graticule_node_shared::Moment;
 
 use super::pools::FAILURE_AGE_MAX;
 

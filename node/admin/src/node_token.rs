@@ -8,8 +8,8 @@ use std::time::Duration;
 use std::{io, mem};
 
 use axum::http::HeaderValue;
-use graticule_node_access::node_token::{FILE_NAME, text};
 use graticule_node_api::Problem;
+use graticule_node_api::node_token::{FILE_NAME, text};
 use graticule_node_base::text::Hex;
 use graticule_node_control::tokens::new_api_key;
 use graticule_node_data::StoreKind;
@@ -145,7 +145,7 @@ mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
-    use graticule_node_access::node_token::read;
+    use graticule_cli_common::node_token::read;
     use graticule_node_runtime::world::World;
 
     use super::*;

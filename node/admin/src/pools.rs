@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use graticule_node_api as api;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Pool, PoolIndex, PoolName, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair::{self, Capacity};
 use graticule_node_routing::pool::{Condition, Fault, Member, PoolId, PoolState, SourceState, SourceStatus};
-use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 
 /// A pool of this region.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use graticule_gossip_core::{MeshAddress, NodeName};
 use graticule_node_api as api;
+use graticule_node_atomics::PeerId;
 use graticule_node_mesh::mesh::{self, Cost};
 use graticule_node_policy::policy::{Tenant, TenantId};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_shared::PeerId;
 use graticule_node_state::Reloadable;
 
 use super::AdminState;

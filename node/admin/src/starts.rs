@@ -3,10 +3,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_api::Status;
+use graticule_node_atomics::Moment;
 use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
 use graticule_node_diagnosis::Starts;
 use graticule_node_runtime::world::{Clock, World};
-use graticule_node_shared::Moment;
 use tokio::time::timeout;
 
 /// The starts up to that of this process.

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_api::UsualTraffic;
+use graticule_node_atomics::Streak;
 use graticule_node_data::{DataDirectory, ErasureOrder, StoreKind};
 use graticule_node_evidence::Incident;
 use graticule_node_policy::policy::ModelTarget;
 use graticule_node_routing::pool::Member;
-use graticule_node_shared::Streak;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 

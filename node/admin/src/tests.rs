@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, RefusedDocuments, View};
 use graticule_node_api as api;
+use graticule_node_atomics::PeerId;
 use graticule_node_cache_purge::Purger;
 use graticule_node_calls::fleet::FleetCalls;
 use graticule_node_control::disks::{Disks, DisksSetup};
@@ -19,7 +20,6 @@ use graticule_node_portal::secrets::PortalSecrets;
 use graticule_node_portal::{Applications, NameStore};
 use graticule_node_runtime::task::{self, Task, Threads};
 use graticule_node_runtime::world::World;
-use graticule_node_shared::PeerId;
 use graticule_node_state::testing::{raw, snapshot, target};
 use graticule_node_state::{ReloadRefusal, Reloadable};
 use graticule_node_tenant_api::TenantApiState;

@@ -16,12 +16,12 @@ use graticule_node_calls::fleet::span_of_month;
 use graticule_node_control::disks::{DiskArchive, Figures, Subject};
 use graticule_node_control::problems::{bad_query, panicked};
 use graticule_node_control::regional::find_tenant;
-use graticule_node_control::usage::UsageLog;
-use graticule_node_control::usage::departed::{self, ArchiveCursor};
 use graticule_node_data::DiskId;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_storage::usage::{Cursor, Selection, UsageError, UsageStore};
-use graticule_node_telemetry::usage::{is_month, month_of};
+use graticule_node_usage::UsageLog;
+use graticule_node_usage::departed::{self, ArchiveCursor};
+use graticule_node_usage::store::{Cursor, Selection, UsageError, UsageStore};
+use graticule_node_usage_core::{is_month, month_of};
 use serde::Serialize;
 
 use super::problems::{self, parameters};

@@ -16,7 +16,7 @@ use graticule_node_control::tokens::bearer;
 use graticule_node_http::headers::REQUEST_ID_BYTES_MAX;
 use graticule_node_http::path;
 use graticule_node_routing::decide::permitted_regions;
-use graticule_node_telemetry::access_log::rfc_3339;
+use graticule_node_telemetry_core::access_log::rfc_3339;
 use graticule_node_waf_core::Block;
 
 use super::{AdminState, problems};

@@ -1,6 +1,7 @@
 //! Explains what would happen with each target of a model.
 
 use graticule_node_api::{WhyQuery, WhyStage};
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_models::{MissingKey, ModelState, Rest, RestCause, RestId};
 use graticule_node_policy::policy::{ClientCountry, GateRoute, ModelTarget, Provider, Tenant};
@@ -8,7 +9,6 @@ use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::Member;
 use graticule_node_routing::providers::{Exclusion, PermittedTarget, ProviderRules};
-use graticule_node_shared::Moment;
 
 /// Returns the query with the path and method of a request for its model, unless it has its own.
 pub(super) fn complete(query: &WhyQuery, tenant: &Tenant) -> Result<WhyQuery, String> {

@@ -26,6 +26,7 @@ pub mod history;
 mod latencies;
 pub mod links;
 mod models;
+pub mod node_token;
 mod openapi;
 mod purge;
 mod reports;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_access::AccessOptions;
+use graticule_cli_common::AccessOptions;
 use graticule_node_api as api;
 use graticule_node_api::tenants::TenantCall;
 use graticule_node_api::{Call, ClientError};

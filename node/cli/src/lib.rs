@@ -236,7 +236,7 @@ fn parse(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Com
 
 /// Returns the description of all commands and flags.
 fn program() -> clap::Command {
-    help::grouped(graticule_node_help::documented(tenant_flag::added(Arguments::command()), EXAMPLES))
+    help::grouped(graticule_cli_common::help::documented(tenant_flag::added(Arguments::command()), EXAMPLES))
 }
 
 fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use graticule_node_access::Origin;
+use graticule_cli_common::Origin;
 use graticule_node_api::Call;
 use serde::de::DeserializeOwned;
 

@@ -44,7 +44,7 @@ fn help_has_every_command_once_below_a_heading() {
 
 #[test]
 fn every_command_has_valid_examples() {
-    assert_eq!(graticule_node_help::faults(&program(), EXAMPLES), [""; 0]);
+    assert_eq!(graticule_cli_common::help::faults(&program(), EXAMPLES), [""; 0]);
 }
 
 #[test]

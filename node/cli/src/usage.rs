@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use graticule_node_api::{Gap, GapCause, Usage, UsageQuery, UsageTotals, client};
-use graticule_node_storage::usage::add_up as sum;
+use graticule_node_usage::store::add_up as sum;
 use serde::Serialize;
 
 use super::Failure;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::history::DocumentKind;
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::world::{Clock, World};
-use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 use rand::seq::IteratorRandom;
 use tokio::time::{Instant, sleep, sleep_until, timeout};

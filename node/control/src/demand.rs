@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use graticule_node_atomics::Moment;
 use graticule_node_data::{DataDirectory, ErasureOrder, StateFile, StoreKind};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::decide::Snapshot;
@@ -14,7 +15,6 @@ use graticule_node_routing::demand::{
 };
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};

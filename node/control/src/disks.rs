@@ -30,7 +30,7 @@ mod table;
 pub use archive::{Checkpoint, DiskArchive, Folder, Object};
 pub use exchange::add_calls;
 pub use gather::{Gathered, Part, Subject};
-pub(crate) use list::fingerprint;
+pub use list::fingerprint;
 pub use list::{ArchiveUse, DiskList, DiskRecord, Figures, Span};
 use list::{Event, Loss};
 pub use table::{Rows, Table};
@@ -51,14 +51,14 @@ pub struct DisksSetup<'s> {
 /// This node's copy of the list.
 #[derive(Debug)]
 pub struct Disks {
-    pub(crate) own: DiskId,
-    pub(crate) peers: Peers,
-    pub(crate) background: Arc<Background>,
+    pub own: DiskId,
+    pub peers: Peers,
+    pub background: Arc<Background>,
     history: Option<HistoryHandle>,
     clock: Arc<dyn Clock>,
     file: StateFile,
     /// The generations with which this process and the one before it have started.
-    pub(crate) start: u64,
+    pub start: u64,
     previous_start: Option<u64>,
     /// `None` if the node needs no list. Only jobs of `background` take the lock.
     observer: Option<Mutex<Observer>>,
@@ -165,7 +165,7 @@ impl Disks {
     }
 
     /// Returns whether the node of a departed disk may be saving for the last time, or may just have returned with it.
-    pub(crate) fn is_in_transition(&self, departed: &DiskRecord, is_final: bool) -> bool {
+    pub fn is_in_transition(&self, departed: &DiskRecord, is_final: bool) -> bool {
         let view = Arc::clone(&self.peers.view.borrow());
         let Some(member) = view.member(&departed.node) else { return false };
         if member.alive {

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::lease::{Answer, Holder};
 use graticule_node_routing::budget::Budgets;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::LeaseStatus;
 use tokio::time::{Instant, sleep_until};
 

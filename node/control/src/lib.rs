@@ -1,4 +1,4 @@
-//! What the control runtime of a node runs: peers, the history, leases, quotas, issuers, feeds and usage records.
+//! What the control runtime of a node runs: peers, the history, leases, quotas, issuers and feeds.
 
 pub mod archive_keeper;
 pub mod cordons;
@@ -28,6 +28,6 @@ pub mod replication;
 pub mod saved_endpoints;
 pub mod service;
 pub mod snapshots;
+pub mod storage;
 pub mod tokens;
-pub mod usage;
 pub mod weights;

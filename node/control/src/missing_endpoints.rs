@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_mesh::mesh::{Condition, Exceptions, PeerState};
 use graticule_node_policy::policy::{Registry, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{PoolState, SourceStatus};
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_gossip_core::Generation;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Contact};
 use graticule_node_data::DataDirectory;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
-use graticule_node_shared::Moment;
 use graticule_node_state::QuotaInbox;
 use tokio::time::{sleep, timeout};
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::InFlight;
 use graticule_node_config::config::NamedListener;
 use graticule_node_http::headers::{ClientAddressRule, HTTPS_PORT, NodeHeaders, RecentHosts};
 use graticule_node_policy::policy::{ListenerName, TenantId};
 use graticule_node_routing::termination::{self, Termination};
 use graticule_node_runtime::world::World;
-use graticule_node_shared::InFlight;
 use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::Certificates;
 use tokio::sync::broadcast;

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_http::http2_windows::{ConnectionWindows, GrowthBudget, ReadMeter, WindowSizes};
-use graticule_node_shared::Moment;
 use h2::{Reason, RecvStream, SendStream};
 use http::HeaderMap;
 use tokio::io::{AsyncRead, AsyncWrite};

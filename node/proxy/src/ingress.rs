@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use graticule_node_atomics::{InFlight, Rejection};
 use graticule_node_base::Reason;
 use graticule_node_http::frame_meter::Flood;
 use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{IncomingConnection, Listener};
-use graticule_node_shared::{InFlight, Rejection};
 use graticule_node_state::Phase;
 use graticule_node_tls::certificates::ServerConfigs;
 use http::Version;

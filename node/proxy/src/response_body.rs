@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_policy::policy::Encoding;
-use graticule_node_shared::Moment;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 

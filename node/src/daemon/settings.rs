@@ -6,10 +6,10 @@ use std::time::Duration;
 use graticule_node_cli::output::Failure;
 use graticule_node_cli::source;
 use graticule_node_config::config::NodeConfig;
-use graticule_node_export::LogControl;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
 use graticule_node_state::{ReloadRefusal, Reloadable, Reloads};
+use graticule_node_telemetry::LogControl;
 
 /// The sources of a node's configuration.
 #[derive(Debug)]

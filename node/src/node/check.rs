@@ -12,12 +12,12 @@ use graticule_node_config::config::{ArchiveLocation, NodeConfig};
 use graticule_node_control::documents::Documents;
 use graticule_node_control::history::saved_policy;
 use graticule_node_discovery as discovery;
-use graticule_node_export::Export;
 use graticule_node_policy::document::{DocumentCache, LoadedDocuments};
 use graticule_node_policy::policy::{DnsZone, MisplacedKey, Policy, Pool, misplaced_keys};
 use graticule_node_proxy::upstream::{ClientCertificateStore, ProviderKeyFiles, Secrets};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
+use graticule_node_telemetry::Export;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
 

@@ -14,12 +14,12 @@ use graticule_node_consensus::history::{DocumentPath, Erasure, Erasures};
 use graticule_node_control::archive_keeper::ArchiveKeeper;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::service::supervise;
-use graticule_node_control::usage::UsageLog;
 use graticule_node_data::{DataDirectory, ErasureRound, Invalid, Loaded, StateFile, StoreKind};
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::World;
 use graticule_node_state::{ErasureProgress, NodeState};
+use graticule_node_usage::UsageLog;
 use tokio::time::{sleep, timeout};
 
 /// Everything in which a node keeps data of a tenant after its removal. All else has to follow the policy.

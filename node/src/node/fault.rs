@@ -7,9 +7,9 @@ use std::{fmt, io};
 use graticule_gossip::GossipError;
 use graticule_node_archive::OpenError;
 use graticule_node_config::config::NodeConfig;
-use graticule_node_export::CredentialsError;
 use graticule_node_link::tunnel::EndpointError;
 use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_telemetry::CredentialsError;
 use graticule_node_tls::identity::IdentityError;
 
 /// An error that prevents the start of a node. The message contains advice for the operator.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use graticule_node_acme::{Acme, AcmeSetup, Uploads, UploadsSetup};
 use graticule_node_archive::{Archive, DataClass, Owner, Permission, TenantLife};
+use graticule_node_atomics::{PeerId, StreakEvent};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::archive_keeper;
 use graticule_node_control::cordons::CordonStore;
@@ -23,7 +24,6 @@ use graticule_node_routing::pool::MemberId;
 use graticule_node_runtime::FairThreads;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Listener, World};
-use graticule_node_shared::{PeerId, StreakEvent};
 use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_link::tunnel::ShutdownReason;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_mesh::shutdown::{Occupancy, ShutdownOutcome, ShutdownOutput};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_shared::Moment;
 use graticule_node_state::{DrainControl, NodeState, Phase};
 use tokio::sync::watch;
 use tokio::time::timeout;

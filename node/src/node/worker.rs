@@ -6,6 +6,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::{InFlight, InFlightGauges};
 use graticule_node_config::config::{NamedListener, NodeConfig};
 use graticule_node_dns::server::{self as dns, DnsSettings};
 use graticule_node_link::tunnel::{
@@ -19,7 +20,6 @@ use graticule_node_proxy::relay::Tunnels;
 use graticule_node_proxy::upstream::{Connections, PoolContext};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Listener, World};
-use graticule_node_shared::{InFlight, InFlightGauges};
 use graticule_node_state::{NodeState, Phase};
 use graticule_node_tls::certificates::ServerConfigs;
 use graticule_node_tls::identity::Identity;

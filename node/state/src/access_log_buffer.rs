@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_telemetry::access_log::{Entry, Timestamps};
+use graticule_node_telemetry_core::access_log::{Entry, Timestamps};
 use tokio::sync::mpsc::Sender;
 
 /// Buffers and sends the access log lines of one worker. Never blocks: lines for a full queue are

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_runtime::world::Clock;
-use graticule_node_telemetry::metrics::{ConsumerSeries, OperationSeries, RuleSeries};
-use graticule_node_telemetry::usage::{Amounts, Period, UnsavedUsage, UsageKey};
+use graticule_node_telemetry_core::metrics::{ConsumerSeries, OperationSeries, RuleSeries};
+use graticule_node_usage_core::{Amounts, Period, UnsavedUsage, UsageKey};
 
 use crate::EvidenceQueue;
 

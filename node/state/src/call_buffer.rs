@@ -4,11 +4,11 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_policy::policy::{
     ClientCountry, ConsumerName, Inherited, Life, OpenApi, Policy, TenantId, TenantIndex,
 };
-use graticule_node_shared::Moment;
 use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
 

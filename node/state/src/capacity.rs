@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use graticule_node_atomics::InFlightGauges;
 use graticule_node_routing::slots::SharedSlots;
-use graticule_node_shared::InFlightGauges;
 
 use crate::fair_queue::FairQueues;
 

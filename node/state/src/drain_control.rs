@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_mesh::shutdown::{
     Occupancy, ShutdownInput, ShutdownMachine, ShutdownOutput, ShutdownSettings, ShutdownStage, UndrainError,
 };
 use graticule_node_runtime::world::{Clock, World};
-use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 use super::NodeState;

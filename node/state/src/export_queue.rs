@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use graticule_node_telemetry::otlp::Record;
+use graticule_node_telemetry_core::otlp::Record;
 use tokio::sync::mpsc;
 
 /// The workers' end of the queue. Never blocks: records for a full queue are dropped and counted.

@@ -11,12 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Fleet, PoolName, Tenant, TenantId};
 use graticule_node_routing::fair::{
     Arrival, Capacity, Ending, HELD_BACK_MEMORY, Scheduler, SharingStatus, Ticket, Verdict,
 };
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use tokio::sync::oneshot;
 
 /// The queues of the shared pools that have had requests, by name.

@@ -4,8 +4,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use graticule_node_atomics::Moment;
 use graticule_node_routing::spill::{Report, TICK};
-use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 /// The reports of all workers. Each takes the lock once for each tick, and no request does.

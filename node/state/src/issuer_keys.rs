@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::gate::issuer::IssuerState;
 use graticule_node_policy::policy::{KeyId, KeySource};
-use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 /// The issuers of all tenants, by the source of their keys.

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use graticule_node_archive::Archive;
+use graticule_node_atomics::{Drain, Moment, RejectionCounts};
 use graticule_node_cache::ResponseCache;
 use graticule_node_http::frame_meter::FloodCounts;
 use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
@@ -14,7 +15,6 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::demand::LocalPool;
 use graticule_node_routing::fair;
 use graticule_node_routing::pool::PoolEventCounts;
-use graticule_node_shared::{Drain, Moment, RejectionCounts};
 use graticule_node_waf::Firewall;
 use tokio::sync::watch;
 

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_node_routing::collector::{CollectorLocation, RecordedRequest};
-use graticule_node_telemetry::access_log::{Entry, Timestamps};
-use graticule_node_telemetry::otlp::LogLine;
+use graticule_node_telemetry_core::access_log::{Entry, Timestamps};
+use graticule_node_telemetry_core::otlp::LogLine;
 
 use crate::export_queue::{ExportQueue, ExportSender, export_queue};
 

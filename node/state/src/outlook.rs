@@ -6,8 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use graticule_node_atomics::Moment;
 use graticule_node_routing::demand::{Accuracy, FailoverShares, PoolKey, SeriesTable};
-use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 /// The estimates, and what their readers have asked for. Workers never use it.

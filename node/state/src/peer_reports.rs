@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::{Moment, PeerId, Suspects};
 use graticule_node_mesh::mesh::PeerUse;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::{Moment, PeerId, Suspects};
 use tokio::sync::{Notify, mpsc, watch};
 
 /// The control runtime names the peers to dial. Workers report those that they use, and those that do not answer or

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The control runtime renews it. Workers compare it with the clock, because a process that was stalled has requests before
 /// any timer has run. It never expires on a node without a history.

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::shares::{Lane, ShareLimits, Shares};
 use graticule_node_base::turns::Turns;
 use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use graticule_node_routing::retry::Failure;
-use graticule_node_shared::Moment;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Method};
 use tokio::sync::{Notify, oneshot};

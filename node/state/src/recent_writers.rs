@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// A table of fixed size, which is allocated at the first write. An entry has the millisecond at which it expires, and
 /// below that a tag of its writer.

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 
 #[derive(Debug, Default)]
 pub struct RedirectLoops {

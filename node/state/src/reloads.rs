@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_gossip_core::RefusedDocuments;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 use tokio::sync::watch;
 
 /// The kinds of files that a running node reloads.

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use graticule_node_shared::Moment;
-use graticule_node_telemetry::access_log::{Entry, EntryFilter, Timestamps};
+use graticule_node_atomics::Moment;
+use graticule_node_telemetry_core::access_log::{Entry, EntryFilter, Timestamps};
 use tokio::sync::mpsc;
 
 /// The open subscriptions to finished requests.
@@ -106,7 +106,7 @@ mod tests {
     use graticule_node_base::Reason;
     use graticule_node_base::outcome::{Outcome, Protocol, Role};
     use graticule_node_policy::policy::AddressMask;
-    use graticule_node_telemetry::access_log::{ApiCall, PersonalData, Purpose};
+    use graticule_node_telemetry_core::access_log::{ApiCall, PersonalData, Purpose};
 
     use super::*;
 

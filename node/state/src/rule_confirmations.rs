@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::confirmations::Confirmations;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot};
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 
 /// Empty on a node without a history, whose files are current by definition.
 #[derive(Debug, Default)]

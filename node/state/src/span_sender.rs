@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use graticule_node_atomics::{Moment, RateLimit};
 use graticule_node_http::headers::TraceContext;
 use graticule_node_routing::collector::CollectorLocation;
-use graticule_node_shared::{Moment, RateLimit};
-use graticule_node_telemetry::otlp::Span;
+use graticule_node_telemetry_core::otlp::Span;
 
 use crate::export_queue::{ExportQueue, ExportSender, export_queue};
 

@@ -1,8 +1,8 @@
 //! Tests which changes of the shared state are published.
 
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_link::testing::{policy, run};
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::{Moment, PeerId};
 
 use super::peer_reports::REFUSALS_MAX;
 use super::*;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 
 /// What workers tell the diagnosis about such requests.
 #[derive(Debug, Default)]

@@ -12,12 +12,12 @@ use std::{fs, io};
 
 use async_trait::async_trait;
 use graticule::node::{GossipCodec, Node, StartError};
+use graticule_node_atomics::Moment;
 use graticule_node_base::resolved::Resolved;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Clock, Disk, DiskFile, Listener, Names, Net, Stream, World};
-use graticule_node_shared::Moment;
 use graticule_node_state::testing::{Backend, full};
 use graticule_node_tls::identity::ca::{self, Issue};
 use tempfile::TempDir;

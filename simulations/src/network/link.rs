@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_geo::Coordinates;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 

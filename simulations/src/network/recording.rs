@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordedDatagram {

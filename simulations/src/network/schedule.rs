@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// Pending events.
 #[derive(Debug)]

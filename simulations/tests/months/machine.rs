@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_gossip_core::{Announcement, Generation, MeshAddress, View};
+use graticule_node_atomics::Moment;
 use graticule_node_config::config::EvidenceConfig;
 use graticule_node_consensus::fleet_clock::FleetClock;
 use graticule_node_data::DataDirectory;
@@ -13,7 +14,6 @@ use graticule_node_evidence::{KeyNames, Recorder, RecorderSetup};
 use graticule_node_policy::policy::Policy;
 use graticule_node_runtime::task::{self, Task, Threads};
 use graticule_node_runtime::world::{Clock, Disk, World};
-use graticule_node_shared::Moment;
 use graticule_node_state::testing::snapshot;
 use graticule_node_state::{AppliedRule, ClientRule, Handling, NodeState, Tally, TallyBatch};
 use graticule_node_tls::identity::ca::Authority;

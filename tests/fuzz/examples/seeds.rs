@@ -15,7 +15,7 @@ use graticule_node_mesh::framing::{
 };
 use graticule_node_mesh::mesh::{Exceptions, ExceptionsDigest, Probe, Report};
 use graticule_node_policy::policy::ClientCountry;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use http::{Method, StatusCode};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

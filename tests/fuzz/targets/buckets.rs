@@ -6,13 +6,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use graticule_node_atomics::Moment;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::load;
 use graticule_node_policy::policy::{ClientCountry, Content, Policy, TenantIndex};
 use graticule_node_reader::source::Source;
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Inbox, Peers, Report, Reporter};
-use graticule_node_shared::Moment;
 use http::Method;
 
 #[cfg(not(test))]

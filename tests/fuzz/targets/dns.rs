@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_dns_core::{
     Arrival, Authority, Challenge, Code, Edge, Outcome, Ports, RateLimiter, ServedZone, Standing, Transport,
@@ -12,7 +13,6 @@ use graticule_node_dns_core::{
 };
 use graticule_node_policy::document::load;
 use graticule_node_reader::source::Source;
-use graticule_node_shared::Moment;
 use hickory_proto::op::Message;
 
 #[cfg(not(test))]

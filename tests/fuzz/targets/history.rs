@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use graticule_node_atomics::Moment;
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
     Catalogue, DocumentsInForce, Entry, Notice, Pages, Request, RootSigners,
 };
 use graticule_node_consensus::raft::{Replica, SavedLog, VoterId, VoterMessage};
-use graticule_node_shared::Moment;
 
 #[cfg(not(test))]
 libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use graticule_tests::{Source, sources, workspace};
 
@@ -21,9 +22,34 @@ fn crates_that_must_stay_apart_do_not_depend_on_each_other() {
     // The console has no privileges: it uses the admin API like any other client.
     let mut of_api = crates_below("node/api");
     assert!(of_api.iter().all(|directory| !directory.starts_with("node")), "{of_api:?}");
-    assert!(crates_below("node/access").is_empty());
-    of_api.extend(["node/access", "node/api", "node/help"].map(str::to_owned));
+    of_api.extend(["node/api", "node/cli/common"].map(str::to_owned));
     assert_eq!(crates_below("admin-tui"), of_api);
+}
+
+/// ARCHITECTURE.md draws these layers. A crate belongs to the longest folder that contains it.
+#[test]
+fn no_folder_depends_on_one_above_it() {
+    const FROM_BELOW: [&[&str]; 8] = [
+        &["geo", "gossip", "node/api", "node/core"],
+        &["node/platform"],
+        &["node/features/cache", "node/features/models", "node/features/usage/core", "node/features/waf"],
+        &["node/state"],
+        &["node/control", "node/proxy"],
+        &["node/features", "node/features/cache/purge"],
+        &["node/admin", "node/cli"],
+        &["admin-tui", "node", "node/kubernetes", "simulations", "tests"],
+    ];
+    let layer = |directory: &str| {
+        let folders =
+            FROM_BELOW.iter().enumerate().flat_map(|(layer, all)| all.iter().map(move |one| (layer, one)));
+        let containing = folders.filter(|(_, folder)| Path::new(directory).starts_with(folder));
+        containing.max_by_key(|(_, folder)| folder.len()).expect("a layer for every crate").0
+    };
+    for directory in crates() {
+        for other in crates_below(&directory) {
+            assert!(layer(&other) <= layer(&directory), "{directory} depends on {other}");
+        }
+    }
 }
 
 /// A feature can be removed without a change in the others, in the cores, or in the crates that it builds on.
@@ -33,10 +59,10 @@ fn features_are_named_only_by_stages_commands_admin_calls_and_wiring() {
         "node",
         "node/admin",
         "node/cli",
-        "node/export",
+        "node/features/telemetry",
         "node/proxy",
         "node/state",
-        "node/tenant-api",
+        "node/admin/tenant-api",
         "simulations",
         "tests/process",
         "tests/workspace-hack",
@@ -48,11 +74,7 @@ fn features_are_named_only_by_stages_commands_admin_calls_and_wiring() {
         for name in dependencies(directory) {
             let path = root["workspace"]["dependencies"][&name].get("path").and_then(toml::Value::as_str);
             let feature = path.and_then(feature_of);
-            let is_format = path.is_some_and(is_document_format) && !directory.starts_with("node/platform/");
-            assert!(
-                feature.is_none() || feature == feature_of(directory) || is_format,
-                "{directory} depends on {name}"
-            );
+            assert!(feature.is_none() || feature == feature_of(directory), "{directory} depends on {name}");
         }
     }
 }
@@ -293,17 +315,7 @@ fn crates_below(directory: &str) -> BTreeSet<String> {
 
 /// Returns whether a crate must perform no I/O. Time and random numbers are its arguments.
 fn is_pure(directory: &str) -> bool {
-    directory.split('/').any(|name| name == "core")
-        || is_document_format(directory)
-        || matches!(
-            directory,
-            "geo" | "node/api" | "node/admin/diagnosis" | "node/admin/editing" | "node/admin/ownership"
-        )
-}
-
-/// Documents contain API descriptions and rules for fields, so whoever reads documents needs these features.
-fn is_document_format(directory: &str) -> bool {
-    directory.starts_with("node/features/openapi") || directory == "node/features/fields"
+    directory.split('/').any(|name| name == "core") || matches!(directory, "geo" | "node/api")
 }
 
 /// Returns the files in a directory of modules, each with the name of its top-level module.

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_api::{DemandQuery, Problem};
+use graticule_node_atomics::Moment;
 use graticule_node_control::problems::tenant_index;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::demand::{LocalPool, pool_id};
 use graticule_node_routing::pool::PoolId;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 use serde::{Deserialize, Serialize};
 

@@ -147,10 +147,10 @@ fn event(change: &Change) -> String {
 mod tests {
     use std::net::SocketAddr;
 
+    use graticule_node_atomics::{Moment, StreakEvent};
     use graticule_node_link::testing::{policy, tenant};
     use graticule_node_policy::policy::PoolIndex;
     use graticule_node_routing::pool::{Pools, Sources};
-    use graticule_node_shared::{Moment, StreakEvent};
 
     use super::*;
 

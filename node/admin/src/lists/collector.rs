@@ -10,7 +10,7 @@ use graticule_gossip_core::{NodeName, View};
 use graticule_node_api::List;
 use graticule_node_consensus::history::Erasures;
 use graticule_node_control::peer_calls::{Answers, Audience, CallError, Deadline, LargeJson, Pace};
-use graticule_node_telemetry::change_log::LogPosition;
+use graticule_node_telemetry_core::change_log::LogPosition;
 use tokio::time::{sleep, timeout};
 
 use super::super::{AdminState, responses};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use graticule_node_consensus::history::Erasures;
 use graticule_node_state::NodeState;
-use graticule_node_telemetry::change_log::ChangeLog;
+use graticule_node_telemetry_core::change_log::ChangeLog;
 use serde::Deserialize;
 
 /// The members by which a request or an event names a tenant.

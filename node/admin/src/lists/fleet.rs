@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 
-use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
+use graticule_node_telemetry_core::change_log::{ChangeLog, Delta, LogPosition};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 

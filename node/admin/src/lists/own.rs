@@ -7,14 +7,14 @@ use std::time::{Duration, UNIX_EPOCH};
 use graticule_gossip_core::MemberState;
 use graticule_node_api as api;
 use graticule_node_api::List;
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_consensus::history::Erasures;
 use graticule_node_diagnosis::traffic::TrafficMonitor;
 use graticule_node_policy::policy::TenantIndex;
-use graticule_node_shared::Moment;
 use graticule_node_state::TailReader;
-use graticule_node_telemetry::access_log::EntryFilter;
-use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
+use graticule_node_telemetry_core::access_log::EntryFilter;
+use graticule_node_telemetry_core::change_log::{ChangeLog, Delta, LogPosition};
 use serde::Serialize;
 use tokio::sync::watch;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{List, Status, Update};
 use graticule_node_control::peer_calls::{CallError, LargeJson};
-use graticule_node_telemetry::change_log::{ChangeLog, Delta};
+use graticule_node_telemetry_core::change_log::{ChangeLog, Delta};
 
 use super::own::{RECORDS_MAX, STATUS_KEY};
 use super::report::Report;

@@ -4,13 +4,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use graticule_node_api::Traffic;
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, RequestResult, Role};
 use graticule_node_diagnosis::traffic::{Counter, Counts, Cumulative, TrafficMonitor, TrafficReport};
 use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::TenantCounters;
-use graticule_node_shared::Moment;
 use tokio::time::sleep;
 
 use super::super::Observer;

@@ -45,7 +45,7 @@ impl FleetLists {
 mod tests {
     use graticule_node_api::List;
     use graticule_node_link::testing::run;
-    use graticule_node_telemetry::access_log::EntryFilter;
+    use graticule_node_telemetry_core::access_log::EntryFilter;
 
     use super::*;
     use crate::lists::Audience;

@@ -6,8 +6,8 @@ use graticule_node_api::{List, Problem, Update, WatchQuery, client};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallRefusal, LargeJson, PeerCall};
 use graticule_node_control::problems::bad_query;
-use graticule_node_telemetry::access_log::EntryFilter;
-use graticule_node_telemetry::change_log::{Delta, LogPosition};
+use graticule_node_telemetry_core::access_log::EntryFilter;
+use graticule_node_telemetry_core::change_log::{Delta, LogPosition};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -145,7 +145,7 @@ const REPORT_BYTES_MAX: usize = 512 * 1024;
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_telemetry::change_log::ChangeLog;
+    use graticule_node_telemetry_core::change_log::ChangeLog;
 
     use super::*;
 

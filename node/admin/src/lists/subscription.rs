@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::future::select_all;
 use graticule_node_api::{List, Problem, WatchEnd, WatchQuery};
 use graticule_node_runtime::task;
-use graticule_node_telemetry::access_log::EntryFilter;
-use graticule_node_telemetry::change_log::LogPosition;
+use graticule_node_telemetry_core::access_log::EntryFilter;
+use graticule_node_telemetry_core::change_log::LogPosition;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -96,7 +96,7 @@ fn calls_in_progress_are_limited_for_each_token() {
         let request = http::Request::builder().header("authorization", format!("Bearer {token}"));
         request.body(()).unwrap().into_parts().0
     };
-    let admit = |token| access.admit_to_tenants(&head(token), graticule_node_shared::Moment::default());
+    let admit = |token| access.admit_to_tenants(&head(token), graticule_node_atomics::Moment::default());
     let mut admitted: Vec<_> = std::iter::from_fn(|| admit("acme").ok()).collect();
     assert_eq!((admitted.len(), admit("acme").unwrap_err().status), (48, 429));
     assert!(admit("do").is_ok());

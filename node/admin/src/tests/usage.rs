@@ -2,8 +2,8 @@
 
 use graticule_node_config::config::UsageConfig;
 use graticule_node_policy::policy::Life;
-use graticule_node_storage::usage::Origin;
-use graticule_node_telemetry::usage::{Amounts, UsageKey};
+use graticule_node_usage::store::Origin;
+use graticule_node_usage_core::{Amounts, UsageKey};
 use tempfile::TempDir;
 
 use super::described::wrong;
@@ -26,7 +26,7 @@ async fn start_with_usage() -> (Server, TempDir) {
     };
     log.queue().add([(key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3, ..Amounts::default() })]);
     log.clone().finish().await;
-    log.with_store(graticule_node_storage::usage::UsageStore::complete_all).await.unwrap().unwrap();
+    log.with_store(graticule_node_usage::store::UsageStore::complete_all).await.unwrap().unwrap();
     (start_with(LIMITS, |state| state.usage = Some(log)), data)
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use graticule_node_access::{AccessOptions, Origin, Silent, Target, unless_silent};
+use graticule_cli_common::{AccessOptions, Origin, Silent, Target, unless_silent};
 use http::Response;
 use tokio::time::timeout;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_node_access::{Target, node_token};
+use graticule_cli_common::{Target, node_token};
 use graticule_node_api::ConnectionFault;
 use graticule_node_config::config::check_path;
 use graticule_node_runtime::world::Stream;
@@ -161,7 +161,7 @@ const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_access::Origin;
+    use graticule_cli_common::Origin;
 
     use super::*;
 

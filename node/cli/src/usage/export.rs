@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use graticule_node_access::Origin;
+use graticule_cli_common::Origin;
 use graticule_node_api::{Gap, UsageAcknowledgeQuery, UsagePage, UsagePageQuery, UsageRecord, client};
-use graticule_node_control::usage::departed::ArchiveCursor;
 use graticule_node_runtime::world::{Disk, World};
-use graticule_node_storage::usage::UsageStore;
+use graticule_node_usage::departed::ArchiveCursor;
+use graticule_node_usage::store::UsageStore;
 use serde::Serialize;
 
 use super::billed::Billed;

@@ -107,7 +107,7 @@ const TOTALS_HEADER: &str = "month,tenant,consumer,provider,model,model_requests
 #[cfg(test)]
 mod tests {
     use graticule_node_api::UsageTotals;
-    use graticule_node_storage::usage::add_up;
+    use graticule_node_usage::store::add_up;
 
     use super::*;
 

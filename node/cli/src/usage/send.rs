@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use graticule_node_runtime::world::World;
-use graticule_node_telemetry::access_log::rfc_3339;
+use graticule_node_telemetry_core::access_log::rfc_3339;
 use serde::Serialize;
 
 use super::export::{Export, Target};

@@ -47,7 +47,7 @@ pub struct Object {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// The generation with which the writer has started.
-    pub(crate) start: u64,
+    pub start: u64,
     /// Everything before this time is saved.
     pub saved_s: u64,
     /// Whether the node has stopped in order, and saved everything.

@@ -8,7 +8,7 @@ use graticule_node_api::{Gap, GapCause};
 use graticule_node_archive::TenantLife;
 use graticule_node_data::DiskId;
 use graticule_node_runtime::world::sha256;
-use graticule_node_telemetry::access_log::rfc_3339;
+use graticule_node_telemetry_core::access_log::rfc_3339;
 use serde::{Deserialize, Serialize};
 
 use super::Checkpoint;
@@ -256,7 +256,7 @@ impl Loss {
     }
 }
 
-pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
+pub fn fingerprint(bytes: &[u8]) -> u64 {
     let digest = sha256(bytes);
     u64::from_be_bytes(std::array::from_fn(|at| digest[at]))
 }

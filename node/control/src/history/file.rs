@@ -4,14 +4,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::storage::history::{Store, StoreCopy, StoreError, StoreProblem, StoredRecords, Transaction};
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::{ArchivedTexts, DocumentPath, TextArchive, TextQuery};
 use graticule_node_consensus::raft::SavedLog;
 use graticule_node_data as data;
 use graticule_node_runtime::world::Disk;
-use graticule_node_storage::history::{
-    Store, StoreCopy, StoreError, StoreProblem, StoredRecords, Transaction,
-};
 
 use super::saved::SavedHistory;
 

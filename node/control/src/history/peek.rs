@@ -3,11 +3,11 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use crate::storage::history::{Contents, Store, StoreError, StoreProblem};
 use graticule_node_consensus::history::{DocumentPath, SignedDocument};
 use graticule_node_policy::document::load;
 use graticule_node_policy::policy::Policy;
 use graticule_node_runtime::world::Disk;
-use graticule_node_storage::history::{Contents, Store, StoreError, StoreProblem};
 
 use super::saved::{self, SavedHistory};
 

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::UNIX_EPOCH;
 
+use crate::storage::history::{Store, Transaction};
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::{Catalogue, Entry, SignedDocument, VoterChange};
 use graticule_node_consensus::raft::{Ballot, Position, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_runtime::world::{Disk, World};
-use graticule_node_storage::history::{Store, Transaction};
 use rand::Rng;
 
 use super::saved;

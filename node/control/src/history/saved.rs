@@ -1,13 +1,13 @@
 //! What the store contains: the replica's log, and the catalogue with the index up to which it is complete.
 
+use crate::storage::history::{Contents, Transaction};
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::history::{Catalogue, TextArchive};
 use graticule_node_consensus::raft::{
     Ballot, LogEntry, Position, Replica, Save, SavedLog, SnapshotMeta, VoterId, VoterSet,
 };
-use graticule_node_shared::Moment;
-use graticule_node_storage::history::{Contents, Transaction};
 
 /// The history as it was saved.
 #[derive(Debug, Default)]

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::storage::history::StoreError;
 use graticule_node_consensus::history::{
     ArchivedTexts, Completeness, KeptText, Response, TextArchive, TextQuery,
 };
-use graticule_node_storage::history::StoreError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 

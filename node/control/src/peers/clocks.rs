@@ -4,11 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_consensus::fleet_clock::{ClockReading, FleetClock};
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

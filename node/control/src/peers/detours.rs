@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{MeshAddress, NodeName};
+use graticule_node_atomics::Moment;
 use graticule_node_link::tunnel::{EchoEvent, PathSummary};
 use graticule_node_mesh::detour::{
     Detour, DetourCause, Echo, EchoKind, Forwarder, Neighbour, NodeId, PathSelector, Ping, Routes, Standing,
     WHOLE_BYTES_MIN,
 };
 use graticule_node_mesh::mesh::Condition;
-use graticule_node_shared::Moment;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use tokio::time::sleep;

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_gossip_core::{Announcement, NodeName, View};
+use graticule_node_atomics::PeerId;
 use graticule_node_mesh::detour::HopKey;
 use graticule_node_mesh::mesh::ProbedTunnel;
-use graticule_node_shared::PeerId;
 use graticule_node_tls::identity::PeerIdentity;
 use graticule_node_tls::identity::refusal::{self, PeerRefusal};
 use quinn::Connection;

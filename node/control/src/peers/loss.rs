@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use quinn::Connection;
 
 /// Compares a connection's counters with those of some seconds ago.

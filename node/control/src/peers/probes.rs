@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_base::BodyError;
 use graticule_node_mesh::framing::{ExceptionsDecoder, StreamKind};
 use graticule_node_mesh::mesh::{Exceptions, Probe, ProbedTunnel, Probing, REST_INTERVAL};
 use graticule_node_runtime::task;
-use graticule_node_shared::{Moment, PeerId};
 use quinn::Connection;
 use tokio::sync::Notify;
 use tokio::time::sleep;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::history::{Entry, Request, Response};
 use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Ledger, Surroundings};
 use graticule_node_mesh::framing::StreamKind;
-use graticule_node_shared::Moment;
 use quinn::{RecvStream, SendStream};
 use tokio::sync::Notify;
 

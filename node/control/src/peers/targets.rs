@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{Announcement, NodeName, View};
+use graticule_node_atomics::PeerId;
 use graticule_node_base::RegionIndex;
 use graticule_node_mesh::mesh;
 use graticule_node_policy::policy::Fleet;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Task};
-use graticule_node_shared::PeerId;
 use graticule_node_state::PeerTarget;
 
 use super::Mesh;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_link::tunnel::Paths;
 use graticule_node_mesh::detour::{Detour, Standing};
 use graticule_node_mesh::mesh::{
@@ -15,7 +16,6 @@ use graticule_node_mesh::mesh::{
 };
 use graticule_node_policy::policy::{Fleet, TenantId};
 use graticule_node_runtime::world::World;
-use graticule_node_shared::{Moment, PeerId};
 use graticule_node_state::{NodeState, PeerTarget};
 use tokio::sync::{Notify, mpsc, watch};
 

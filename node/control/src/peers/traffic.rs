@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_link::tunnel::Paths;
 use graticule_node_mesh::mesh::{Traffic, TrafficCounts};
-use graticule_node_shared::Moment;
 
 /// Compares the counters of all peers with those of some seconds ago.
 #[derive(Debug, Default)]

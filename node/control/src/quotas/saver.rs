@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use crate::storage::quotas::{QuotaStore, QuotaStoreError, StoredAccounts};
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::Erasures;
 use graticule_node_consensus::quota::{Bookkeeper, SavedAccount};
 use graticule_node_data::{Store, StoreKind};
-use graticule_node_storage::quotas::{QuotaStore, QuotaStoreError, StoredAccounts};
 use tokio::time::{sleep, timeout};
 
 use super::QuotaSetup;

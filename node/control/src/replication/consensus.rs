@@ -6,14 +6,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::storage::history::{StoreError, Transaction};
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::history::{ArchivedTexts, Catalogue, DocumentPath};
 use graticule_node_consensus::lease::{Answer, IncomingAsk};
 use graticule_node_consensus::raft::Replica;
 use graticule_node_consensus::replication::{Consensus, LeadershipEvent, Output, Verdict};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
-use graticule_node_storage::history::{StoreError, Transaction};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
 

@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::raft::{Replica, SavedLog, VoterId};
 use graticule_node_consensus::replication::{CatchUp, Consensus};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
-use graticule_node_shared::Moment;
 use rand::Rng;
 use tokio::sync::mpsc;
 

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::storage::history::Transaction;
 use bytes::Bytes;
 use graticule_node_consensus::history::{ArchivedTexts, Catalogue, DocumentsInForce, Entry, Rejection};
 use graticule_node_consensus::raft::Replica;
 use graticule_node_routing::placement::Placements;
 use graticule_node_runtime::task::DropQueue;
-use graticule_node_storage::history::Transaction;
 use tokio::sync::{mpsc, oneshot};
 
 use super::context::Context;

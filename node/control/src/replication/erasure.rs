@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::storage::history::{StoreCopy, Transaction};
 use graticule_node_consensus::raft::{SavedLog, VoterId};
 use graticule_node_consensus::replication::Discarding;
 use graticule_node_data::ErasureOrders;
 use graticule_node_runtime::task::Background;
-use graticule_node_storage::history::{StoreCopy, Transaction};
 use tokio::time::sleep;
 
 use super::context::Context;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::history::{
     Adoption, Catalogue, ChangeRecord, Conflict, PageError, Pages, Progress, Reconciled, RejectedDocument,
 };
 use graticule_node_consensus::raft::{Replica, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_consensus::replication::{CatchUp, Transfer};
 use graticule_node_runtime::task;
-use graticule_node_shared::Moment;
 
 use super::context::Context;
 use super::documents::{Documents, Updated};

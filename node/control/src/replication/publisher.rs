@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_api::history::HistoryConflict;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::history::{Catalogue, Condition, Progress};
 use graticule_node_consensus::replication::CatchUp;
-use graticule_node_shared::Moment;
 use tokio::sync::watch;
 
 use super::context::Context;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Pages, Request, Response,
     SubmitError, VoterChange, check_change_with, check_readable, memos_with_revocations, summary,
@@ -16,7 +17,6 @@ use graticule_node_consensus::replication::{
     Awaited, CatchUp, Consensus, PendingRequests, PendingVoterChange,
 };
 use graticule_node_runtime::task;
-use graticule_node_shared::Moment;
 use tokio::sync::oneshot;
 
 use super::context::Context;

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::replication::{CatchUp, Replacement, Succession};
-use graticule_node_shared::Moment;
 use tokio::sync::oneshot;
 
 use super::context::Context;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use crate::shares::{Lane, ShareLimits, Shares, Standing};
 

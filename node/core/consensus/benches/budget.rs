@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use graticule_gossip_core::Generation;
+use graticule_node_atomics::Moment;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_consensus::lease::Holder;
 use graticule_node_http::headers::Headers;
@@ -17,7 +18,6 @@ use graticule_node_policy::document::load;
 use graticule_node_policy::policy::{ClientCountry, Content, TenantIndex};
 use graticule_node_reader::source::Source;
 use graticule_node_routing::budget::{BudgetRequest, Budgets};
-use graticule_node_shared::Moment;
 use http::Method;
 
 fn main() {

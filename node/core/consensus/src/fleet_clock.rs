@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use minicbor::{Decode, Encode};
 
 use crate::codec;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use noraft::{CommitStatus, Log, LogIndex, Message, Node, NodeId, Term};
 
 use self::election::Election;

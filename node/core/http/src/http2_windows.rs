@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The sizes of a connection's receive windows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

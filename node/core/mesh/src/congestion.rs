@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 mod loss;
 mod loss_filter;

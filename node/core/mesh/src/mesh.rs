@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_base::RegionIndex;
-use graticule_node_shared::{Moment, PeerId};
 
 use crate::detour::Detour;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The shutdown state of a node.
 ///

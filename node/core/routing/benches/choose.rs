@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use divan::{Bencher, black_box};
+use graticule_node_atomics::{Breaker, Moment, RetryBudget, Streak};
 use graticule_node_policy::policy::{Balance, HashKey, Pool};
 use graticule_node_routing::pool::{
     Condition, Loads, Member, MemberId, PeakEwma, PoolState, SelectionContext,
 };
-use graticule_node_shared::{Breaker, Moment, RetryBudget, Streak};
 
 fn main() {
     divan::main();

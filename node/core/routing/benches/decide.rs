@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use divan::{Bencher, black_box};
 use graticule_geo::{Coordinates, Locator};
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::headers::Headers;
 use graticule_node_mesh::mesh::{
@@ -21,7 +22,6 @@ use graticule_node_policy::policy::{
 };
 use graticule_node_routing::decide::{LocalNode, Request, Snapshot, decide};
 use graticule_node_routing::pool::{Pools, Sources};
-use graticule_node_shared::{Moment, PeerId};
 use http::Method;
 
 fn main() {

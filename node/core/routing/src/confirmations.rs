@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Tenant, TenantId};
-use graticule_node_shared::Moment;
 
 /// What a node with a history has confirmed since its start.
 #[derive(Debug, Clone, Default)]

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_base::{Reason, RegionSet};
 use graticule_node_http::headers::{Headers, X_FORWARDED_PROTO};
 use graticule_node_http::path::NormalizedPath;
@@ -14,7 +15,6 @@ use graticule_node_policy::policy::{
     AddressMask, ClientCountry, Content, ListenerName, Mode, Permission, PoolIndex, Residency, Tenant,
     TenantId, TenantIndex, TrafficSplit,
 };
-use graticule_node_shared::{Moment, PeerId};
 use http::Method;
 
 use crate::pool::{Availability, SessionPlace};

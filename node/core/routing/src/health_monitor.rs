@@ -8,10 +8,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_mesh::mesh::{self, TenantLookup};
 use graticule_node_policy::policy::{PoolIndex, SpillScope, Tenant, TenantId, TenantIndex};
-use graticule_node_shared::Moment;
 
 use crate::decide::Snapshot;
 use crate::pool::{Condition, PoolState};

@@ -8,9 +8,9 @@
 //! A request that a backend may have processed is sent again only if it can be repeated. Retries that
 //! put load on failing backends are paid from the tenant's [`RetryBudget`].
 
+use graticule_node_atomics::RetryBudget;
 use graticule_node_base::Reason;
 use graticule_node_policy::policy::RetryRule;
-use graticule_node_shared::RetryBudget;
 
 use crate::pool::Fault;
 

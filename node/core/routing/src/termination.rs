@@ -4,11 +4,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 use graticule_geo::Location;
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{Condition, PeerState, TenantLookup};
 use graticule_node_policy::policy::{ClientCountry, ListenerName, Mode, Receiving, Tenant};
-use graticule_node_shared::{Moment, PeerId};
 
 use crate::decide::Snapshot;
 

@@ -6,9 +6,9 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use std::time::Duration;
 
 use foldhash::quality::FixedState;
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::Role;
 use graticule_node_policy::policy::Tenant;
-use graticule_node_shared::Moment;
 use http::Method;
 use http::uri::PathAndQuery;
 

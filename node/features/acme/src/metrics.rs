@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use graticule_node_telemetry::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::{Exposition, Kind};
 
 use crate::handle::Acme;
 use crate::report::DomainState;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_calls_core::{Owner, Scope};
 use graticule_node_policy::policy::{Policy, Tenant};
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 
 #[derive(Debug, Clone)]

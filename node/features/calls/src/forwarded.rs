@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::Moment;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_calls_core::Owner;
 use graticule_node_policy::policy::{ClientCountry, Policy, Tenant, TenantIndex};
-use graticule_node_shared::Moment;
 use graticule_node_state::{BatchedCall, FinishedCall};
 use serde::{Deserialize, Serialize};
 

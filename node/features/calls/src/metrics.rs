@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_telemetry::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::{Exposition, Kind};
 
 use crate::CallLog;
 

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_calls_core::{
     Call, Day, DayTotals, Index, Operation, Owner, Part, Place, Scope, SegmentWriter, Series, SeriesKey,
@@ -14,7 +15,6 @@ use graticule_node_calls_core::{
 };
 use graticule_node_data::Loaded;
 use graticule_node_policy::policy::{ClientCountry, ConsumerName, Inherited, OpenApi, Policy};
-use graticule_node_shared::Moment;
 use graticule_node_state::{BatchedCall, FinishedCall};
 use rustc_hash::FxHashMap;
 

@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use graticule_node_api::GapCause;
+use graticule_node_atomics::Moment;
 use graticule_node_calls_core::{Day, Found, Owner, ReportBuilder, Search};
 use graticule_node_policy::policy::Policy;
-use graticule_node_shared::Moment;
 use graticule_node_state::CallBatch;
 use tokio::sync::mpsc::Receiver;
 

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_node_api::GapCause;
+use graticule_node_atomics::Moment;
 use graticule_node_calls_core::{
     Day, DayTotals, Days, FileName, FormatError, Found, Index, Owner, Part, ReportBuilder, Scope, Search,
     Searcher, SegmentWriter,
@@ -13,7 +14,6 @@ use graticule_node_calls_core::{
 use graticule_node_data::Loaded;
 use graticule_node_policy::policy::Portal;
 use graticule_node_runtime::world::DiskFile;
-use graticule_node_shared::Moment;
 use graticule_node_state::BatchedCall;
 
 use crate::archive::Backlog;

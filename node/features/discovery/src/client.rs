@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use crate::protocols::ResponseError;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use graticule_node_config::config::{NodeConfig, RegistryConfig};
-use graticule_node_discovery_core::ResponseError;
 use graticule_node_http::url::BaseUrl;
 use graticule_node_policy::policy::Registry;
 use graticule_node_reader::diagnostics::Diagnostic;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::protocols::ResponseError;
 use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_base::shares::{Lane, ShareLimits};
 use graticule_node_config::config::DiscoveryConfig;
-use graticule_node_discovery_core::ResponseError;
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, ServiceReport, SourceReport};
 use graticule_node_runtime::task::Background;

@@ -1,6 +1,4 @@
 //! Follows the services that the pools of this region name in their registries, and reports their endpoints.
-//!
-//! `graticule_node_discovery_core` has the protocols.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,6 +14,7 @@ mod client;
 mod context;
 mod instances;
 pub mod metrics;
+mod protocols;
 mod registries;
 
 pub use client::file_faults;

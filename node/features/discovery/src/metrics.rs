@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use graticule_node_atomics::Moment;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::demand::{Accuracy, FailoverTarget, LocalPool};
 use graticule_node_routing::pool::{SourceState, SourceStatus};
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
-use graticule_node_telemetry::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::{Exposition, Kind};
 
 /// The figures of a pool with a service.
 struct PoolDemand<'s> {

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::protocols::eureka::Memory;
 use graticule_node_base::resolved::Instance;
 use graticule_node_base::shares::Lane;
-use graticule_node_discovery_core::registries::eureka::Memory;
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, SourceReport};
 use tokio::sync::SemaphorePermit;

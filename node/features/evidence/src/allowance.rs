@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use crate::period::HOUR_S;
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use graticule_gossip_core::{Generation, NodeName, View};
+use graticule_node_atomics::Moment;
 use graticule_node_config::config::{EvidenceConfig, OtlpConfig};
 use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_evidence_core::{Head, Part, Period, Sighting, Subject};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::{Clock, World};
-use graticule_node_shared::Moment;
 use graticule_node_state::{EvidenceQueue, NodeState};
 use graticule_node_tls::identity::Identity;
 use tokio::sync::{OnceCell, watch};

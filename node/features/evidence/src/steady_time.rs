@@ -1,7 +1,7 @@
 //! The time of records, which goes on when the clock steps back a little, or cannot be trusted.
 
+use graticule_node_atomics::Moment;
 use graticule_node_evidence_core::CLOCK_TOLERANCE_S;
-use graticule_node_shared::Moment;
 
 /// Follows the wall clock forward. While that is behind, it runs 1 % slow, until both agree again.
 #[derive(Debug, Default)]

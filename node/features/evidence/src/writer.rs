@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use graticule_node_atomics::Moment;
 use graticule_node_evidence_core::{CLOCK_TOLERANCE_S, Destination, Ending, Head, Sighting};
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::{EvidenceQueue, NodeState, Tally};
 
 use crate::StoreError;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use crate::rests::RestId;
 

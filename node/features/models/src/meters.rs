@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use graticule_node_atomics::Moment;
 use graticule_node_base::cost::Cost;
 use graticule_node_base::model::Tokens;
 use graticule_node_policy::policy::{ModelTarget, TenantId};
-use graticule_node_shared::Moment;
 
 #[derive(Debug, Default)]
 pub struct ModelMeters(ArcSwap<BTreeMap<MeterKey, Arc<ModelMeter>>>);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_policy::policy::{ModelTarget, Policy};
-use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
+use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
 
 use crate::{ModelMeter, ModelMeters};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::backoff::Backoff;
-use graticule_node_shared::Moment;
 
 /// A target that rests is tried last, except by its probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::providers::PermittedTarget;
-use graticule_node_shared::Moment;
 
 use crate::keys::Credential;
 use crate::rest::{Rest, RestCause, Setback};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_policy::policy::Policy;
-use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
+use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
 use graticule_node_waf_core::Health;
 
 use crate::Firewall;

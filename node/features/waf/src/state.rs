@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::waf_outcome::{WafOutcome, WafResult};
 use graticule_node_policy::policy::{Life, Policy, TenantId, Waf};
 use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Net, World};
-use graticule_node_shared::Moment;
 use graticule_node_waf_core::protocol::Reply;
 use graticule_node_waf_core::{Block, Engine, EngineQueue, Health, RecentBlocks, Tally, Ticket};
 use tokio::sync::{Notify, oneshot};

@@ -13,7 +13,7 @@ use graticule_node_consensus::quota::Call;
 use graticule_node_policy::policy::{Budget, Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::quota::Tally;
-use graticule_node_telemetry::access_log::rfc_3339;
+use graticule_node_telemetry_core::access_log::rfc_3339;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Webhooks;

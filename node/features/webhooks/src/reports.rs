@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 
 use graticule_node_api::{Finding, WebhookStatus};
 use graticule_node_diagnosis::local;
-use graticule_node_telemetry::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::{Exposition, Kind};
 
 /// The last state of each destination.
 #[derive(Debug, Default)]

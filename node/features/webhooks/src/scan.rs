@@ -10,7 +10,7 @@ use graticule_node_consensus::history::{
 };
 use graticule_node_policy::policy::{Digest, Policy};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_telemetry::access_log::rfc_3339;
+use graticule_node_telemetry_core::access_log::rfc_3339;
 use tokio::time::sleep;
 
 use crate::Webhooks;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
+use graticule_node_atomics::Moment;
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::{Clock, Disk, DiskFile};
-use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 use crate::erasure::Eraser;

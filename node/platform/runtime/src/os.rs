@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::net::SocketAddr as UnixAddress;
 use std::time::SystemTime;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use hickory_resolver::config::{ResolverConfig, ResolverOpts};
 use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

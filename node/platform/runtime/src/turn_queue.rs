@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::shares::{Lane, ShareLimits};
 use graticule_node_base::turns::Turns;
-use graticule_node_shared::Moment;
 
 #[derive(Debug)]
 pub struct TurnQueue<T>(RefCell<State<T>>);

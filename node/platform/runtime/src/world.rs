@@ -16,10 +16,10 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
+use graticule_node_atomics::Moment;
 use graticule_node_base::resolved::{Instance, Resolved};
 use graticule_node_base::signer_key::SignedBy;
 use graticule_node_http::forward_proxy::{ForwardProxy, ForwardProxyError};
-use graticule_node_shared::Moment;
 use rand::rngs::SmallRng;
 use tokio::io::{AsyncRead, AsyncWrite};
 

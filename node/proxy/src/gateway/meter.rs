@@ -10,8 +10,8 @@ use graticule_node_base::outcome::{Class, Outcome};
 use graticule_node_policy::policy::{ConsumerName, Labels, Life, Tenant, TenantId};
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::{NodeState, UsageQueue};
-use graticule_node_telemetry::metrics::{ConsumerRequests, RuleRequests};
-use graticule_node_telemetry::usage::{Amounts, ModelAmounts, UsageKey};
+use graticule_node_telemetry_core::metrics::{ConsumerRequests, RuleRequests};
+use graticule_node_usage_core::{Amounts, ModelAmounts, UsageKey};
 use tokio::sync::Notify;
 
 use super::api_record::ApiRecord;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::Moment;
 use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
 use graticule_node_base::outcome::{Interruption, Outcome, Protocol};
 use graticule_node_base::waf_outcome::WafOutcome;
@@ -21,8 +22,7 @@ use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_routing::usual_waits::EndpointKey;
 use graticule_node_runtime::boxed_in_place;
-use graticule_node_shared::Moment;
-use graticule_node_telemetry::usage::Amounts;
+use graticule_node_usage_core::Amounts;
 
 use super::meter::{BackendBytes, MeteredRequest};
 use super::recorder::RequestRecorder;

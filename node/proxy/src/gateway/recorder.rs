@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::usual_waits::UsualWaits;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::{AccessLogBuffer, CallBuffer, LogSender, NodeState, SpanSender};
-use graticule_node_telemetry::access_log::Entry;
+use graticule_node_telemetry_core::access_log::Entry;
 
 use super::GatewaySettings;
 use super::meter::Meter;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_cache_core::is_cache_hit;
 use graticule_node_http::headers::Headers;
@@ -14,7 +15,6 @@ use graticule_node_routing::retry::Failure;
 use graticule_node_routing::spill::{Destination, Placement, Progress, Report, Sample, Source};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::Moment;
 use graticule_node_state::{HealthReports, NodeState};
 
 use super::RequestRecord;

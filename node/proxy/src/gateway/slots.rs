@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
+use graticule_node_atomics::{Breaker, InFlight, InFlightGuard};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{Reason, Revocation};
 use graticule_node_policy::policy::TenantIndex;
@@ -21,7 +22,6 @@ use graticule_node_routing::slots::{
     WorkerSlotHolders, admit,
 };
 use graticule_node_runtime::task;
-use graticule_node_shared::{Breaker, InFlight, InFlightGuard};
 use graticule_node_state::NodeState;
 use tokio::sync::Notify;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::Moment;
 use graticule_node_base::{RegionIndex, Revocation};
 use graticule_node_http::path;
 use graticule_node_policy::gate::{
@@ -14,7 +15,6 @@ use graticule_node_policy::gate::{
 use graticule_node_policy::policy::{ClientCountry, Content, Tenant, TenantIndex, Venue};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::review::{Edge, OpenRequest};
-use graticule_node_shared::Moment;
 use graticule_node_state::{Disconnection, RuleConfirmations};
 use http::Method;
 use http::uri::PathAndQuery;

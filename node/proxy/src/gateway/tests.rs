@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_atomics::PeerId;
 use graticule_node_base::Reason;
 use graticule_node_config::config;
 use graticule_node_http::headers::ClientAddressHeader;
@@ -14,7 +15,6 @@ use graticule_node_policy::policy::{Policy, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::RequestCounters;
 use graticule_node_runtime::task::{self, Task};
-use graticule_node_shared::PeerId;
 use graticule_node_state::testing::{AnyBody, Backend, full, raw, snapshot, target};
 use graticule_node_state::{PeerTarget, Phase};
 use http::{Request, Response};

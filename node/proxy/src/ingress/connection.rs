@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_atomics::Rejection;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_runtime::ticker::Tick;
 use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream, WriteTimeoutStream};
-use graticule_node_shared::Rejection;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 

@@ -5,9 +5,9 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use graticule_node_atomics::Rejection;
 use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_runtime::world::Stream;
-use graticule_node_shared::Rejection;
 use graticule_node_tls::certificates::{ACME_TLS_ALPN, ServerConfigs};
 use graticule_node_tls::server_name::{Progress, ServerNameReader};
 use rustls::server::{Accepted, AcceptedAlert, Acceptor};

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_http::headers::{Headers, accepts_trailers};
 use graticule_node_http::http1::{
     Framing, HeadReader, MessageError, RequestHead, blame_target, has_body, read_request, write_response_head,
 };
 use graticule_node_runtime::buffers;
-use graticule_node_shared::Moment;
 use http::{Method, StatusCode, Version};
 use http_body::Body;
 use tokio::io::AsyncWrite;

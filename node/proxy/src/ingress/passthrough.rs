@@ -5,9 +5,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use graticule_node_atomics::{InFlightGuard, Moment};
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream};
-use graticule_node_shared::{InFlightGuard, Moment};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::ListenerIndex;

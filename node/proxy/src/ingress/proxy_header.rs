@@ -3,11 +3,11 @@
 
 use std::io;
 
+use graticule_node_atomics::Rejection;
 use graticule_node_http::proxy_protocol::{
     ConnectionAddresses, NextRead, ProxyHeaderError, addresses, next_read,
 };
 use graticule_node_runtime::world::Stream;
-use graticule_node_shared::Rejection;
 use tokio::io::AsyncReadExt;
 
 /// What a connection of a load balancer begins with.

@@ -3,11 +3,11 @@
 use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
+use graticule_node_atomics::InFlightGauges;
 use graticule_node_config::config::{self, Http2Limits};
 use graticule_node_link::testing::{LOOPBACK, eventually, run};
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::world::World;
-use graticule_node_shared::InFlightGauges;
 use graticule_node_state::testing::{frames, raw};
 use http_body::Frame;
 use http_body_util::BodyExt;

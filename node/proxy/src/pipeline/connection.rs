@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_policy::policy::Mode;
 use graticule_node_routing::termination::{self, Termination};
-use graticule_node_shared::Moment;
 
 use crate::gateway::Gateway;
 use crate::ingress::{ConnectionHandler, Intake, ListenerIndex, OpaqueConnection, Transport};

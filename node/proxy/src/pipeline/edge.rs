@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
+use graticule_node_atomics::InFlightGuard;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_base::{Reason, Revocation};
 use graticule_node_http::headers::X_REQUEST_ID;
 use graticule_node_runtime::pinned_in_place;
-use graticule_node_shared::InFlightGuard;
 
 use super::authenticate::authenticate;
 use super::budgets::EdgeBudgets;

@@ -1,5 +1,6 @@
 //! Routes a request around what it has already tried, and finds out what follows a failed attempt.
 
+use graticule_node_atomics::PeerId;
 use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{PeerUse, SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_policy::policy::Tenant;
@@ -9,7 +10,6 @@ use graticule_node_routing::decide::{
 use graticule_node_routing::retry::{
     Alternative, Attempt, Cost, Failure, Outcome, Replay, Retries, Step, Target,
 };
-use graticule_node_shared::PeerId;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 

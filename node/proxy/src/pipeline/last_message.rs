@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::{BodyError, Reason};
 use graticule_node_http::boundaries::{
     Boundaries, CloseStatus, StreamFormat, grpc_web_trailers, websocket_close,
@@ -16,7 +17,6 @@ use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_link::tunnel::ReadError;
 use graticule_node_models_core::{ApiError, Endpoint};
-use graticule_node_shared::Moment;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body::{Body, Frame};
 

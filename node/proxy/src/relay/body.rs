@@ -4,13 +4,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_link::tunnel::{FrameReader, ReadError};
 use graticule_node_mesh::framing::{
     BodyLength, RequestFrame, RequestProtocol, ResponseFrame, ResponseProtocol,
 };
 use graticule_node_runtime::task::Task;
-use graticule_node_shared::Moment;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use smallvec::SmallVec;

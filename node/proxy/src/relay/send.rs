@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_link::tunnel::{
@@ -24,7 +25,6 @@ use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::retry::{Failure, Replay};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Clock, World};
-use graticule_node_shared::Moment;
 use http::StatusCode;
 use quinn::{StreamId, WriteError};
 use tokio::time::{Instant, sleep, timeout};

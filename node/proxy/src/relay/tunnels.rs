@@ -4,12 +4,12 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_link::tunnel::{Backlog, CONNECTION_STREAMS_MAX, Session};
 use graticule_node_mesh::mesh::{self, Condition, PeerState, PeerUse};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::{Moment, PeerId};
 use graticule_node_state::{NodeState, PeerReports, PeerTarget};
 use quinn::Connection;
 use tokio::sync::Notify;

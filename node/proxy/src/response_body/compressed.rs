@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_base::shares::{Lane, ShareLimits, Shares};
 use graticule_node_policy::compression::DIGESTS;
 use graticule_node_policy::policy::{Encoding, TenantId};
-use graticule_node_shared::Moment;
 use http_body::{Body, Frame};
 
 use super::{DynBody, ResponseBody};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::{Moment, StreakEvent};
 use graticule_node_base::resolved::Resolved;
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_policy::destination::DestinationCheck;
@@ -17,7 +18,6 @@ use graticule_node_routing::pool::{
 };
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
-use graticule_node_shared::{Moment, StreakEvent};
 use http::header::USER_AGENT;
 use http::{Method, Request};
 use tokio::sync::{mpsc, watch};

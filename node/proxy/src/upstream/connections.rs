@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
+use graticule_node_atomics::{Moment, RetryBudget, StreakEvent};
 use graticule_node_base::Reason;
 use graticule_node_config::config::WorkerLimits;
 use graticule_node_http::headers::ConnectionAuth;
@@ -22,7 +23,6 @@ use graticule_node_routing::pool::{MemberId, PoolState, SelectionContext, Sessio
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
-use graticule_node_shared::{Moment, RetryBudget, StreakEvent};
 use http::StatusCode;
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;

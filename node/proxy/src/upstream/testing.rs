@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use graticule_node_atomics::{Moment, RetryBudget};
 use graticule_node_config::config::WorkerLimits;
 use graticule_node_policy::policy::{Pool, PoolIndex, TenantIndex};
 use graticule_node_routing::pool::{Condition, Member, MemberId, PoolState};
-use graticule_node_shared::{Moment, RetryBudget};
 use tokio::sync::mpsc;
 
 use super::{PoolContext, TargetPool, Trust};

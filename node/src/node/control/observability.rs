@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use graticule_node_admin::{self as admin, AdminState, ApiAccess, MetricsPage, NodeToken};
-use graticule_node_export::{Export, ExportSources, Exporter, Metrics, MetricsSources};
 use graticule_node_runtime::task::{Background, Polls, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_telemetry::{Export, ExportSources, Exporter, Metrics, MetricsSources};
 
 use super::services::Services;
 use super::{ControlSetup, FleetState};

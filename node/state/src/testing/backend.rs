@@ -13,10 +13,10 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_runtime::executor::LocalExecutor;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Clock, Listener, Net, Stream, World};
-use graticule_node_shared::Moment;
 use http::{Request, Response};
 use http_body::{Body, Frame};
 use http_body_util::combinators::UnsyncBoxBody;

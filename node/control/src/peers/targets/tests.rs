@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use graticule_gossip_core::{Generation, Member, MeshAddress};
+use graticule_node_atomics::PeerId;
 use graticule_node_data::DataDirectory;
 use graticule_node_link::testing::{LOOPBACK, Pair, pair, policy, run};
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_mesh::mesh::{Exceptions, ExceptionsDigest, Report};
 use graticule_node_runtime::world::World;
-use graticule_node_shared::PeerId;
 use graticule_node_state::NodeState;
 use graticule_node_state::testing::snapshot;
 use graticule_node_tls::identity::testing::{authority, identity};

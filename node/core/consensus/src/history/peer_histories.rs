@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::catalogue::{Catalogue, Conflict, ConflictKind, Epoch, Relation};
 use super::messages::{Condition, ConflictReport, Progress};

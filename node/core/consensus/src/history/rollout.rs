@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionSet;
 use graticule_node_policy::document::LoadedDocuments;
 use graticule_node_policy::policy::{NamedPools, TenantId};
-use graticule_node_shared::Moment;
 
 use super::catalogue::{Catalogue, ChangeRecord};
 use super::entry::{Scope, Stage};

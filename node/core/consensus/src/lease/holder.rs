@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
+use graticule_node_atomics::Moment;
 use graticule_node_routing::budget::{BudgetKey, Budgets};
-use graticule_node_shared::Moment;
 
 use super::TTL;
 use super::messages::{Answer, Ask, AskNumber, AskOutcome, Leases, ReignId};

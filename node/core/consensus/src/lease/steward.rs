@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::messages::{Answer, Ask, AskOutcome, ReignId};
 use super::rules::{Rule, enforced};

@@ -1,9 +1,9 @@
 //! Values and messages for the tests of single parts of the protocol.
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_routing::budget::Budgets;
-use graticule_node_shared::Moment;
 
 use super::messages::{Ask, AskNumber, Grant, Listing, ReignId};
 use super::portion::{Demand, Portion, WHOLE};

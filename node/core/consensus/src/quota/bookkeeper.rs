@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
+use graticule_node_atomics::Moment;
 use graticule_node_routing::budget::Census;
 use graticule_node_routing::quota::{Shortage, Tally};
-use graticule_node_shared::Moment;
 
 use super::messages::{Answer, Call, Grants, Listing, Report, ReportNumber};
 use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH, take_turn};

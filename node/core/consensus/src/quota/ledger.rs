@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::messages::{Answer, Call, Grant, Grants, Listing, Recall, Report, ReportNumber};
 use super::{IDLE_TIME, SILENCE_MAX, SWEEP_LENGTH, slack, take_turn};

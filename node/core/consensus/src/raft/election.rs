@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use noraft::{ClusterConfig, NodeId, Term};
 
 use super::voters::is_majority;

@@ -1,7 +1,7 @@
 //! Handles messages of other voters. They are checked first, because `noraft` trusts its messages and
 //! panics if they contradict the log.
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use noraft::{LogEntries, LogIndex, LogPosition, Message, NodeId, Term};
 
 use super::entry::positions;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use noraft::{ClusterConfig, NodeId};
 
 use super::voters::is_majority;

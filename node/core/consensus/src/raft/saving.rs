@@ -3,7 +3,7 @@
 
 use std::mem;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use noraft::LogIndex;
 
 use super::voters::is_majority;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use noraft::{Action, LogEntries, Message, NodeId};
 
 use super::message::{MESSAGE_ENTRIES_MAX, MESSAGE_PAYLOAD_BYTES};

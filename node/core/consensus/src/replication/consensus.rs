@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::attendance::Attendance;
 use crate::history::{Candidacy, Catalogue, Condition, Entry, Notice, Progress};

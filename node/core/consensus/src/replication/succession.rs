@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::attendance::SILENCE_MAX;
 use super::consensus::Consensus;

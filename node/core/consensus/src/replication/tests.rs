@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::*;
 use crate::history::testing::{Author, BOTH, GERMANY, append, founded, immediate, node, voter};

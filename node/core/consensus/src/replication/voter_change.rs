@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::consensus::Consensus;
 use crate::history::{Catalogue, Entry, PeerHistories, Response, VoterChange};

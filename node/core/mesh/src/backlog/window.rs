@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_shared::Moment;
 
 use crate::congestion::PATH_RTT_MIN;
 use crate::framing::{BodyLength, Credit};

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::PACKET_BYTES;
 

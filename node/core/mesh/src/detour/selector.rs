@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::Moment;
 use graticule_node_base::backoff::Backoff;
-use graticule_node_shared::Moment;
 
 use super::path_record::{OUTAGE_MIN, Quality};
 use super::records::{

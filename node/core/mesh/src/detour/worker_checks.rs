@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::records::{ALTERNATIVES_MAX, Forwarder, INTERVAL, Path, Records, SEARCH_TIME, SLOW_INTERVAL};
 

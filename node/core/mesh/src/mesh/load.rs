@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The exponentially weighted average of max(CPU, requests in flight / limit), with a time constant of
 /// one second.

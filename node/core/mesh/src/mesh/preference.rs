@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
-use graticule_node_shared::Moment;
 
 use super::Cost;
 

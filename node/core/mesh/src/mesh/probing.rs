@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::{PROBE_INTERVAL_MAX, Peer, REST_INTERVAL, Report};
 use crate::mesh::Probe;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// A sliding minimum. Bounded; exact for up to [`SAMPLES_MAX`] samples in the window.
 #[derive(Debug, Clone, Default)]

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::PeerId;
 use graticule_node_policy::policy::testing::tenant_id;
-use graticule_node_shared::PeerId;
 
 use super::{Condition, Cost, ExceptionSet, Exceptions, PeerState, RegionState};
 

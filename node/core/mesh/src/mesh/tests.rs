@@ -22,7 +22,7 @@ fn without_preference_cost_and_then_name_decide() {
 fn preference_takes_precedence_over_current_cost() {
     let mut machine = PreferenceMachine::default();
     let standing = |cost| RegionMetrics { cost: Cost(cost), load: 0.0, measured: true };
-    machine.update(&[standing(10_000), standing(20_000)], graticule_node_shared::Moment::default());
+    machine.update(&[standing(10_000), standing(20_000)], graticule_node_atomics::Moment::default());
     let state = MeshState { preference: machine.preference(), ..state(&[20, 10]) };
     assert_eq!(state.prefer(region(0), region(1), 0), region(0));
     assert_eq!(state.prefer(region(1), region(0), u32::MAX), region(0));

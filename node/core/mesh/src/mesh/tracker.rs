@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_policy::policy::{Fleet, TenantId};
-use graticule_node_shared::{Moment, PeerId};
 
 use super::preference::UPDATE_INTERVAL;
 use super::{Exceptions, MeshState, Peer, PreferenceMachine, RegionMetrics};

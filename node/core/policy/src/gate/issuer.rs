@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::backoff::{Backoff, jitter};
 use graticule_node_http::url::IssuerUrl;
-use graticule_node_shared::Moment;
 use serde::Deserialize;
 
 use super::token::WantedKey;

@@ -5,10 +5,10 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use graticule_node_atomics::{Quota, Rate};
 use graticule_node_base::calendar::{ChangedWindow, Period, Schedule};
 use graticule_node_base::cost::Cost;
 use graticule_node_base::network_set::NetworkSet;
-use graticule_node_shared::{Quota, Rate};
 use http::Method;
 
 use super::{ConsumerName, RequestValue};

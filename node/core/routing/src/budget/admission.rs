@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::BucketLevel;
 use graticule_node_base::{Reason, RegionSet};
 use graticule_node_policy::policy::{BudgetLimit, BudgetUnit, Counted, TenantIndex};
-use graticule_node_shared::BucketLevel;
 use smallvec::SmallVec;
 
 use super::Budgets;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use foldhash::fast::FixedState;
-use graticule_node_shared::{Bucket, Moment};
+use graticule_node_atomics::{Bucket, Moment};
 
 /// Names a bucket within its budget, in the same way at all nodes: the hash of a client, and two flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -190,7 +190,7 @@ const WAYS: usize = 8;
 mod tests {
     use std::time::Duration;
 
-    use graticule_node_shared::{Quota, Terms};
+    use graticule_node_atomics::{Quota, Terms};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use graticule_node_shared::{Moment, Spending, Urgency};
+use graticule_node_atomics::{Moment, Spending, Urgency};
 
 use super::Budgets;
 use super::clients::ClientId;

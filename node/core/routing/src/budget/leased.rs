@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use graticule_node_shared::TokenBucket;
+use graticule_node_atomics::TokenBucket;
 
 use super::meter::Enforcement;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use graticule_node_atomics::{Bucket, Moment, Terms};
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{AddressMask, Residency, Tenant, UnknownLocation};
-use graticule_node_shared::{Bucket, Moment, Terms};
 
 use super::Budgets;
 use super::clients::{ClientId, ClientTable};

@@ -10,9 +10,9 @@ use std::time::Duration;
 use atomic_waker::AtomicWaker;
 use crossbeam_queue::SegQueue;
 use foldhash::quality::FixedState;
+use graticule_node_atomics::{Bucket, Moment, Quota};
 use graticule_node_base::RegionSet;
 use graticule_node_policy::policy::{Budget, BudgetLimit, Tenant};
-use graticule_node_shared::{Bucket, Moment, Quota};
 use siphasher::sip::SipHasher13;
 
 use super::clients::{ClientId, ClientTable, TenantUsage};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
+use graticule_node_atomics::{Breaker, Moment};
 use graticule_node_policy::policy::{Budget, BudgetLimit};
-use graticule_node_shared::{Breaker, Moment};
 
 /// The counters of one budget at one node. They outlast changes of its limit.
 #[derive(Debug, Default)]

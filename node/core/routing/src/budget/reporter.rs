@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::task::{Context, Poll};
 
+use graticule_node_atomics::{Moment, Spending, Urgency};
 use graticule_node_base::{RegionIndex, RegionSet};
-use graticule_node_shared::{Moment, Spending, Urgency};
 
 use super::Budgets;
 use super::key::BudgetKey;

@@ -5,9 +5,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use graticule_node_atomics::{Bucket, Moment};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_policy::policy::{Budget, BudgetLimit, ClientCountry, ConsumerName, Content};
-use graticule_node_shared::{Bucket, Moment};
 use siphasher::sip::SipHasher13;
 
 use super::clients::ClientId;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::TenantIndex;
-use graticule_node_shared::Moment;
 use smallvec::SmallVec;
 
 use super::Budgets;

@@ -6,10 +6,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::Policy;
-use graticule_node_shared::Moment;
 
 use super::Budgets;
 use super::clients::ClientId;

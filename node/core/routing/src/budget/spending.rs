@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::time::Duration;
 
+use graticule_node_atomics::{Breaker, BreakerGuard, Bucket, BucketLevel, Moment, Spending, Terms};
 use graticule_node_policy::policy::BudgetLimit;
-use graticule_node_shared::{Breaker, BreakerGuard, Bucket, BucketLevel, Moment, Spending, Terms};
 
 use super::clients::{BucketKey, ClientId};
 use super::limiter::{Audience, Buckets, Change, Counter, Limiter};

@@ -1,11 +1,11 @@
 //! Requests for the tests of budgets.
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_policy::policy::{BudgetUnit, ClientCountry, Content, TenantIndex};
-use graticule_node_shared::Moment;
 use http::Method;
 
 use super::{BudgetRequest, Budgets, Exceeded, Permits, Reservation};

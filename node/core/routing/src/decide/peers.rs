@@ -1,9 +1,9 @@
 //! Selects the node of the chosen region to which the edge relays a request.
 
+use graticule_node_atomics::PeerId;
 use graticule_node_base::RegionIndex;
 use graticule_node_mesh::mesh::{Condition, PeerState, RegionState, TenantLookup};
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::PeerId;
 
 use super::{Snapshot, two_choices};
 

@@ -526,11 +526,11 @@ proptest! {
 }
 
 mod content {
+    use graticule_node_atomics::Moment;
     use graticule_node_http::path_prefix::PathPrefix;
     use graticule_node_policy::policy::{
         ContentCondition, ContentRule, NamedPools, Pool, PoolShare, TenantIndex,
     };
-    use graticule_node_shared::Moment;
 
     use super::*;
     use crate::pool::{CheckFailure, CheckTarget, Pools, Sources};

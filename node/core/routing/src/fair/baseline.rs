@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The response times of the busiest tenants without a queue in the backends.
 #[derive(Debug)]

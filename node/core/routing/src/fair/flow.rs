@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The state of a tenant that uses the pool. `W` is what the caller keeps with a waiting request.
 #[derive(Debug)]

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::baseline::{Baseline, Delay};
 use super::measurement::{DELAY_SECONDS_MIN, INFLATION_CLEAR, Measurement, ObservedCapacity};

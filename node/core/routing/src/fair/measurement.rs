@@ -2,7 +2,7 @@
 
 use std::f64::consts::LN_2;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::baseline::{Delay, JITTER_SECONDS, Profile};
 

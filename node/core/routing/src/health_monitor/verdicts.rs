@@ -2,8 +2,8 @@
 //! fields, and has nothing about any client.
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{PoolIndex, Tenant};
-use graticule_node_shared::Moment;
 use minicbor::{Decode, Encode};
 
 use super::{Monitor, Monitored, Subject};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// The absences of one node. It begins with one, because the node has just started.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::shares::{Lane, ShareLimits, payers};
 use graticule_node_base::turns::Turns;
 use graticule_node_policy::policy::{CheckKind, HealthCheck};
-use graticule_node_shared::Moment;
 
 use super::health::HealthStatus;
 use super::owner::Payer;

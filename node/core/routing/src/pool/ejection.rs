@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::backoff::Backoff;
 use graticule_node_policy::policy::EjectionRule;
-use graticule_node_shared::Moment;
 
 /// The ejection state of one backend in one pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -1,7 +1,7 @@
 //! The health of one backend according to one check, and when the next check is due.
 
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::HealthCheck;
-use graticule_node_shared::Moment;
 
 /// The health of a check target.
 ///

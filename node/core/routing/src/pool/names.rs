@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::backoff::Backoff;
 use graticule_node_base::resolved::{Family, Resolved};
 use graticule_node_base::shares::{Lane, ShareLimits, payers};
 use graticule_node_base::turns::Turns;
 use graticule_node_policy::policy::{BackendHost, Policy};
-use graticule_node_shared::Moment;
 
 use super::PoolId;
 use super::owner::{Owner, Payer};

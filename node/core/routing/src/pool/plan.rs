@@ -271,8 +271,8 @@ fn members(pool: &Pool, sources: &Sources) -> Vec<PlannedMember> {
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_atomics::Moment;
     use graticule_node_policy::policy::{Backend, CheckKind};
-    use graticule_node_shared::Moment;
     use proptest::prelude::*;
 
     use super::*;

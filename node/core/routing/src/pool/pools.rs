@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::{Moment, StreakEvent};
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
 use graticule_node_policy::policy::{BackendHost, Policy, Pool, PoolIndex, PoolName, Tenant, TenantIndex};
-use graticule_node_shared::{Moment, StreakEvent};
 
 use super::health::HealthStatus;
 use super::owner::Owner;

@@ -129,9 +129,9 @@ const TAG_DIGITS: usize = 16;
 mod tests {
     use std::sync::Arc;
 
+    use graticule_node_atomics::Moment;
     use graticule_node_policy::document::testing as documents;
     use graticule_node_policy::policy::{Balance, HashKey};
-    use graticule_node_shared::Moment;
 
     use super::*;
     use crate::pool::Member;

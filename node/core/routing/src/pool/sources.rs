@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::shares::{Lane, ShareLimits, Shares, payers};
 use graticule_node_policy::policy::{BackendHost, Policy, Pool, Registry, Service};
-use graticule_node_shared::Moment;
 
 use super::owner::{Owner, Payer};
 

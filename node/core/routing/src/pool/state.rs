@@ -5,9 +5,9 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::{Breaker, Demand, Moment, Streak};
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::{Balance, Pool};
-use graticule_node_shared::{Breaker, Demand, Moment, Streak};
 use smallvec::SmallVec;
 
 use super::fault::Fault;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use graticule_node_atomics::RetryBudget;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{Fleet, Pool, PoolIndex, PoolName, Provider, TenantIndex, TrafficSplit};
-use graticule_node_shared::RetryBudget;
 
 use super::owner::Owner;
 use super::{DnsEndpoints, PoolState, weighted_selection};
@@ -275,8 +275,8 @@ const PAGE_TENANTS: usize = u64::BITS as usize;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_atomics::Moment;
     use graticule_node_policy::policy::Pool;
-    use graticule_node_shared::Moment;
 
     use super::*;
     use crate::pool::testing::{address, member, states};

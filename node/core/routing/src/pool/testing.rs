@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_geo::Coordinates;
+use graticule_node_atomics::Moment;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_policy::policy::{
     Digest, DocumentVersion, Fleet, HealthCheck, Permission, Policy, Pool, Region, Tenant, TenantMatcher,
 };
-use graticule_node_shared::Moment;
 
 use super::{Condition, Member, MemberId, PoolState, PoolStates, TenantPools};
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_shared::SlotWaiters;
+use graticule_node_atomics::SlotWaiters;
 
 use super::SlotHolders;
 

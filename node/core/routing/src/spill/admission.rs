@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::throttle::Throttle;
 use super::window::{AGE_MAX, Grade, Tally, Window};

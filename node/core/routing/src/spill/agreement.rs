@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::window::AGE_MAX;
 

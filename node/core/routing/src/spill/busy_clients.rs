@@ -2,7 +2,7 @@
 //!
 //! Moving such a client whole would move too much or too little, and the share of a region would never settle.
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::sample::Source;
 

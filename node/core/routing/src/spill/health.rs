@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
-use graticule_node_shared::Moment;
 
 use super::admission::Admission;
 use super::incident::Incident;

@@ -1,6 +1,6 @@
 //! What is wrong with a pool, and whether that is unusual for it.
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::sample::{Kind, Progress, Sample};
 use super::weight::Cause;

@@ -1,7 +1,7 @@
 //! The health of a pool as a whole, and of the parts of its traffic that fail while the rest succeeds.
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
-use graticule_node_shared::Moment;
 
 use super::busy_clients::BusyClients;
 use super::health::{PoolFacts, RegionHealth, Verdict};

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::backoff::Backoff;
-use graticule_node_shared::Moment;
 
 use super::sample::{Progress, Sample};
 use super::window::{Grade, Tally};

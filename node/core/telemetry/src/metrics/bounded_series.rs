@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Life, TenantId};
-use graticule_node_shared::Moment;
 
 /// What is counted for one label.
 pub trait Counts: Default + PartialEq {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
-use graticule_node_shared::Moment;
 
 use super::{Exposition, Kind, TenantSeries};
 

@@ -82,7 +82,7 @@ const UNKNOWN: &str = "(unknown)";
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_shared::Moment;
+    use graticule_node_atomics::Moment;
 
     use super::*;
     use crate::metrics::bounded_series::{IDLE_MAX, LABELS_MAX};

@@ -236,9 +236,9 @@ const UNNAMED: &str = "default";
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_atomics::Moment;
     use graticule_node_policy::policy::testing::{document, policy};
     use graticule_node_routing::decide::testing::snapshot;
-    use graticule_node_shared::Moment;
 
     use super::*;
     use crate::metrics::ByRole;

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::Role;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::request_counters::Totals;
-use graticule_node_shared::Moment;
 
 /// Counters of one tenant, by [`Role`].
 pub type ByRole = [Totals; Role::ALL.len()];

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::{NODES_MAX, NodeName};
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use crate::store::Store;
 

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_http::headers::{Headers, KnownName, without_port};
-use graticule_node_shared::Moment;
 use http::{Method, StatusCode};
 
 use crate::arena::Memory;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::{Cache, Consumers, StatusLifetimes};
-use graticule_node_shared::Moment;
 use http::{Method, StatusCode};
 
 use crate::directives::{Directives, seconds};

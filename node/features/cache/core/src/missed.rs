@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NODES_MAX, NodeName};
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 
 #[derive(Debug, Default)]
 pub struct MissedPurges {

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::{Fleet, Policy, Tenant, TenantId};
-use graticule_node_shared::Moment;
 
 use crate::body::Body;
 use crate::entry::{Entry, Head};

@@ -4,12 +4,12 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_policy::policy::{Policy, Tenant};
-use graticule_node_shared::Moment;
 use http::{Method, StatusCode, Uri};
 
 use crate::{

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_cache_core::{MissedPurge, MissedPurges};
 use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
 use graticule_node_data::{DataDirectory, Invalid, Loaded, StateFile, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
-use graticule_node_shared::Moment;
 use rand::RngExt;
 use tokio::sync::Notify;
 

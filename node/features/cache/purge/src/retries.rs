@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_cache_core::Purge;
 use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 use crate::Purger;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use graticule_node_base::calendar::Period;
-use graticule_node_telemetry::access_log::rfc_3339;
+use graticule_node_telemetry_core::access_log::rfc_3339;
 use serde::{Deserialize, Serialize};
 use time::{Date, Month};
 

@@ -5,8 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_calls_core::{Day, DayTotals, Part};
-use graticule_node_shared::Moment;
 
 use super::{TenantLog, note_change};
 use crate::context::Context;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use graticule_node_discovery_core::ResponseError;
-use graticule_node_discovery_core::registries::consul;
+use crate::protocols::ResponseError;
+use crate::protocols::consul;
 
 use super::{POLL_INTERVAL_MIN, Query, QueryResult, RESPONSE_BYTES_MAX};
 use crate::client::{Client, read_body};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::protocols::eureka::{self, Listing, Memory};
 use graticule_node_base::resolved::Instance;
-use graticule_node_discovery_core::registries::eureka::{self, Listing, Memory};
 use http::StatusCode;
 use tokio::time::timeout;
 

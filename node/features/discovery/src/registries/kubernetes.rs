@@ -6,11 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::protocols::kubernetes::{Event, EventLines, Mirror, Slices, list_target, watch_target};
 use graticule_node_base::backoff::Backoff;
 use graticule_node_base::shares::Lane;
-use graticule_node_discovery_core::registries::kubernetes::{
-    Event, EventLines, Mirror, Slices, list_target, watch_target,
-};
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::SourceReport;
 use graticule_node_runtime::task::{self, Task};

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use graticule_geo::{Location, Locator};
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::network_set::is_private;
 use graticule_node_base::resolved::Family;
 use graticule_node_policy::policy::{DnsZone, TenantId};
-use graticule_node_shared::Moment;
 use hickory_proto::rr::{DNSClass, RecordType};
 
 use crate::challenges::Challenges;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Mode, Policy, Receiving, TenantId};
-use graticule_node_shared::Moment;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::Moment;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{Condition, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT};
 use graticule_node_policy::policy::Fleet;
-use graticule_node_shared::Moment;
 
 use crate::messages::Description;
 use crate::ports::Ports;

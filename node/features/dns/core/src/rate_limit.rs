@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// Counts the responses of the current second for each /24 of IPv4 and /56 of IPv6. All workers share it.
 ///

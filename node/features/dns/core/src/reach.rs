@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::Fleet;
-use graticule_node_shared::Moment;
 use serde::{Deserialize, Serialize};
 
 /// The 32-bit FNV-1a hash of a region's name. Positions differ between fleet documents, and the names of all regions

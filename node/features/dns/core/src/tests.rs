@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_geo::{Coordinates, Location, Locator};
+use graticule_node_atomics::Moment;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_policy::document::load;
 use graticule_node_policy::document::testing::{FLEET, tenant};
 use graticule_node_policy::policy::Policy;
 use graticule_node_reader::source::Source;
-use graticule_node_shared::Moment;
 use hickory_proto::op::ResponseCode::{FormErr, NXDomain, NoError, NotImp, Refused, ServFail};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
 use hickory_proto::rr::RecordType::{self, A, AAAA, ANY, AXFR, CAA, HTTPS, IXFR, NS, SOA, TXT};

@@ -5,9 +5,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use graticule_node_api::Finding;
+use graticule_node_atomics::Moment;
 use graticule_node_diagnosis::local;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 
 use super::PortalServer;
 use crate::secrets::{NoFleetSecret, has_fleet_secret};

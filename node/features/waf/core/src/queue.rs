@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 
 /// The inspections of a node. `W` is the means to wake a waiting request.
 #[derive(Debug)]

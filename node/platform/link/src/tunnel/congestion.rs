@@ -4,12 +4,12 @@ use std::any::Any;
 use std::sync::{Arc, OnceLock};
 use std::time::{Instant, UNIX_EPOCH};
 
+use graticule_node_atomics::Moment;
 use graticule_node_mesh::congestion::{
     Acknowledgement, Algorithm, Backbone, INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX,
 };
 use graticule_node_mesh::packet_size::ORDINARY_BYTES_MAX;
 use graticule_node_runtime::world::World;
-use graticule_node_shared::Moment;
 use quinn::Connection;
 use quinn::congestion::{self, Controller, Cubic};
 use quinn_proto::RttEstimator;

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
+use graticule_node_atomics::Moment;
 use graticule_node_mesh::detour::{DetourCause, Echo, NodeId, Routes};
-use graticule_node_shared::Moment;
 use tokio::sync::mpsc;
 
 /// The control runtime sets the routes, and the endpoints follow them.

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use hickory_resolver::config::{ResolverConfig, ResolverOpts};
 use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmmsg, sockopt};
 use rustix::process::{

@@ -6,7 +6,7 @@ use std::os::unix::net::SocketAddr as UnixAddress;
 use std::process::Command;
 use std::time::SystemTime;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use hickory_resolver::config::{NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::proto::rr::Name;
 use rustix::net::SendFlags;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use graticule_node_shared::RecentMax;
+use graticule_node_atomics::RecentMax;
 
 use crate::world::Clock;
 
@@ -96,7 +96,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::time::SystemTime;
 
-    use graticule_node_shared::Moment;
+    use graticule_node_atomics::Moment;
 
     use super::*;
     use crate::task;

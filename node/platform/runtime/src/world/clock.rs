@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
 use super::{Clock, ProcessUsage};

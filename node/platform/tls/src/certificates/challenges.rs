@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_runtime::world::{Chance, Clock, sha256};
-use graticule_node_shared::Moment;
 use rcgen::{CertificateParams, CustomExtension};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;

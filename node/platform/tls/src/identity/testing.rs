@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
+use graticule_node_atomics::Moment;
 use graticule_node_runtime::world::{Clock, Disk, World};
-use graticule_node_shared::Moment;
 use rcgen::string::Ia5String;
 use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ED25519, SanType, SigningKey,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use graticule_node_policy::policy::{ConsumerName, Life, PlanName, Tenant, TenantId};
-use graticule_node_telemetry::usage::UsageKey;
+use graticule_node_usage_core::UsageKey;
 
 /// Counters that exist only while they are in use: for requests in flight, and for those since the last but
 /// one [`Counters::take`]. Finding an existing one allocates nothing and writes no shared memory.

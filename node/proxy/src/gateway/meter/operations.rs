@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Inherited, Life, OpenApi, Tenant, TenantId};
-use graticule_node_shared::Moment;
-use graticule_node_telemetry::metrics::{OperationLabel, OperationRequests, OperationSeries};
+use graticule_node_telemetry_core::metrics::{OperationLabel, OperationRequests, OperationSeries};
 
 use crate::gateway::api_record::ApiRecord;
 

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use graticule_node_telemetry::usage::Amounts;
+use graticule_node_usage_core::Amounts;
 
 use crate::body::Traffic;
 

@@ -7,7 +7,7 @@ use graticule_node_base::cost::Cost;
 use graticule_node_base::model::Tokens;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::ModelTarget;
-use graticule_node_telemetry::access_log::{CallResult, ModelCall, ModelCalls};
+use graticule_node_telemetry_core::access_log::{CallResult, ModelCall, ModelCalls};
 use http::StatusCode;
 
 use super::RequestRecord;

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
 use graticule_node_base::refusal::Cause;
 use graticule_node_base::{Reason, RegionIndex, RegionSet};
@@ -13,7 +14,6 @@ use graticule_node_http::headers::X_REQUEST_ID;
 use graticule_node_http::path;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide;
-use graticule_node_shared::Moment;
 use graticule_node_state::{CallBuffer, FinishedCall, Handling};
 
 use super::{LoggedHead, RequestRecord, Scope};

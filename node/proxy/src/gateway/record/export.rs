@@ -7,8 +7,8 @@ use graticule_node_http::headers::{TraceContext, forwarded_proto_is_tls};
 use graticule_node_policy::policy::{AddressMask, Tenant};
 use graticule_node_routing::collector::{CollectorLocation, RecordedRequest};
 use graticule_node_state::{Handling, LogSender, parent_span};
-use graticule_node_telemetry::access_log::Entry;
-use graticule_node_telemetry::otlp::Span;
+use graticule_node_telemetry_core::access_log::Entry;
+use graticule_node_telemetry_core::otlp::Span;
 
 use super::{LoggedHead, RequestRecord};
 

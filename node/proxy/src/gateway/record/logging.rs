@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::Outcome;
 use graticule_node_http::headers::{TraceId, X_REQUEST_ID, without_port};
 use graticule_node_policy::policy::{AddressMask, ConsumerName, PoolIndex, PoolName, Tenant};
-use graticule_node_shared::Moment;
-use graticule_node_telemetry::access_log::{ApiCall, LastBackend, ModelCalls, PersonalData, Purpose};
+use graticule_node_telemetry_core::access_log::{ApiCall, LastBackend, ModelCalls, PersonalData, Purpose};
 
 use super::RequestRecord;
 use crate::message::UpstreamRequest;

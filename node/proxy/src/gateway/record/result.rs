@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::{Interruption, Outcome, RequestResult};
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::usual_waits::EndpointKey;
-use graticule_node_shared::Moment;
 
 use super::{CACHE, RequestRecord};
 use crate::delivery::Delivery;

@@ -4,8 +4,8 @@ use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_models_core::Endpoint;
 use graticule_node_policy::policy::{Cloud, Content, Provider, Tenant};
-use graticule_node_telemetry::access_log::CallResult;
-use graticule_node_telemetry::otlp::ModelUse;
+use graticule_node_telemetry_core::access_log::CallResult;
+use graticule_node_telemetry_core::otlp::ModelUse;
 
 use super::RequestRecord;
 use crate::gateway::api_record::ApiRecord;

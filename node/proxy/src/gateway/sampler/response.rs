@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::RequestResult;
 use graticule_node_routing::spill::{Progress, Report};
-use graticule_node_shared::Moment;
 
 use super::Sampler;
 use crate::delivery::{Delivery, PolledFrame};

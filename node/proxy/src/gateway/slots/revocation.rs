@@ -15,10 +15,10 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::{Reason, Revocation};
 use graticule_node_routing::slots::RequestId;
 use graticule_node_runtime::task;
-use graticule_node_shared::Moment;
 use pin_project_lite::pin_project;
 
 use super::flow::Flow;

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::task::{Context, Waker};
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Revocation;
-use graticule_node_shared::Moment;
 
 /// Tells the parts of a request that it is revoked. Only requests that need one have one.
 #[derive(Default)]

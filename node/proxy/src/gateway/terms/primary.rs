@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Revocation;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_policy::policy::{Content, Tenant};
 use graticule_node_routing::decide::{PrimaryUse, Snapshot};
 use graticule_node_routing::review::same_tenant;
-use graticule_node_shared::Moment;
 use http::Method;
 
 use super::{HeldHead, Terms};

@@ -7,7 +7,7 @@ use graticule_node_base::outcome::Role;
 use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_routing::request_counters::Totals;
 use graticule_node_state::{AccessLogBuffer, ExportQueue, LogMessage, SpanSender};
-use graticule_node_telemetry::otlp::Span;
+use graticule_node_telemetry_core::otlp::Span;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::sync::mpsc::{self, Receiver};

@@ -2,11 +2,11 @@
 
 use std::cell::Cell;
 
+use graticule_node_atomics::Moment;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_policy::policy::HealthCheck;
 use graticule_node_routing::confirmations::Confirmations;
 use graticule_node_routing::pool::{CheckFailure, CheckTarget, PoolStates, Pools, Sources};
-use graticule_node_shared::Moment;
 
 use super::*;
 

@@ -5,12 +5,12 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
 
+use graticule_node_atomics::Rejection;
 use graticule_node_base::Reason;
 use graticule_node_http::frame_meter::Flood;
 use graticule_node_http::headers::{self, Headers};
 use graticule_node_runtime::world::Stream;
 use graticule_node_runtime::{pinned_in_place, task};
-use graticule_node_shared::Rejection;
 use h2::RecvStream;
 use http::{HeaderMap, Method, Request, header};
 use tokio::time::timeout;

@@ -4,12 +4,12 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_http::http1::MessageError;
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::ticker::Tick;
 use graticule_node_runtime::world::{CloseMode, Stream};
-use graticule_node_shared::Moment;
 use http::Version;
 
 use super::{linger, send_and_close, send_and_linger};

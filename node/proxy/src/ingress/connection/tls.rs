@@ -4,8 +4,8 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use graticule_node_atomics::Rejection;
 use graticule_node_runtime::task;
-use graticule_node_shared::Rejection;
 use graticule_node_tls::certificates::ServerConfigs;
 
 use super::persistent::Session;

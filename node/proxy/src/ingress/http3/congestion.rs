@@ -4,8 +4,8 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Instant;
 
+use graticule_node_atomics::Moment;
 use graticule_node_mesh::congestion::{LossFilter, RoundTrip};
-use graticule_node_shared::Moment;
 use quinn_proto::RttEstimator;
 use quinn_proto::congestion::{self, Controller, Cubic};
 

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use graticule_node_atomics::{InFlightGuard, Rejection};
 use graticule_node_http::http3::Code;
-use graticule_node_shared::{InFlightGuard, Rejection};
 use quinn::crypto::rustls::HandshakeData;
 use quinn_proto::{ConnectionError, Event};
 use tokio::sync::OwnedSemaphorePermit;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
+use graticule_node_atomics::{InFlight, Rejection};
 use graticule_node_runtime::task;
-use graticule_node_shared::{InFlight, Rejection};
 use quinn::udp::RecvMeta;
 use quinn_proto::{DatagramEvent, Incoming, Transmit};
 use tokio::sync::Semaphore;

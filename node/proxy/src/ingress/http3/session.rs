@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_http::frame_meter::Flood;
 use graticule_node_http::headers;
 use graticule_node_http::http3::{self, Code, RequestHead};
 use graticule_node_runtime::pinned_in_place;
 use graticule_node_runtime::task::{self, Task};
-use graticule_node_shared::Moment;
 use http::{Method, Version};
 use ipnet::IpNet;
 use quinn_proto::{Dir, Event, StreamEvent};

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::InFlightGuard;
 use graticule_node_base::BodyError;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_cache_core::{Body, Entry, Head, Memory, Object, ReadAhead};
-use graticule_node_shared::InFlightGuard;
 use tokio::time::timeout;
 
 use super::claim::Claim;

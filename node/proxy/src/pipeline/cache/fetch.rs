@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{Reason, RegionIndex};
@@ -16,7 +17,6 @@ use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_policy::policy::Consumers;
 use graticule_node_routing::retry::Failure;
 use graticule_node_runtime::task;
-use graticule_node_shared::Moment;
 use http::StatusCode;
 use http_body::Body;
 use tokio::sync::oneshot;

@@ -9,10 +9,10 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_cache_core::{Body, Entry, Head, Memory, whole_bytes_max};
-use graticule_node_shared::Moment;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt;
 use tokio::time::timeout;

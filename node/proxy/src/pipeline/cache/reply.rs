@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::{BodyError, RegionIndex};
 use graticule_node_cache_core::{Body, CacheStatus, Entry, Lookup, Reply};
-use graticule_node_shared::Moment;
 use http_body::{Frame, SizeHint};
 
 use crate::gateway::{Gateway, RequestRecord};

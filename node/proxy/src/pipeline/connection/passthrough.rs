@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_atomics::{PeerId, Rejection};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{Reason, RegionIndex, RegionSet, Revocation};
 use graticule_node_mesh::framing::ConnectionHead;
@@ -15,7 +16,6 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::review::ForwardedConnection;
 use graticule_node_routing::termination::{self, Termination};
 use graticule_node_runtime::world::WriteTimeoutStream;
-use graticule_node_shared::{PeerId, Rejection};
 use smallvec::SmallVec;
 use tokio::io::AsyncWriteExt;
 

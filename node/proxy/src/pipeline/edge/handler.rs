@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
+use graticule_node_atomics::Rejection;
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_http::frame_meter::Flood;
 use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_routing::slots::Admission as SlotAdmission;
-use graticule_node_shared::Rejection;
 use http::Version;
 
 use super::abandoned::GuardedResponse;

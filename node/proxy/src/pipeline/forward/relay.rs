@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use graticule_node_atomics::PeerId;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::{Headers, tenant_header};
 use graticule_node_mesh::framing::{BodyLength, RequestHeadRef};
@@ -11,7 +12,6 @@ use graticule_node_policy::policy::{ClientCountry, Tenant};
 use graticule_node_routing::decide::{Rationale, Snapshot, peers};
 use graticule_node_routing::providers::ProviderRules;
 use graticule_node_routing::retry::Failure;
-use graticule_node_shared::PeerId;
 
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, Slot};

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use graticule_node_atomics::Breaker;
 use graticule_node_base::Reason;
 use graticule_node_routing::decide::Decision;
 use graticule_node_routing::retry::{Failure, Replay};
 use graticule_node_routing::spill::{Destination, Placement};
-use graticule_node_shared::Breaker;
 use http::Method;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
-use graticule_node_shared::Moment;
 use http_body::{Body, Frame};
 
 use super::NextFrame;

@@ -10,7 +10,7 @@ use graticule_node_http::headers::Headers;
 use graticule_node_models::ModelMeter;
 use graticule_node_models_core::ResponseReader;
 use graticule_node_policy::policy::ModelTarget;
-use graticule_node_telemetry::access_log::CallResult;
+use graticule_node_telemetry_core::access_log::CallResult;
 
 use super::token_account::TokenAccount;
 use crate::body::Traffic;

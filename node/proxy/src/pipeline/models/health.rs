@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_models::{ModelMeter, Probe, RestCause, RestId, Setback};
 use graticule_node_models_core::Fault;
-use graticule_node_shared::Moment;
 
 use super::call::CallError;
 use super::patience::Lapse;

@@ -1,9 +1,9 @@
 //! Which failures lead to the next target, and what the client gets if none has answered.
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_models::{Rest, RestCause};
 use graticule_node_models_core::{ApiError, Fault};
-use graticule_node_shared::Moment;
 use http::StatusCode;
 
 use super::call::CallError;

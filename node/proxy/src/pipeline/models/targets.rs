@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;
 use graticule_node_base::model::ModelFormat;
 use graticule_node_http::headers::Headers;
@@ -15,7 +16,6 @@ use graticule_node_models_core::{
 };
 use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
-use graticule_node_shared::Moment;
 use http::StatusCode;
 
 use super::address::{ANTHROPIC_BETA, Addressed, Addressing};

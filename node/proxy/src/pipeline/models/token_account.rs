@@ -11,7 +11,7 @@ use graticule_node_policy::policy::{BudgetUnit, ConsumerName, Life, PlanName, Te
 use graticule_node_routing::budget::{BudgetRequest, Reservation};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_state::QuotaControl;
-use graticule_node_telemetry::usage::{ModelAmounts, ModelKey, UsageKey};
+use graticule_node_usage_core::{ModelAmounts, ModelKey, UsageKey};
 use tokio::time::Instant;
 
 use crate::gateway::Gateway;

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use graticule_node_atomics::RetryBudget;
 use graticule_node_base::BodyError;
 use graticule_node_http::headers::Headers;
 use graticule_node_link::testing::{Pair, backlog, eventually, fields, pair, run};
@@ -14,7 +15,6 @@ use graticule_node_link::tunnel::{Backlog, Ledgers};
 use graticule_node_mesh::framing::{BodyLength, RequestHead};
 use graticule_node_policy::policy::ClientCountry;
 use graticule_node_routing::retry::{Attempt, Reach, Retries, Step, Target};
-use graticule_node_shared::RetryBudget;
 use graticule_node_state::testing::{Endless, channel, collect, frames, target};
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderMap, Method, Response};

@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::{RequestResult, http_status_of_grpc};
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::pool::Fault;
 use graticule_node_routing::retry::Failure;
-use graticule_node_shared::Moment;
 use http_body::Body;
 
 use super::handle::PoolHandle;

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_routing::pool::{Fault, PeakEwma};
-use graticule_node_shared::Moment;
 
 use super::connection::Connection;
 use super::http2::Http2Connections;

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::{Breaker, BreakerGuard, Moment, StreakEvent};
 use graticule_node_policy::policy::{Pool, PoolIndex, TenantIndex};
 use graticule_node_routing::pool::{Condition, Fault, Loads, MemberId, PoolState, SelectionContext};
 use graticule_node_runtime::world::Clock;
-use graticule_node_shared::{Breaker, BreakerGuard, Moment, StreakEvent};
 use tokio::sync::mpsc;
 
 use super::TargetPool;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use graticule_node_shared::BreakerGuard;
+use graticule_node_atomics::BreakerGuard;
 
 use super::backends::{Backend, Backends};
 use super::connection::Connection;

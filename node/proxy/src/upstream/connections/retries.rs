@@ -1,10 +1,10 @@
 //! Sends a request to other backends of its pool, as `graticule_node_routing::retry` decides.
 
+use graticule_node_atomics::Moment;
 use graticule_node_routing::pool::{Fault, SelectionContext};
 use graticule_node_routing::retry::{
     Alternative, Attempt, Failure, Outcome, Reach, Replay, Retries, Step, Target,
 };
-use graticule_node_shared::Moment;
 use smallvec::SmallVec;
 
 use super::handle::PoolHandle;

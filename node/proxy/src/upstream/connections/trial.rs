@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_http::headers::ConnectionAuth;
 use graticule_node_routing::pool::{Condition, Fault, PoolState};
-use graticule_node_shared::Moment;
 
 use super::{PoolRequest, PooledBody};
 use crate::message::Response;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::Moment;
 use graticule_node_policy::document::changes::{Move, MovingTenants};
 use graticule_node_policy::policy::{Policy, TenantId};
-use graticule_node_shared::Moment;
 
 use crate::history::catalogue::Catalogue;
 use crate::history::document_path::DocumentPath;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_atomics::{Moment, Quota, Refill, TokenBucket};
 use graticule_node_policy::policy::BudgetLimit;
 use graticule_node_routing::budget::{BudgetKey, Enforcement, LeasedBucket, Limiter};
-use graticule_node_shared::{Moment, Quota, Refill, TokenBucket};
 
 use super::traffic::Traffic;
 use crate::lease::messages::{Grant, Listing, ReignId, Unspent};

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use crate::lease::DRIFT_FACTOR;
 

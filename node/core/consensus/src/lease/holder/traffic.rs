@@ -3,8 +3,8 @@
 //! A client may spend the burst at once and then pause until it has refilled. So besides the current rate,
 //! there is an average over twice that time.
 
+use graticule_node_atomics::{Moment, Quota};
 use graticule_node_routing::budget::Meter;
-use graticule_node_shared::{Moment, Quota};
 
 use super::rate_estimate::RateEstimate;
 use crate::lease::portion::{Demand, WHOLE};

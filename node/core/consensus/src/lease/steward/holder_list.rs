@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use crate::history::Entry;
 use crate::raft::Replica;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_atomics::Moment;
 use graticule_node_routing::budget::BudgetKey;
-use graticule_node_shared::Moment;
 
 use super::fair_shares::FairShares;
 use crate::lease::TTL_WITH_DRIFT;

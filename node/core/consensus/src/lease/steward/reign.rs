@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::lease_table::{GrantContext, HolderId, LeaseTable};
 use crate::lease::TTL_WITH_DRIFT;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
+use graticule_node_atomics::{Moment, Quota};
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
 use graticule_node_policy::policy::{ClientCountry, Content, Policy, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Reading};
-use graticule_node_shared::{Moment, Quota};
 use http::Method;
 
 use crate::history::Entry;

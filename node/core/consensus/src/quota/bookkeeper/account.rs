@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_atomics::Moment;
 use graticule_node_routing::quota::{Outlook, Tally};
-use graticule_node_shared::Moment;
 use minicbor::{Decode, Encode};
 
 use crate::count::{Count, CountKey};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_gossip_core::{Generation, NodeName};
+use graticule_node_atomics::Moment;
 use graticule_node_base::calendar::Period;
 use graticule_node_routing::quota::{CountName, Shortage, Tally, Wish};
-use graticule_node_shared::Moment;
 
 use super::checker::{Failure, Response, Status};
 use crate::count::{Checkpoint, CountKey};

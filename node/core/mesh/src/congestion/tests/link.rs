@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::super::{ACKNOWLEDGEMENT_DELAY, Acknowledgement, Backbone, LossFilter, PACKET_BYTES, RoundTrip};
 

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 /// Unanswered probes and requests. Bounded.
 #[derive(Debug, Clone, Default)]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::{Moment, PeerId};
 
 use super::event::{Events, MeshEvent};
 use super::refusals::Refusals;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 
 /// Tenants refused by one peer, oldest first. Bounded: the oldest ones are dropped.
 #[derive(Debug, Default)]

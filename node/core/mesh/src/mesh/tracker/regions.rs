@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use graticule_geo::Coordinates;
 use graticule_gossip_core::RegionName;
+use graticule_node_atomics::PeerId;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::Fleet;
-use graticule_node_shared::PeerId;
 
 use super::member::Member;
 use crate::mesh::{Condition, Cost, RegionMetrics, RegionState, rtt_by_distance};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_shared::{Moment, PeerId};
+use graticule_node_atomics::{Moment, PeerId};
 
 use super::member::Member;
 use crate::mesh::Condition;

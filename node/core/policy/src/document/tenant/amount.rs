@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use graticule_node_atomics::{Quota, Rate};
 use graticule_node_base::cost::Cost;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::mismatch;
-use graticule_node_shared::{Quota, Rate};
 
 use crate::policy::{Budget, BudgetLimit, BudgetUnit};
 

@@ -1,5 +1,6 @@
 //! `[budgets.NAME]`: limits for the rate, the concurrency or the number of requests, or for tokens and cost.
 
+use graticule_node_atomics::{Quota, Rate};
 use graticule_node_base::calendar::Period;
 use graticule_node_base::cost::Cost;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
@@ -10,7 +11,6 @@ use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{
     boolean, count, distinct, list, mismatch, mismatch_with, one_of, parsed,
 };
-use graticule_node_shared::{Quota, Rate};
 
 use super::amount::IN_FLIGHT_MAX;
 use super::{RawContentRule, TenantDocument, content, values};

@@ -1,6 +1,6 @@
 //! Tests when the keys of an issuer are fetched and trusted.
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 use super::*;
 use crate::gate::issuer::{IssuerState, MissingKeyOutcome, discovery_url, key_set_url};

@@ -1,9 +1,9 @@
 //! Tests which budgets a request uses up, and what a rejection tells the client.
 
+use graticule_node_atomics::{Moment, Refill};
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
 use graticule_node_policy::policy::Content;
-use graticule_node_shared::{Moment, Refill};
 use proptest::prelude::*;
 
 use super::*;

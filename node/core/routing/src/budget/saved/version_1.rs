@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use graticule_node_atomics::{Moment, Quota};
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::Budget;
-use graticule_node_shared::{Moment, Quota};
 
 use crate::budget::Budgets;
 use crate::budget::clients::ClientId;

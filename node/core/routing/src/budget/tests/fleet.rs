@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::Policy;
-use graticule_node_shared::Moment;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Quota;
 use graticule_node_policy::document::testing::policy_with_budgets;
-use graticule_node_shared::Quota;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

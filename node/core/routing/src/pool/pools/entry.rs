@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use graticule_node_atomics::{Moment, Streak};
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::Pool;
-use graticule_node_shared::{Moment, Streak};
 
 use super::{PlannedMember, PlannedPool, Pools};
 use crate::pool::ejection::{self, Ejection};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::backoff::Backoff;
-use graticule_node_shared::Moment;
 
 use super::{FLOOR, Phase, PoolFacts, RegionHealth, SILENCE_MAX};
 use crate::spill::sample::Kind;

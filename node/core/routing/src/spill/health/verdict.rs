@@ -1,6 +1,6 @@
 //! What a node tells its neighbours about a region that it avoids, so that they need not find out by themselves.
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 use minicbor::{Decode, Encode};
 
 use super::spill::{COLLAPSED_LEVEL, Spill};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionSet;
 use graticule_node_http::headers::Headers;
-use graticule_node_shared::Moment;
 use smallvec::SmallVec;
 
 use super::downloads::Downloads;

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use graticule_node_atomics::Moment;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_shared::Moment;
 
 use super::downloads::ReadAhead;
 use super::{Lookup, Store, Ticket};

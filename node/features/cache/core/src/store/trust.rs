@@ -1,6 +1,6 @@
 //! Which entries are withheld, because the node may have missed their purges.
 
-use graticule_node_shared::Moment;
+use graticule_node_atomics::Moment;
 
 #[derive(Debug)]
 pub(super) struct Trust {

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicI64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use graticule_node_atomics::Moment;
 use graticule_node_consensus::fleet_clock::FleetClock;
 use graticule_node_evidence_core::{Audit, Authorities, Demand, Report, verify};
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_policy::policy::{Life, Policy};
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Disk, DiskFile};
-use graticule_node_shared::Moment;
 use graticule_node_state::testing::snapshot;
 use graticule_node_state::{AppliedRule, ClientRule, Handling, Tally, TallyBatch};
 use graticule_node_tls::identity::IdentityFiles;

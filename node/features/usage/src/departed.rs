@@ -1,0 +1,209 @@
+//! Reads the usage of departed disks from the archive, and exports their records.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use crate::store::{Selection, UsageRow, select_archived};
+use graticule_node_api::{Gap, UsagePage, UsageRecord, UsageTotals};
+use graticule_node_archive::{ArchiveError, TenantLife};
+use graticule_node_data::DiskId;
+
+use super::folders::{EXPORTED, RECORDS, TOTALS, tenant_of};
+use graticule_node_control::disks::{
+    ArchiveUse, Checkpoint, DiskArchive, Disks, Figures, Object, Span, Table, fingerprint,
+};
+
+/// The position of a record in the archive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ArchiveCursor {
+    /// Identifies the bundles of a partition, so that the cursor acknowledges nothing that was added later.
+    bundles: u64,
+    key: String,
+}
+
+/// Returns the totals of a disk, and how far they reach.
+pub async fn totals(
+    archive: &DiskArchive,
+    disk: DiskId,
+    month: String,
+    selection: Selection,
+) -> Result<(UsageTotals, Option<Checkpoint>), ArchiveError> {
+    let checkpoint = archive.checkpoint(TOTALS, disk).await?;
+    let objects = archive.list(TOTALS, &format!("{disk}/{month}")).await?;
+    let tenant = selection.tenant.clone().zip(selection.life.clone());
+    let select = move |rows| select_archived(&rows, &month, &selection).map_err(io::Error::other);
+    let totals = if let Some((id, life)) = tenant {
+        let rows = archive.rows(TOTALS, &objects, &TenantLife { id, life }).await?;
+        archive.compute_briefly(move || select(rows)).await?
+    } else {
+        archive.read(&objects, move |table| select(table.tenants.into_values().flatten().collect())).await?
+    };
+    Ok((totals, checkpoint))
+}
+
+/// Returns the archive if this node exports for its region, and a disk may have left records there.
+pub async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
+    let archive = DiskArchive::of(disks)?;
+    disks.refresh().await;
+    let may_have_records = disks.list().disks.iter().any(|(disk, record)| {
+        if *disk == disks.own {
+            record.archive == ArchiveUse::Unread
+        } else {
+            record.region == disks.peers.region
+                && record.until_s.is_some()
+                && record.archive != ArchiveUse::None
+        }
+    });
+    (may_have_records && disks.is_steward(Figures::Usage)).then_some(archive)
+}
+
+/// Returns records of the first partition that has any. The next one follows when these are acknowledged.
+pub async fn page(archive: &DiskArchive, after: Option<&ArchiveCursor>) -> Result<UsagePage, ArchiveError> {
+    for objects in partitions(archive).await? {
+        let bundles = identify(&objects);
+        let after = after.filter(|after| after.bundles == bundles).map(|after| after.key.clone());
+        let reading = read_unexported(archive, &objects, move |table| {
+            if table.common.is_empty() {
+                return Ok(None);
+            }
+            let mut page = UsagePage::default();
+            let rows = table.common.iter().filter(|(key, _)| Some(*key) > after.as_ref());
+            for (key, value) in rows.take(PAGE_RECORDS_MAX) {
+                page.records.push(record(&table, key, value)?);
+                page.cursor = Some(ArchiveCursor { bundles, key: key.clone() }.to_string());
+                page.more = true;
+            }
+            Ok(Some(page))
+        });
+        match reading.await? {
+            Some(page) => return Ok(page),
+            None => archive.delete(&objects).await?,
+        }
+    }
+    Ok(UsagePage::default())
+}
+
+/// Marks the records of a partition up to a cursor as exported. Returns their number.
+pub async fn acknowledge(archive: &DiskArchive, cursor: ArchiveCursor) -> Result<u64, ArchiveError> {
+    let partitions = partitions(archive).await?;
+    let Some(objects) = partitions.iter().find(|objects| identify(objects) == cursor.bundles) else {
+        return Ok(0);
+    };
+    let reading = read_unexported(archive, objects, move |table| {
+        let rows = table.common.range(..=cursor.key);
+        Ok(rows.map(|(_, value)| (fingerprint(value).to_string(), vec![1])).collect())
+    });
+    let table = Table { common: reading.await?, ..Table::default() };
+    let count = table.common.len() as u64;
+    archive.append(EXPORTED, &within(objects), table, 0).await?;
+    Ok(count)
+}
+
+/// Returns the recent periods of which this region's departed disks may have taken records with them.
+pub async fn gaps(disks: &Disks, exporter: Option<&DiskArchive>) -> Result<Vec<Gap>, ArchiveError> {
+    let span = Span::since(disks.now_s().saturating_sub(RECENT_S));
+    let mut gaps = Vec::new();
+    for (disk, record) in &disks.list().disks {
+        if record.region == disks.peers.region
+            && record.figures.contains(&Figures::Usage)
+            && record.until_s >= Some(span.from_s)
+        {
+            let checkpoint = match (record.archive, exporter) {
+                (ArchiveUse::None, _) => None,
+                (_, Some(archive)) => archive.checkpoint(TOTALS, *disk).await?,
+                (_, None) => continue,
+            };
+            gaps.extend(disks.gap_of_archived(*disk, checkpoint, span));
+        }
+    }
+    Ok(gaps)
+}
+
+/// Returns the bundles of each partition of the disks whose service has ended.
+async fn partitions(archive: &DiskArchive) -> Result<Vec<Vec<Object>>, ArchiveError> {
+    let objects = archive.list(RECORDS, "").await?;
+    let list = archive.disks.list();
+    if list.disks.get(&archive.disks.own).is_some_and(|own| own.archive == ArchiveUse::Unread) {
+        return Err(ArchiveError::local("the node has not read the list of disks yet; try again"));
+    }
+    let passed_s = archive.disks.peers.shared.time.passed_s();
+    let mut partitions = Vec::new();
+    let all: Vec<_> = objects.chunk_by(Object::is_beside).collect();
+    for objects in all {
+        let disk = objects[0].disk;
+        // The list has dropped its oldest disks.
+        let Some(until_s) = list.disks.get(&disk).map_or(Some(0), |record| record.until_s) else { continue };
+        // A node that still saves is only cut off, and its open records still grow.
+        let checkpoint = archive.checkpoint(TOTALS, disk).await?;
+        let saved_s = checkpoint.map_or(objects[0].modified_s, |checkpoint| checkpoint.saved_s);
+        let is_silent = saved_s <= until_s.max(passed_s.saturating_sub(3 * DiskArchive::IDLE_INTERVAL_S));
+        let is_final = checkpoint.is_some_and(|checkpoint| checkpoint.is_final);
+        let is_settled =
+            list.disks.get(&disk).is_none_or(|record| !archive.disks.is_in_transition(record, is_final));
+        if is_settled && (is_final || is_silent) {
+            partitions.push(objects.to_vec());
+        }
+    }
+    Ok(partitions)
+}
+
+pub(super) fn record(table: &Table, key: &str, value: &[u8]) -> io::Result<UsageRecord> {
+    let mut record = UsageRow::record(value).map_err(io::Error::other)?;
+    let tenant = tenant_of(&record.usage.tenant, record.usage.life.as_deref());
+    let consumer = tenant.and_then(|tenant| table.tenants.get(&tenant)?.get(key));
+    record.usage.consumer = consumer.map(|name| String::from_utf8_lossy(name).into_owned());
+    Ok(record)
+}
+
+pub(super) async fn read_unexported<T: Send + 'static>(
+    archive: &DiskArchive,
+    objects: &[Object],
+    read: impl FnOnce(Table) -> io::Result<T> + Send + 'static,
+) -> Result<T, ArchiveError> {
+    let exported = read_exported(archive, &archive.list(EXPORTED, &within(objects)).await?).await?;
+    let reading = archive.read(objects, move |mut table| {
+        table.common.retain(|_, value| !exported.contains(&fingerprint(value)));
+        read(table)
+    });
+    reading.await
+}
+
+/// A fingerprint covers the amounts, so a record that has grown after its export is offered again.
+pub(super) async fn read_exported(
+    archive: &DiskArchive,
+    objects: &[Object],
+) -> Result<BTreeSet<u64>, ArchiveError> {
+    archive
+        .read(objects, |table| {
+            table.common.keys().map(|key| key.parse::<u64>().map_err(io::Error::other)).collect()
+        })
+        .await
+}
+
+fn within(objects: &[Object]) -> String {
+    format!("{}/{}", objects[0].disk, objects[0].partition)
+}
+
+fn identify(objects: &[Object]) -> u64 {
+    fingerprint(objects.iter().map(|object| object.name.as_str()).collect::<String>().as_bytes())
+}
+
+impl ArchiveCursor {
+    /// Returns `None` for any other cursor.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (bundles, key) = text.strip_prefix("archive.")?.split_once('.')?;
+        Some(Self { bundles: bundles.parse().ok()?, key: key.to_owned() })
+    }
+}
+
+impl fmt::Display for ArchiveCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "archive.{}.{}", self.bundles, self.key)
+    }
+}
+
+/// More than a page of the store has, because each page reads its whole partition.
+const PAGE_RECORDS_MAX: usize = 10_000;
+/// Covers the month for which invoices are being written.
+const RECENT_S: u64 = 35 * 86_400;

@@ -1,0 +1,226 @@
+//! Moves usage from the queue to the store, and keeps it while the disk fails.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::store::{Batch, Origin, UsageError, UsageStore};
+use graticule_node_api::GapCause;
+use graticule_node_data::{Retirement, Store};
+use graticule_node_runtime::world::World;
+use graticule_node_state::{NodeState, UsageQueue};
+use graticule_node_usage_core::{Amounts, PlanChanges};
+use rand::Rng;
+use rand::rngs::SmallRng;
+
+use super::archiver::Unarchived;
+use graticule_node_control::disks::Span;
+
+/// Owns the store of a running node. Its calls block until the disk responds.
+pub(super) struct Writer {
+    file: Store,
+    queue: Arc<UsageQueue>,
+    origin: Origin,
+    records_max: u64,
+    random: SmallRng,
+    plans: PlanChanges,
+    /// `None` before the first use, and after an error.
+    store: Option<UsageStore>,
+    /// The batch that may or may not be on disk. It is repeated unchanged until a write succeeds.
+    unconfirmed: Option<Batch>,
+    /// Whether the records that an earlier process has left open are completed.
+    has_recovered: bool,
+    /// Whether the store was full at the last write.
+    is_full: bool,
+    /// The lost amounts that the log already mentions.
+    logged_loss: Amounts,
+    /// Knows the plans of tenants, and which of them are erased. It is set once the node runs.
+    pub(super) shared: Option<Arc<NodeState>>,
+    /// Whether an erased tenant has got usage since the last erasure began.
+    pub(super) has_late_usage: bool,
+    /// `None` without an archive, and when it has to resume from its checkpoint.
+    pub(super) unarchived: Option<Unarchived>,
+    /// A loss that the list of disks does not have yet.
+    pub(super) loss: Option<(GapCause, Span)>,
+}
+
+impl Writer {
+    pub(super) fn new(
+        world: &World,
+        file: Store,
+        queue: Arc<UsageQueue>,
+        origin: Origin,
+        records_max: u64,
+    ) -> Self {
+        Self {
+            file,
+            queue,
+            origin,
+            records_max,
+            random: world.random.generator(),
+            plans: PlanChanges::default(),
+            store: None,
+            unconfirmed: None,
+            has_recovered: false,
+            is_full: false,
+            logged_loss: Amounts::default(),
+            shared: None,
+            has_late_usage: false,
+            unarchived: None,
+            loss: None,
+        }
+    }
+
+    /// Writes all queued usage, and completes the records of periods that have ended.
+    pub(super) fn save(&mut self) {
+        let saved = self.write_unconfirmed().and_then(|()| {
+            let (mut usage, now_s) = self.queue.take();
+            if let Some(erased) = self.shared.as_deref().map(NodeState::erased_lives) {
+                self.has_late_usage |=
+                    usage.forget_consumers(|key| erased.covers(key.tenant.as_str(), &key.life));
+            }
+            let policy = self.shared.as_ref().map(|shared| Arc::clone(&shared.snapshot().policy));
+            let divisions = policy.map(|policy| self.plans.follow(&policy, now_s)).unwrap_or_default();
+            let usage = self.plans.divide(usage, now_s);
+            let passed_s = self.shared.as_ref().map_or(0, |shared| shared.time.passed_s()).min(now_s);
+            self.unconfirmed = Some(Batch { id: self.random.next_u64(), usage, divisions, now_s, passed_s });
+            self.write_unconfirmed()
+        });
+        self.file.report(&saved);
+        self.queue.is_failing.store(saved.is_err(), Ordering::Relaxed);
+        self.log_limits();
+    }
+
+    /// Saves for the last time, and closes the file. Usage that cannot be saved is logged.
+    pub(super) fn finish(&mut self) {
+        self.save();
+        self.close();
+        let unconfirmed = self.unconfirmed.take();
+        let (queued, _) = self.queue.take();
+        let mut unsaved = Amounts::default();
+        for (_, _, amounts) in
+            unconfirmed.iter().flat_map(|batch| batch.usage.entries()).chain(queued.entries())
+        {
+            unsaved += amounts;
+        }
+        if unsaved != Amounts::default() {
+            let Amounts { requests, bytes_up, bytes_down, .. } = unsaved;
+            tracing::error!(
+                requests,
+                bytes_up,
+                bytes_down,
+                tokens = unsaved.model.tokens(),
+                "stopping with usage that could not be saved"
+            );
+        }
+    }
+
+    /// Closes the file until its next use.
+    pub(super) fn close(&mut self) {
+        self.store = None;
+    }
+
+    /// Runs `call` with the store, which is opened first if necessary.
+    pub(super) fn with_store<T>(
+        &mut self,
+        call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError>,
+    ) -> Result<T, UsageError> {
+        let mut store = self.take_store()?;
+        let result = self.file.watch(|| call(&mut store));
+        if matches!(result, Ok(_) | Err(UsageError::UnknownCursor)) {
+            self.keep_store(store);
+        }
+        result
+    }
+
+    fn write_unconfirmed(&mut self) -> Result<(), UsageError> {
+        let mut store = self.take_store()?;
+        if let Some(batch) = &self.unconfirmed {
+            self.queue.lose(self.file.watch(|| store.write(batch, &self.origin, &mut self.random))?);
+            if let Some(unarchived) = &mut self.unarchived {
+                unarchived.new.note(&batch.usage);
+            }
+            self.unarchived.take_if(|unarchived| unarchived.is_full());
+        }
+        self.unconfirmed = None;
+        self.keep_store(store);
+        Ok(())
+    }
+
+    /// Takes the store, so that an error or a panic closes it.
+    fn take_store(&mut self) -> Result<UsageStore, UsageError> {
+        if let Some(store) = self.store.take() {
+            return Ok(store);
+        }
+        loop {
+            let (store, other_node) = self.file.open_database(
+                |disk, data| {
+                    let mut store = UsageStore::open(disk, data, self.records_max)?;
+                    let other_node = store.bind(&self.origin.node)?;
+                    if other_node.is_none() && !self.has_recovered {
+                        // The file may be a backup, whose open records were exported later. If they got more usage,
+                        // their ids would mark it as a duplicate.
+                        store.complete_all()?;
+                    }
+                    Ok((store, other_node))
+                },
+                |error: &UsageError| {
+                    if error.is_damage() {
+                        self.loss = Some((GapCause::LostDisk, Span::since(0)));
+                        self.unarchived = None;
+                    }
+                    error.is_damage()
+                },
+            )?;
+            let Some(other_node) = other_node else {
+                self.has_recovered = true;
+                return Ok(store);
+            };
+            // That node exports these records, and adds to those that are open.
+            drop(store);
+            self.file.retire(Retirement::Foreign, &format!("it belongs to `{other_node}`"))?;
+        }
+    }
+
+    fn keep_store(&mut self, store: UsageStore) {
+        self.queue.unexported.store(store.unexported(), Ordering::Relaxed);
+        self.store = Some(store);
+    }
+
+    fn log_limits(&mut self) {
+        let is_full = self.queue.unexported.load(Ordering::Relaxed) >= self.records_max;
+        if !std::mem::replace(&mut self.is_full, is_full) && is_full {
+            tracing::warn!(
+                records = self.records_max,
+                "usage.records_max is reached; new records cover several periods until `graticule usage export` runs"
+            );
+        }
+        let lost = self.queue.lost();
+        if std::mem::replace(&mut self.logged_loss, lost) != lost {
+            self.loss.get_or_insert((
+                GapCause::Evicted,
+                Span::since(self.queue.now_s().saturating_sub(LOSS_DELAY_S)),
+            ));
+            let Amounts { requests, bytes_up, bytes_down, .. } = lost;
+            tracing::error!(
+                requests,
+                bytes_up,
+                bytes_down,
+                tokens = lost.model.tokens(),
+                "usage was lost since the start, because a table is full"
+            );
+        }
+    }
+}
+
+impl fmt::Debug for Writer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Writer").field("file", &self.file).finish_non_exhaustive()
+    }
+}
+
+/// How long it can take the writer to notice that usage was dropped.
+const LOSS_DELAY_S: u64 = 5;
+
+#[cfg(test)]
+mod tests;
