@@ -9,12 +9,13 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use chitchat::transport::{ChannelTransport, Socket, Transport};
 use chitchat::{ChitchatEnvelope, ChitchatMessage, ProtocolVersion, Serializable};
+use parking_lot::Mutex;
 
 use crate::carrier::MESSAGE_BYTES_MAX;
 use crate::codec::{Codec, CodecError};
@@ -50,7 +51,7 @@ impl EnvelopeStore {
     }
 
     fn with_table<T>(&self, act: impl FnOnce(&mut Table) -> T) -> T {
-        act(&mut self.table.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.table.lock())
     }
 }
 

@@ -1,11 +1,11 @@
 //! Clocks of a simulated host, derived from the runtime's paused time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_atomics::Moment;
 use graticule_node_runtime::world::Clock;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 #[derive(Debug)]
@@ -42,13 +42,13 @@ impl HostClock {
     /// Sets the drift of the host's clocks from this moment on, in parts per million; negative if slow.
     pub(crate) fn drift(&self, drift_ppm: i32) {
         let elapsed = self.origin.elapsed();
-        let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pace = self.pace.lock();
         *pace = Pace { since: (elapsed, pace.at(elapsed)), drift_ppm };
     }
 
     /// Returns the host time since the simulation began.
     fn elapsed(&self) -> Duration {
-        let pace = *self.pace.lock().unwrap_or_else(PoisonError::into_inner);
+        let pace = *self.pace.lock();
         if pace.drift_ppm == 0 && pace.since.0 == pace.since.1 {
             self.origin.elapsed()
         } else {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use graticule_node_runtime::world::{Disk, DiskFile};
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 
 mod unsynced;
@@ -94,7 +95,7 @@ impl MemoryDisk {
     }
 
     fn files(&self) -> MutexGuard<'_, Files> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

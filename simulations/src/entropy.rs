@@ -14,9 +14,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::mem::ManuallyDrop;
 use std::panic::resume_unwind;
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::runtime::{Builder, Runtime};
@@ -60,7 +60,7 @@ pub(crate) fn reserve() -> io::Result<()> {
 
 fn prototype() -> io::Result<&'static Builder> {
     static PROTOTYPE: Mutex<Option<&'static Builder>> = Mutex::new(None);
-    let mut prototype = PROTOTYPE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut prototype = PROTOTYPE.lock();
     if let Some(prototype) = *prototype {
         return Ok(prototype);
     }

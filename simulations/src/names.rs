@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use graticule_node_base::resolved::Resolved;
 use graticule_node_runtime::world::{NameRecord, Names};
+use parking_lot::Mutex;
 
 /// The table of names. Clones share the same table.
 #[derive(Debug, Clone, Default)]
@@ -20,21 +21,15 @@ pub(crate) struct NameTable {
 impl NameTable {
     /// Replaces the addresses of a name; without addresses, the name does not exist.
     pub(crate) fn set(&self, name: &str, addresses: Vec<IpAddr>) {
-        self.addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(name.to_ascii_lowercase(), addresses);
+        self.addresses.lock().insert(name.to_ascii_lowercase(), addresses);
     }
 
     pub(crate) fn set_alias(&self, name: &str, target: &str) {
-        self.aliases
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(name.to_owned(), target.to_owned());
+        self.aliases.lock().insert(name.to_owned(), target.to_owned());
     }
 
     fn find(&self, name: &str) -> Vec<IpAddr> {
-        let table = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = self.addresses.lock();
         table.get(&name.trim_end_matches('.').to_ascii_lowercase()).cloned().unwrap_or_default()
     }
 }
@@ -59,7 +54,7 @@ impl Names for NameTable {
     }
 
     async fn targets(&self, name: &str, kind: NameRecord) -> io::Result<Vec<String>> {
-        let aliases = self.aliases.lock().unwrap_or_else(PoisonError::into_inner);
+        let aliases = self.aliases.lock();
         Ok(aliases.get(name).filter(|_| kind == NameRecord::Cname).into_iter().cloned().collect())
     }
 

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::mem;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use graticule_node_atomics::Moment;
 use link::{Delivery, Links};
+use parking_lot::Mutex;
 use tcp::{Segment, Tcp};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -102,7 +103,7 @@ impl Network {
     /// Reads or changes the state. Tasks are woken after the lock is released, because a waker may drop
     /// a socket.
     pub(crate) fn enter<R>(&self, act: impl FnOnce(&mut State) -> R) -> R {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.wire.now = state.wire.now.max(Moment::default() + self.origin.elapsed());
         let result = act(&mut state);
         let wakes = mem::take(&mut state.wire.wakes);

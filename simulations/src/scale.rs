@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip::{EnvelopeStore, MessageTotals};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -111,7 +112,7 @@ impl MeteredRun {
         let outcome = run_prepared(scenario, seed, move |simulation, fleet| {
             measure(Meter::of(simulation, fleet), shared);
         })?;
-        let readings = readings.lock().unwrap_or_else(PoisonError::into_inner);
+        let readings = readings.lock();
         let [first, last] = &readings[..] else {
             return Err(io::Error::other("the run ended before the measurement was complete"));
         };
@@ -121,7 +122,7 @@ impl MeteredRun {
 
 /// Reads the meter at the start of load, and again at the end of the measurement.
 fn measure(meter: Meter, readings: Arc<Mutex<Vec<Reading>>>) {
-    let note = move || readings.lock().unwrap_or_else(PoisonError::into_inner).push(meter.read());
+    let note = move || readings.lock().push(meter.read());
     note();
     task::spawn_detached("meter", async move {
         sleep(MEASURED).await;

@@ -57,7 +57,7 @@ async fn message_sizes_match_the_encoding_of_chitchat() {
         nodes.push(spawn_chitchat(config(name, at), values, &scales).await.unwrap());
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let weighed = scales.weighed.lock().unwrap();
+    let weighed = scales.weighed.lock();
     for (kind, estimated, encoded) in &*weighed {
         assert_eq!(estimated, encoded, "bytes of a {kind}");
     }
@@ -66,7 +66,7 @@ async fn message_sizes_match_the_encoding_of_chitchat() {
     };
     assert!(of("syn").count() > 50 && of("syn-ack").count() > 50);
     assert!(of("ack").any(|bytes| bytes > 40), "no ack contained a value");
-    assert!(*scales.repeated.lock().unwrap() > 20, "no envelope was repeated");
+    assert!(*scales.repeated.lock() > 20, "no envelope was repeated");
 }
 
 fn config(name: &str, at: u16) -> ChitchatConfig {
@@ -125,7 +125,7 @@ impl Socket for WeighingSocket {
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
         if self.codec.repeated_message_size(&envelope).is_some() {
-            *self.scales.repeated.lock().unwrap() += 1;
+            *self.scales.repeated.lock() += 1;
         }
         let message = self.codec.encode(envelope).await.unwrap();
         self.sent_count += 1;
@@ -142,7 +142,7 @@ impl Socket for WeighingSocket {
             ChitchatMessage::BadCluster => "bad cluster",
         };
         let sent = self.socket.send(to, envelope).await?;
-        self.scales.weighed.lock().unwrap().push((kind, estimated, sent.num_bytes_sent.max(TICKET_BYTES)));
+        self.scales.weighed.lock().push((kind, estimated, sent.num_bytes_sent.max(TICKET_BYTES)));
         Ok(sent)
     }
 

@@ -1,7 +1,7 @@
 //! Authorizes callers of the admin API by token and role, and limits the rate of all calls together.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
@@ -16,6 +16,7 @@ use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_control::tokens::{AdminTokens, bearer, insufficient_role};
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_tenant_api::caller::Caller;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{AdminState, NodeToken, host, problem, problems};
@@ -160,7 +161,7 @@ impl CallRate {
     /// Counts one call. Fails if the rate limit is exceeded.
     fn admit(&self, now: Moment) -> Result<(), Problem> {
         // The lock guards two numbers, which are valid even if its holder has panicked.
-        let mut calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = self.0.lock();
         let (left, since) = *calls;
         let left = (left + now.since(since).as_secs_f64() * CALLS_PER_SECOND_MAX).min(CALLS_BURST);
         *calls = ((left - 1.0).max(0.0), now);

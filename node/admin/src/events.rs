@@ -4,13 +4,14 @@
 //! a subscriber that reads too slowly to get those of every sample gets the combined changes since the
 //! last ones that it got.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::response::Response;
 use bytes::Bytes;
 use graticule_node_api::Problem;
 use graticule_node_runtime::task::{self, Background, Task};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -39,7 +40,7 @@ impl Subscribers {
     /// Returns the sampling task that all subscribers share, and starts it if there is none.
     fn watching(&self, state: &Arc<AdminState>) -> Arc<StateSampler> {
         // The lock guards one pointer, which is valid even if its holder has panicked.
-        let mut watching = self.watching.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watching = self.watching.lock();
         watching.upgrade().unwrap_or_else(|| {
             let new_sampler = Arc::new(StateSampler::begin(Arc::clone(state)));
             *watching = Arc::downgrade(&new_sampler);

@@ -1,11 +1,12 @@
 //! Caches the metrics page, so that requests at about the same time share one.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_atomics::Moment;
+use parking_lot::Mutex;
 
 /// The metrics page for Prometheus. It is rendered at most once a second, regardless of the number of
 /// requests. Cheap to clone.
@@ -25,7 +26,7 @@ impl MetricsPage {
     /// Returns the page as of `now`, or a cached one that is younger than [`PAGE_AGE_MAX`].
     pub(super) fn at(&self, now: Moment) -> Bytes {
         // A page is stored in one step, so it is valid even if another caller has panicked.
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if let Some((written, page)) = &*last
             && now.since(*written) < PAGE_AGE_MAX
         {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{io, mem};
 
@@ -14,6 +14,7 @@ use graticule_node_base::text::Hex;
 use graticule_node_control::tokens::new_api_key;
 use graticule_node_data::StoreKind;
 use graticule_node_runtime::world::{Disk, DiskFile, sha256};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::{AdminState, problem};
@@ -98,7 +99,7 @@ impl NodeToken {
     }
 
     fn file(&self) -> MutexGuard<'_, io::Result<TokenFile>> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+        self.file.lock()
     }
 }
 

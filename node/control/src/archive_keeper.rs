@@ -1,7 +1,7 @@
 //! Applies this node's documents to its region's archive, and keeps checking that the archive works.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_geo::Country;
@@ -14,6 +14,7 @@ use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_state::NodeState;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::current_rules::refused_tenants;
@@ -154,7 +155,7 @@ impl ArchiveKeeper {
     }
 
     fn restricted(&self) -> MutexGuard<'_, BTreeSet<TenantLife>> {
-        self.restricted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.restricted.lock()
     }
 }
 

@@ -3,8 +3,8 @@
 //! Nodes that record anything copy the list from each other, and keep it in a file and in the archive.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use graticule_node_mesh::framing::ADMIN_BODY_BYTES_MAX;
 use graticule_node_policy::policy::Policy;
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::Clock;
+use parking_lot::Mutex;
 
 use crate::history::HistoryHandle;
 use crate::peer_calls::Peers;
@@ -148,7 +149,7 @@ impl Disks {
         if self.observer.is_some() {
             let span = Span { until_s: span.until_s.min(self.now_s()), ..span };
             let loss = Loss::new(Event::Lost(figures, cause), self.peers.region.clone(), tenant, span);
-            self.noted.lock().unwrap_or_else(PoisonError::into_inner).push(loss);
+            self.noted.lock().push(loss);
         }
     }
 
@@ -185,14 +186,14 @@ impl Disks {
 
     fn update(&self, other: DiskList) {
         let Some(observer) = &self.observer else { return };
-        let mut observer = observer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut observer = observer.lock();
         let shared = &self.peers.shared;
         let view = Arc::clone(&self.peers.view.borrow());
         let now_s = self.now_s();
         let before = self.list();
         let mut list = DiskList::clone(&before);
         list.merge(other);
-        list.losses.append(&mut self.noted.lock().unwrap_or_else(PoisonError::into_inner));
+        list.losses.append(&mut self.noted.lock());
 
         let own = &mut observer.own;
         // The clock may have been wrong at the first start.

@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use graticule_node_archive::{Archive, ArchiveError, DataClass, TenantLife};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_state::NodeState;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 
 use crate::peer_calls::Peers;
@@ -263,7 +264,7 @@ fn unusable_store() -> ArchiveError {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// The pause between rounds, relative to the time that one takes to look at all files.

@@ -1,12 +1,13 @@
 //! The counts by tenant and consumer that workers hand over in batches.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_runtime::world::Clock;
 use graticule_node_telemetry_core::metrics::{ConsumerSeries, OperationSeries, RuleSeries};
 use graticule_node_usage_core::{Amounts, Period, UnsavedUsage, UsageKey};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::EvidenceQueue;
 
@@ -26,17 +27,17 @@ impl Accounting {
     /// Locks the metrics of consumers.
     pub fn consumers(&self) -> MutexGuard<'_, ConsumerSeries> {
         // Counters are usable even if a holder of the lock has panicked.
-        self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.consumers.lock()
     }
 
     /// Locks the metrics of content rules with labels.
     pub fn rules(&self) -> MutexGuard<'_, RuleSeries> {
-        self.rules.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rules.lock()
     }
 
     /// Locks the metrics of the operations of APIs.
     pub fn operations(&self) -> MutexGuard<'_, OperationSeries> {
-        self.operations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.operations.lock()
     }
 }
 
@@ -69,7 +70,7 @@ impl UsageQueue {
 
     /// Adds usage to the current period.
     pub fn add(&self, usage: impl IntoIterator<Item = (UsageKey, Amounts)>) {
-        let mut unsaved = self.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsaved = self.unsaved.lock();
         // The clock is read under the lock, so that a period gets no more usage once `take` has seen its end.
         let period = Period::containing(self.now_s(), self.period);
         for (key, amounts) in usage {
@@ -81,18 +82,18 @@ impl UsageQueue {
 
     /// Takes all usage. Returns it with the current time in seconds since the Unix epoch.
     pub fn take(&self) -> (UnsavedUsage, u64) {
-        let mut unsaved = self.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsaved = self.unsaved.lock();
         (std::mem::take(&mut *unsaved), self.now_s())
     }
 
     /// Counts amounts that no record will contain.
     pub fn lose(&self, amounts: Amounts) {
-        *self.lost.lock().unwrap_or_else(PoisonError::into_inner) += amounts;
+        *self.lost.lock() += amounts;
     }
 
     /// Returns the amounts that were lost since the start of the node.
     pub fn lost(&self) -> Amounts {
-        *self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.lost.lock()
     }
 
     /// Returns whether the disk accepted the last write.

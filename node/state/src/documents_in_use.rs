@@ -1,9 +1,10 @@
 //! Follows the documents of the history from their presentation as files to the snapshot that requests are decided with.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use graticule_node_policy::policy::Policy;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Presentations are numbered from 1. Several can have one policy, and not every policy is activated.
 #[derive(Debug, Default)]
@@ -41,7 +42,7 @@ impl DocumentsInUse {
     }
 
     fn presentations(&self) -> MutexGuard<'_, Presentations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

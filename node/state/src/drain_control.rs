@@ -1,7 +1,7 @@
 //! Controls draining and shutdown of a node on request of operators, signals and other nodes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use graticule_node_atomics::Moment;
@@ -9,6 +9,7 @@ use graticule_node_mesh::shutdown::{
     Occupancy, ShutdownInput, ShutdownMachine, ShutdownOutput, ShutdownSettings, ShutdownStage, UndrainError,
 };
 use graticule_node_runtime::world::{Clock, World};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::NodeState;
@@ -107,6 +108,6 @@ impl DrainControl {
     /// Locks the state machine. The lock is never held across an `await`, nor taken while a request is
     /// processed.
     fn leaving(&self) -> MutexGuard<'_, ShutdownMachine> {
-        self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leaving.lock()
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! The recorder asks, and every worker answers. So the recorder knows up to which moment it has all counts.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_node_policy::policy::{ClientCountry, ModelTarget, Policy, Tenant};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Requests never take its locks: workers do, about once a second.
@@ -131,7 +132,7 @@ impl EvidenceQueue {
 
     /// Hands over the counts of a worker. One that stops answers the round `u64::MAX`, and thereby all later ones.
     pub fn answer(&self, worker: usize, round: u64, mut more: TallyBatch) {
-        let mut batch = self.batch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut batch = self.batch.lock();
         batch.tallies.append(&mut more.tallies);
         batch.has_loss |= more.has_loss;
         drop(batch);
@@ -144,7 +145,7 @@ impl EvidenceQueue {
 
     /// Counts calls that this node logs for an edge. No worker sees them, and all rules apply to them as to the portal.
     pub fn count_forwarded_calls(&self, policy: &Arc<Policy>, tenant: &Arc<Tenant>, calls: u64) {
-        let mut batch = self.batch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut batch = self.batch.lock();
         let rule = AppliedRule::Portal;
         let is_same = |tally: &&mut Tally| tally.rule == rule && Arc::ptr_eq(&tally.tenant, tenant);
         if let Some(tally) = batch.tallies.iter_mut().find(is_same) {
@@ -159,7 +160,7 @@ impl EvidenceQueue {
 
     /// Takes what has been handed over.
     pub fn take(&self) -> TallyBatch {
-        std::mem::take(&mut *self.batch.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.batch.lock())
     }
 }
 

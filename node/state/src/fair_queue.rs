@@ -5,9 +5,9 @@
 //! uses it handles that input before it leaves (flat combining). Operators read a published copy of its state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
@@ -17,6 +17,7 @@ use graticule_node_routing::fair::{
     Arrival, Capacity, Ending, HELD_BACK_MEMORY, Scheduler, SharingStatus, Ticket, Verdict,
 };
 use graticule_node_runtime::world::Clock;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 /// The queues of the shared pools that have had requests, by name.
@@ -216,7 +217,7 @@ impl FairQueue {
         if let Err(TrySendError::Full(input)) = self.mailbox.try_send(input) {
             // The other worker has been suspended for thousands of requests. An input must not be lost, so this is
             // the only case in which a worker waits for another.
-            let mut combiner = self.combiner.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut combiner = self.combiner.lock();
             self.read_mail(&mut combiner);
             combiner.handle(input);
             return self.leave(combiner);
@@ -231,11 +232,7 @@ impl FairQueue {
 
     /// Returns the scheduler, with all earlier inputs handled, unless another worker uses it.
     fn try_combine(&self) -> Option<MutexGuard<'_, Combiner>> {
-        let mut combiner = match self.combiner.try_lock() {
-            Ok(combiner) => combiner,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return None,
-        };
+        let mut combiner = self.combiner.try_lock()?;
         self.read_mail(&mut combiner);
         Some(combiner)
     }

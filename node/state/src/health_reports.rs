@@ -1,11 +1,11 @@
 //! The queue in which workers leave the samples of graded health for the control runtime.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use graticule_node_atomics::Moment;
 use graticule_node_routing::spill::{Report, TICK};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The reports of all workers. Each takes the lock once for each tick, and no request does.
@@ -28,7 +28,7 @@ impl HealthReports {
 
     /// Queues a worker's reports; drops them if the control runtime is too far behind.
     pub fn push(&self, batch: Vec<Report>) {
-        let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut batches = self.batches.lock();
         if !batch.is_empty() && batches.iter().map(Vec::len).sum::<usize>() < REPORTS_MAX {
             batches.push(batch);
             self.arrived.notify_one();
@@ -36,7 +36,7 @@ impl HealthReports {
     }
 
     pub fn take(&self) -> Vec<Vec<Report>> {
-        std::mem::take(&mut self.batches.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.batches.lock())
     }
 }
 

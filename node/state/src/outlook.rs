@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use graticule_node_atomics::Moment;
 use graticule_node_routing::demand::{Accuracy, FailoverShares, PoolKey, SeriesTable};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The estimates, and what their readers have asked for. Workers never use it.
@@ -34,7 +34,7 @@ impl DemandOutlook {
     pub fn follow(&self, key: &PoolKey, demand: u32, now_s: u64) -> (u32, Option<Accuracy>) {
         let table = self.series.load();
         if demand > 0 && !table.all().contains_key(key) && table.has_room_for(key) {
-            let mut new_pools = self.new_pools.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut new_pools = self.new_pools.lock();
             if new_pools.len() < SeriesTable::SERIES_MAX && new_pools.insert(key.clone()) {
                 self.series_wanted.notify_one();
             }
@@ -43,7 +43,7 @@ impl DemandOutlook {
     }
 
     pub fn take_new_pools(&self) -> BTreeSet<PoolKey> {
-        std::mem::take(&mut self.new_pools.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.new_pools.lock())
     }
 
     /// Keeps [`shares`](Self::shares) current for some minutes.

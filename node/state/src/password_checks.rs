@@ -1,13 +1,14 @@
 //! Checks passwords on threads of their own, and remembers the results.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_policy::gate::PasswordCheck;
 use graticule_node_policy::policy::{Digest, TenantId};
 use graticule_node_runtime::FairThreads;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 /// The checks of one node. Tenants take turns, and so do the clients of a tenant, so that one that guesses delays
@@ -118,7 +119,7 @@ impl Drop for Place<'_> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 const GENERATION_DIGESTS_MAX: usize = 4_096;

@@ -1,7 +1,7 @@
 //! Passes the requests for portals from the workers to the control runtime, and their responses back.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use graticule_node_routing::retry::Failure;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Method};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
@@ -254,7 +255,7 @@ impl std::fmt::Debug for PortalRequest {
 }
 
 fn lock(shared: &Shared) -> MutexGuard<'_, State> {
-    shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+    shared.state.lock()
 }
 
 const RUNNING: ShareLimits = ShareLimits { permits: PortalQueue::RUNNING_MAX, reserved: 16 };

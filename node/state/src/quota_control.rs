@@ -1,11 +1,12 @@
 //! What the task that counts quotas shares with the rest of the node.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use graticule_node_consensus::quota::{Call, Contact};
 use graticule_node_routing::quota::Tally;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -75,7 +76,7 @@ impl QuotaControl {
 
     /// Returns the queues to the first caller.
     pub fn take_inbox(&self) -> Option<QuotaInbox> {
-        self.inbox.lock().ok()?.take()
+        self.inbox.lock().take()
     }
 
     /// Makes the task look at a tally within its next tick.

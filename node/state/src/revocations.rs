@@ -1,12 +1,12 @@
 //! Counts the requests that workers have revoked, and passes them orders about their requests in flight.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use graticule_node_base::Revocation;
 use graticule_node_policy::document::changes::MovingTenants;
 use graticule_node_policy::policy::{ConsumerName, TenantId};
 use graticule_node_routing::demand::FailoverSample;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 
 #[derive(Debug, Default)]
@@ -103,7 +103,7 @@ impl Revocations {
     }
 
     fn workers(&self) -> MutexGuard<'_, Vec<mpsc::Sender<ReviewOrder>>> {
-        self.workers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.workers.lock()
     }
 }
 

@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
+
+use parking_lot::Mutex;
 
 use crate::outcome::Outcome;
 use crate::words::counted;
@@ -63,13 +64,13 @@ pub(super) fn run_all(seeds: &Seeds, run: impl Fn(u64) -> io::Result<Outcome> + 
             let result = catch_unwind(AssertUnwindSafe(|| run(seed)));
             let result = result
                 .unwrap_or_else(|_| Err(io::Error::other("the run panicked; see the panic message above")));
-            let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut done = done.lock();
             done.push(Summary::of(seed, result));
             progress.show(&done);
         }
     };
     on_all_cores(work);
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut done = done.into_inner();
     done.sort_by_key(|summary| summary.seed);
     done
 }

@@ -1,11 +1,12 @@
 //! The network between the nodes of a live fleet, with the same link properties as in memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_local_fleet::wan::{Direction, LinkConditions};
 use graticule_node_runtime::world::{Clock, World};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Link;
 use crate::fleet::FleetPlan;
@@ -64,7 +65,7 @@ impl LiveNetwork {
 
     /// Locks the links. The lock is held only to calculate one delivery, never across an await.
     fn paths(&self) -> MutexGuard<'_, BTreeMap<(usize, usize), Path>> {
-        self.paths.lock().unwrap_or_else(PoisonError::into_inner)
+        self.paths.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Records the events of a run in order: trace, violations, faults and conditions of peers.
 
 use std::mem::take;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::outcome::{DetourFacts, FaultFacts, Outcome, TraceLine, TunnelChange, ViewChange, Violation};
@@ -196,7 +197,7 @@ impl EventRecorder {
     }
 
     fn pages(&self) -> MutexGuard<'_, RecordedEvents> {
-        self.pages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pages.lock()
     }
 }
 

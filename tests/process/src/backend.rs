@@ -1,12 +1,13 @@
 //! A backend that responds with its region and records the requests that it receives.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use http::{HeaderMap, Method};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 mod serve;
@@ -122,7 +123,7 @@ impl Drop for Backend {
 
 impl Log {
     fn lock(&self) -> MutexGuard<'_, Vec<Received>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a request, and returns its index for [`Log::change`].

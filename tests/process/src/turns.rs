@@ -1,7 +1,8 @@
 //! Decides which tests use the machine at the same time, and in which order.
 
 use std::collections::BTreeSet;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How many other tests a test tolerates beside it. Kinds run in this order, and never together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,14 +43,14 @@ impl Turns {
         let mut queue = self.lock();
         let ticket = queue.arrive(company);
         while !queue.start(ticket) {
-            queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut queue);
         }
         self.changed.notify_all();
         Turn(self, ticket)
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -108,13 +108,14 @@ fn every_crate_uses_the_lints_of_the_workspace() {
 
 #[test]
 fn pure_crates_perform_no_io() {
-    const IO_CRATES: [&str; 12] = [
+    const IO_CRATES: [&str; 13] = [
         "async-std",
         "axum",
         "getrandom",
         "hyper",
         "hyper-util",
         "mio",
+        "parking_lot",
         "quinn",
         "rand",
         "rustix",

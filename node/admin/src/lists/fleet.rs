@@ -1,9 +1,10 @@
 //! A list of the whole fleet, which is collected as long as it is watched.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use graticule_node_telemetry_core::change_log::{ChangeLog, Delta, LogPosition};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
@@ -60,7 +61,7 @@ impl FleetList {
     /// Changes the list. Call this on the background thread.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut ChangeLog) -> T) -> T {
         // A panic leaves entries that the next round corrects.
-        change(&mut self.log.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.log.lock())
     }
 
     /// Returns all items. Call this on the background thread.

@@ -1,7 +1,6 @@
 //! Lists of this node's own state, which are sampled on request.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_gossip_core::MemberState;
@@ -15,6 +14,7 @@ use graticule_node_policy::policy::TenantIndex;
 use graticule_node_state::TailReader;
 use graticule_node_telemetry_core::access_log::EntryFilter;
 use graticule_node_telemetry_core::change_log::{ChangeLog, Delta, LogPosition};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -108,7 +108,7 @@ impl OwnLists {
         bytes_max: usize,
     ) -> Delta {
         // A panic leaves lists that the next sample corrects.
-        let mut lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.lists.lock();
         let now = state.clock.now();
         if key.list == List::Findings {
             self.are_findings_read.send_replace(true);

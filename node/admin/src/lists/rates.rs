@@ -1,6 +1,6 @@
 //! Samples this node's request counters all the time, so that the past of a tenant is known before anybody asks.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_api::Traffic;
@@ -11,6 +11,7 @@ use graticule_node_diagnosis::traffic::{Counter, Counts, Cumulative, TrafficMoni
 use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::TenantCounters;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::super::Observer;
@@ -62,7 +63,7 @@ impl Rates {
 
     fn lock(&self) -> MutexGuard<'_, Sampled> {
         // A panic leaves rates that the next samples correct.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! All lists of the whole fleet: one for each combination of list and token that is watched.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use graticule_node_api::List;
 use graticule_node_runtime::task;
+use parking_lot::Mutex;
 
 use super::super::AdminState;
 use super::fleet::{FleetKey, FleetList, Reader, Token};
@@ -25,7 +26,7 @@ impl FleetLists {
 
     pub(super) fn open_key(&self, state: &Arc<AdminState>, key: FleetKey) -> Arc<FleetList> {
         // The lock guards pointers, which are valid even if its holder has panicked.
-        let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.0.lock();
         lists.retain(|_, list| list.strong_count() > 0);
         if let Some(list) = lists.get(&key).and_then(Weak::upgrade) {
             return list;

@@ -1,7 +1,5 @@
 //! Turns a call into the next signed version of a tenant's document, or finds out why there is none.
 
-use std::sync::{Mutex, PoisonError};
-
 use graticule_gossip_core::MeshName;
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
@@ -15,6 +13,7 @@ use graticule_node_editing::{Action, Edit, EditError, Object, Target, is_managed
 use graticule_node_policy::document::{Documents, with_life, with_version};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
 use graticule_node_reader::diagnostics::Diagnostic;
+use parking_lot::Mutex;
 
 use crate::amendment::Amendment;
 use crate::call::Call;
@@ -148,7 +147,7 @@ impl Signer {
         change: &mut Change,
     ) -> Result<(), ChangeRefusal> {
         let root = RootSigners { mesh, keys: &self.root };
-        let mut claims = self.claims.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut claims = self.claims.lock();
         let checked = check_change_with(&mut claims, catalogue, root, change);
         if matches!(checked, Err(ChangeRefusal::Invalid(_))) && change.immediate {
             change.immediate = false;
@@ -451,7 +450,7 @@ impl Proposal<'_> {
             forced: None,
         };
         let root = RootSigners { mesh: self.mesh(), keys: &self.signer.root };
-        let mut claims = self.signer.claims.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut claims = self.signer.claims.lock();
         match check_change_with(&mut claims, &self.history.catalogue, root, &change) {
             Err(ChangeRefusal::Conflict(problem)) => Some(conflict(self.call, &problem)),
             _ => None,

@@ -9,8 +9,7 @@ mod status;
 mod testing;
 mod verdict;
 
-pub(crate) use destination::Destination;
-pub(crate) use name::{DomainNameError, parse_domain};
+pub(crate) use name::parse_domain;
 pub(crate) use observation::{Aliases, Observation, probe_name, text_name};
 pub(crate) use schedule::Schedule;
 pub(crate) use status::{DomainFacts, FleetAddresses};

@@ -26,7 +26,7 @@ pub struct Peers {
     pub view: watch::Receiver<Arc<View>>,
     /// The peers that control tunnels are kept to.
     pub tunnels: watch::Receiver<Arc<Vec<TunnelStatus>>>,
-    pub(crate) shared: Arc<NodeState>,
+    pub shared: Arc<NodeState>,
     members: Arc<MemberStore>,
     queue: mpsc::Sender<RemoteCall>,
 }

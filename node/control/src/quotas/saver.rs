@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::storage::quotas::{QuotaStore, QuotaStoreError, StoredAccounts};
@@ -11,6 +11,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::Erasures;
 use graticule_node_consensus::quota::{Bookkeeper, SavedAccount};
 use graticule_node_data::{Store, StoreKind};
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::QuotaSetup;
@@ -110,7 +111,7 @@ impl Saver {
         job: impl FnOnce(&mut Writer) -> Result<T, QuotaStoreError> + Send + 'static,
     ) -> io::Result<T> {
         let writer = Arc::clone(&self.writer);
-        let locked = move || job(&mut writer.lock().unwrap_or_else(PoisonError::into_inner));
+        let locked = move || job(&mut writer.lock());
         self.file.run(|file| file.watch(locked).map_err(io::Error::other)).await
     }
 }

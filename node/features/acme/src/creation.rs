@@ -2,13 +2,14 @@
 //! may accept that binding only once.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use instant_acme::{
     Account, AccountCredentials, BodyWrapper, BytesResponse, Error, HttpClient, Key, NewAccount, Problem,
 };
+use parking_lot::Mutex;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::session::Session;
@@ -30,7 +31,7 @@ impl Session<'_> {
             let saver = KeySaver { transport: self.transport.clone(), hidden: Arc::default() };
             let builder = Account::builder_with_http(Box::new(saver.clone()));
             let (account, credentials) = builder.create(new, directory, Some(&binding.key)).await?;
-            if let Some(error) = saver.hidden.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            if let Some(error) = saver.hidden.lock().take() {
                 self.ca.unconfirmed_key.replace(Some(credentials.private_key().clone_key()));
                 return Err(error);
             }
@@ -82,7 +83,7 @@ impl HttpClient for KeySaver {
                 Err(error) if is_creation => error,
                 result => return result,
             };
-            *hidden.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+            *hidden.lock() = Some(error);
             let (parts, ()) = Response::builder().header(header::LOCATION, "unknown").body(())?.into_parts();
             Ok(BytesResponse { parts, body: Box::new(Bytes::new()) })
         })

@@ -1,8 +1,8 @@
 //! The access to a node's automatic certificates, for its tasks, the admin API and metrics.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::Request;
@@ -13,6 +13,7 @@ use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::Certificates;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::authority::Authority;
@@ -153,7 +154,7 @@ impl Acme {
 
     /// Like [`with`](Self::with), for callers on a background thread. The job always sees the newest documents.
     pub(super) fn with_blocking<T>(&self, job: impl FnOnce(&mut State, u64) -> T) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let snapshot = self.shared.snapshot();
         state.follow(&snapshot.policy);
         state.inventory.set_moves(&snapshot.placements.moves);

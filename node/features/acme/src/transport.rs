@@ -1,7 +1,7 @@
 //! HTTP to a CA, on the node's `World`.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use graticule_node_runtime::world::Clock;
 use graticule_node_tls::http_client::{HttpClient, HttpError, Limits, Server, retry_after};
 use http::{Method, Request, Response, StatusCode, header};
 use instant_acme::{BodyWrapper, BytesResponse, Error};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -81,7 +82,7 @@ impl Transport {
     }
 
     pub(super) fn last_response(&self) -> LastResponse {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last.lock().clone()
     }
 
     pub(super) async fn directory(&self) -> Result<Directory, Error> {
@@ -118,7 +119,7 @@ impl Transport {
                 (if is_wrong { Err(RequestError::NoDirectory) } else { Ok(response) }, last)
             }
         };
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last;
+        *self.last.lock() = last;
         result.map_err(|error| Error::Other(error.into()))
     }
 

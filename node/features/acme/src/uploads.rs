@@ -3,7 +3,7 @@
 //! Until a node has an upload or hears of one, it makes no calls. Without an archive, it has no state or thread either.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 use std::{fmt, io};
 
@@ -19,6 +19,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::{Certificates, CertifiedNames, PairError};
 use graticule_node_tls::identity::PeerIdentity;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 mod archive;
@@ -306,7 +307,7 @@ impl Uploads {
 
     fn with_blocking<T>(&self, job: impl FnOnce(&mut State, u64) -> T) -> T {
         let now = self.world.clock.wall_s();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let state = state.get_or_insert_with(|| self.state_of(Vec::new(), now));
         let snapshot = self.shared.snapshot();
         state.follow(&snapshot.policy, &snapshot.placements.moves, now);

@@ -1,6 +1,5 @@
 //! Lets the control runtime withhold the entries while the node catches up on purges, and requests wait for that.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use graticule_node_cache_core::{Absences, Lookup};
@@ -13,7 +12,7 @@ use crate::ResponseCache;
 impl ResponseCache {
     /// Changes what is known about absences, and applies the consequences before any other task runs.
     pub fn update_absences<T>(&self, change: impl FnOnce(&mut Absences) -> T) -> T {
-        let mut absences = self.absences.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut absences = self.absences.lock();
         let result = change(&mut absences);
         if absences.has_news() {
             absences.tell(&mut *self.write());

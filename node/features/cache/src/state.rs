@@ -1,12 +1,13 @@
 //! The store of responses that all workers share, and the task that sweeps it.
 
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use graticule_node_cache_core::{Absences, Arena, Extent, Memory, Secret, Store, Sweep};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::{Chance, Clock};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rand::RngExt;
 use tokio::sync::watch;
 
@@ -34,11 +35,11 @@ pub type FetchSignal = watch::Receiver<bool>;
 
 impl ResponseCache {
     pub fn read(&self) -> RwLockReadGuard<'_, Store<FetchSignal>> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+        self.store.read()
     }
 
     pub fn write(&self) -> RwLockWriteGuard<'_, Store<FetchSignal>> {
-        self.store.write().unwrap_or_else(PoisonError::into_inner)
+        self.store.write()
     }
 
     /// Returns the memory for heads and bodies.
@@ -92,7 +93,7 @@ impl ResponseCache {
 
 impl SharedArena {
     fn lock(&self) -> MutexGuard<'_, Arena> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::hash::BuildHasher;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use graticule_node_calls_core::{Found, Owner, Report, ReportBuilder, Search, UsageQuery};
@@ -10,6 +10,7 @@ use graticule_node_control::disks::Disks;
 use graticule_node_data::{self as data, DataDirectory, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_state::{CallBatch, CallBuffer, NodeState};
+use parking_lot::Mutex;
 use rustc_hash::FxBuildHasher;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, Sender};
@@ -219,7 +220,7 @@ impl CallLog {
         let has_forwarded = Arc::clone(&self.has_forwarded);
         let running = self.files.run(move |_| {
             // After a panic, erasing and deleting matter more than exact counts.
-            let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut store = store.lock();
             let result = job(&mut store, &Context::new(&shared, &*clock));
             for (figures, cause, owner, span) in std::mem::take(&mut store.directory.losses) {
                 if let Some(disks) = &disks {

@@ -1,10 +1,10 @@
 //! What a node has recorded lately that will spoil a report, so that the operator learns of it before an auditor does.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use graticule_node_evidence_core::{CLOCK_TOLERANCE_S, Subject};
 use graticule_node_state::NodeState;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::period::OpenPeriod;
@@ -77,7 +77,7 @@ impl Incidents {
 
     fn table(&self) -> MutexGuard<'_, BTreeMap<Incident, u64>> {
         // Every change of the table is complete.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use graticule_node_policy::policy::{Cloud, Provider, TenantId};
 use http::HeaderValue;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -104,7 +105,7 @@ impl ProviderKeys {
     pub fn replace(&self, table: KeyTable, renewals: Vec<Renewal>) {
         self.table.store(Arc::new(table));
         if !renewals.is_empty() {
-            self.renewals.lock().unwrap_or_else(PoisonError::into_inner).extend(renewals);
+            self.renewals.lock().extend(renewals);
             self.has_renewals.notify_one();
         }
     }
@@ -112,7 +113,7 @@ impl ProviderKeys {
     /// Waits for the renewals of new keys.
     pub async fn new_renewals(&self) -> Vec<Renewal> {
         self.has_renewals.notified().await;
-        std::mem::take(&mut *self.renewals.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.renewals.lock())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Collects the metrics of a node: its counters, and gauges of its current state.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use graticule_gossip_core::View;
 use graticule_node_acme::Acme;
@@ -20,6 +20,7 @@ use graticule_node_telemetry_core::metrics::{
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
 use graticule_node_webhooks::WebhookReports;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::LogCounts;
@@ -145,7 +146,7 @@ impl Metrics {
     /// Adds the metrics that are labelled by tenant.
     fn tenants(&self, snapshot: &Snapshot, page: &mut Exposition) {
         // Counters only increase, so the state is usable even if a holder of the lock has panicked.
-        let mut series = self.series.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut series = self.series.lock();
         let Series { tenants, pools } = &mut *series;
         let by_role =
             |at| Role::ALL.map(|role| snapshot.request_counters.totals(Some(TenantIndex(at)), role));

@@ -1,7 +1,7 @@
 //! Usage records for billing: saves what the workers count, and provides it for export.
 
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::store::{Origin, UsageError, UsageStore};
@@ -10,6 +10,7 @@ use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_state::{NodeState, UsageQueue};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use graticule_node_control::disks::{Disks, Figures};
@@ -91,7 +92,7 @@ impl UsageLog {
     ) -> Option<T> {
         let writer = Arc::clone(&self.writer);
         // After a panic, the writer opens its file again and repeats its batch.
-        self.background.run(move || job(&mut writer.lock().unwrap_or_else(PoisonError::into_inner))).await
+        self.background.run(move || job(&mut writer.lock())).await
     }
 }
 

@@ -1,7 +1,7 @@
 //! Owns the outboxes of a node, which are used only on a thread of their own.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use graticule_node_api::{WebhookStatus, WebhookTest};
 use graticule_node_config::config::WebhooksConfig;
@@ -11,6 +11,7 @@ use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -154,7 +155,7 @@ impl Webhooks {
         let reports = Arc::clone(&self.reports);
         let has_pending = self.has_pending.clone();
         let running = opened.thread.run(move || {
-            let mut outboxes = outboxes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut outboxes = outboxes.lock();
             let result = job(&mut outboxes, now);
             let statuses = outboxes.statuses();
             let is_pending = statuses.iter().any(|status| status.pending > 0);

@@ -1,10 +1,9 @@
 //! The state of the delivery of events, as metrics and problems.
 
-use std::sync::{Mutex, PoisonError};
-
 use graticule_node_api::{Finding, WebhookStatus};
 use graticule_node_diagnosis::local;
 use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use parking_lot::Mutex;
 
 /// The last state of each destination.
 #[derive(Debug, Default)]
@@ -13,7 +12,7 @@ pub struct WebhookReports(Mutex<Vec<WebhookStatus>>);
 impl WebhookReports {
     /// Replaces the states, and logs when a delivery begins or ceases to fail.
     pub(super) fn publish(&self, statuses: Vec<WebhookStatus>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         for (at, status) in statuses.iter().enumerate() {
             let destination = &status.destination;
             match (known.get(at).and_then(|known| known.error.as_ref()), &status.error) {
@@ -26,7 +25,7 @@ impl WebhookReports {
     }
 
     pub fn statuses(&self) -> Vec<WebhookStatus> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     pub fn findings(&self, now_s: u64) -> Vec<Finding> {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture};
@@ -11,6 +11,7 @@ use graticule_geo::Country;
 use graticule_node_config::config::ArchiveConfig;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::bundle::{Bundle, Lookup};
 use crate::cipher::Secret;
@@ -282,7 +283,7 @@ impl Archive {
     }
 
     fn erasers(&self) -> MutexGuard<'_, Vec<Eraser>> {
-        self.0.erasers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.erasers.lock()
     }
 
     fn check_versioning(&self) -> Result<()> {

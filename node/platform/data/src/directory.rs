@@ -2,12 +2,13 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use futures_util::future::join_all;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Chance, DiskFile, World};
+use parking_lot::RwLock;
 use rand::RngExt;
 
 use crate::disk_id::DiskId;

@@ -1,8 +1,9 @@
 //! A store of one text file, which is replaced as a whole whenever its text changes.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::{fmt, io};
 
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use crate::format::{Invalid, Loaded};
@@ -34,7 +35,7 @@ impl StateFile {
     ) -> io::Result<Loaded<T>> {
         self.store.load("", bytes_max, |bytes| {
             let state = decode(str::from_utf8(&bytes)?)?;
-            *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Change::Replace(bytes));
+            *self.latest.lock() = Arc::new(Change::Replace(bytes));
             Ok(state)
         })
     }
@@ -60,7 +61,7 @@ impl StateFile {
     /// Has the text written in the background, until that succeeds or another one follows.
     pub fn set(&self, text: String) {
         let change = Change::Replace(text.into());
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock();
         if **latest != change {
             *latest = Arc::new(change);
             self.store.queue("", Arc::clone(&latest));

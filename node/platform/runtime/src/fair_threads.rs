@@ -1,8 +1,9 @@
 //! Threads for the computations of requests that are too long for workers. Tenants use them in turns.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::task::{Background, Threads};
@@ -119,7 +120,7 @@ impl<K: Ord> Drop for Turn<K> {
 }
 
 fn lock<K>(state: &Mutex<State<K>>) -> MutexGuard<'_, State<K>> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
+    state.lock()
 }
 
 /// How many tenants it takes to occupy all threads.
@@ -182,14 +183,14 @@ mod tests {
         let order = Arc::new(Mutex::new(Vec::new()));
         let noting = |name| {
             let order = Arc::clone(&order);
-            move || order.lock().unwrap().push(name)
+            move || order.lock().push(name)
         };
         let newcomer = "e";
         let again = begun(threads.run(&busy[0], noting("again"))).await;
         let first = begun(threads.run(&newcomer, noting("newcomer"))).await;
         barriers.remove(0).wait();
         tokio::join!(again, first);
-        assert_eq!(*order.lock().unwrap(), ["newcomer", "again"]);
+        assert_eq!(*order.lock(), ["newcomer", "again"]);
         for barrier in barriers {
             barrier.wait();
         }

@@ -1,8 +1,9 @@
 //! The file below redb.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::{BackendError, StorageBackend};
 
 use graticule_node_runtime::world::DiskFile;
@@ -76,7 +77,7 @@ impl Backend {
     }
 
     fn pending(&self) -> MutexGuard<'_, Option<Vec<Change>>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

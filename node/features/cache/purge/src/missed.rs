@@ -1,8 +1,8 @@
 //! Keeps the purges that nodes have missed, in memory and in a file, and has peers copy them.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
@@ -11,6 +11,7 @@ use graticule_node_cache_core::{MissedPurge, MissedPurges};
 use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
 use graticule_node_data::{DataDirectory, Invalid, Loaded, StateFile, StoreKind};
 use graticule_node_runtime::world::{Clock, World};
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use tokio::sync::Notify;
 
@@ -56,7 +57,7 @@ impl MissedPurgeStore {
     }
 
     pub(crate) fn table(&self) -> MutexGuard<'_, MissedPurges> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Returns when the table is durable. A failure is logged.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,6 +11,7 @@ use graticule_node_atomics::Moment;
 use graticule_node_cache_core::Purge;
 use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
 use graticule_node_policy::policy::TenantId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::Purger;
@@ -53,7 +53,7 @@ impl PurgeRetries {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<NodeName, Queue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 }
 

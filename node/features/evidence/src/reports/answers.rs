@@ -1,7 +1,7 @@
 //! This node's contribution to a checkpoint or a report. Other nodes fetch it in pages, because it can be large and slow.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use graticule_node_control::peer_calls::{ANSWER_DELAY_MAX, CallRefusal, CallRout
 use graticule_node_evidence_core::Subject;
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_runtime::task;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -164,7 +165,7 @@ impl Transfers {
 
     fn table(&self) -> MutexGuard<'_, BTreeMap<TransferId, PendingAnswer>> {
         // Every change of the table is complete.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

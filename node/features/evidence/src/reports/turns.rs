@@ -1,11 +1,11 @@
 //! Limits the reports that this node assembles, each of which can take much memory.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use graticule_node_api::Problem;
 use graticule_node_policy::policy::TenantId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Mutex as Lane;
 use tokio::time::timeout;
 
@@ -58,7 +58,7 @@ impl ReportTurns {
 
     fn queued(&self) -> MutexGuard<'_, BTreeSet<TenantId>> {
         // Every change of the set is complete.
-        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queued.lock()
     }
 }
 

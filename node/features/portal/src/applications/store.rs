@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_node_control::mirror::Mirror;
 use graticule_node_control::peer_calls::Peers;
@@ -17,6 +17,7 @@ use graticule_node_portal_core::names::{Names, Topic};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -93,7 +94,7 @@ impl NameStore {
 
     /// Deletes the names of all erased tenants.
     fn erase(&self) -> io::Result<()> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         let erased = self.shared.erased_lives();
         let is_erased = |owner: &Owner| erased.covers(owner.tenant.as_str(), &owner.life);
         if let Some(slots) = &mut *slots {
@@ -127,7 +128,7 @@ pub(super) async fn with_files<T: Send + 'static>(
     }
     let own = Arc::clone(store);
     let running = store.files.run(move |_| {
-        let mut slots = own.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = own.slots.lock();
         let slots = match &mut *slots {
             Some(slots) => slots,
             absent => absent.insert(load(&own)?),

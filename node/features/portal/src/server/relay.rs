@@ -4,7 +4,7 @@
 //! and the [`Ledger`] of the receiver lets only the first call start anything. A form names the process that it is for,
 //! so neither another node nor the same one after a restart accepts it.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
@@ -17,6 +17,7 @@ use graticule_node_portal_core::route::Route;
 use graticule_node_portal_core::seal::{Keys, Sealed};
 use graticule_node_runtime::task;
 use graticule_node_state::PortalRequest;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -129,7 +130,7 @@ pub(super) async fn submit(member: &Member, request: &PortalRequest) -> Result<O
 /// Returns a node of a permitted region that can sign, and has the same keys for the tenant.
 async fn find_signer(member: &Member) -> Option<(NodeName, Id)> {
     let Visit { server, policy, tenant, .. } = &member.visit;
-    let last_signer = || server.relay.last_signer.lock().unwrap_or_else(PoisonError::into_inner);
+    let last_signer = || server.relay.last_signer.lock();
     let last = last_signer().clone();
     let view = Arc::clone(&server.peers.view.borrow());
     let mut nodes: Vec<_> = view

@@ -1,13 +1,13 @@
 //! Tells the operator what keeps portals from working at this node. Their users cannot mend it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use graticule_node_api::Finding;
 use graticule_node_atomics::Moment;
 use graticule_node_diagnosis::local;
 use graticule_node_policy::policy::TenantId;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::PortalServer;
 use crate::secrets::{NoFleetSecret, has_fleet_secret};
@@ -27,7 +27,7 @@ impl Unsigned {
     }
 
     fn recent(&self, now: Moment) -> MutexGuard<'_, BTreeMap<TenantId, Moment>> {
-        let mut tenants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.0.lock();
         tenants.retain(|_, failed| now.since(*failed) < MEMORY);
         tenants
     }

@@ -2,9 +2,9 @@
 //! overwrite nothing.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::Vault;
@@ -90,7 +90,7 @@ impl KeyCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(TenantLife, DataClass, u64), DataKey>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,13 +8,14 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use futures_util::task::AtomicWaker;
 use graticule_node_mesh::detour::{Arrival, ENVELOPE_BYTES, Echo, Halves, NodeId, Routes, is_quic, split};
 use graticule_node_mesh::packet_size::DATAGRAM_BYTES_MAX;
 use graticule_node_runtime::world::Clock;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, HashedConnectionIdGenerator};
@@ -191,8 +192,7 @@ impl DetourSocket {
                 Some(Arrival::Deliver { from, mut payload }) => {
                     let joined;
                     if !is_quic(payload) {
-                        joined =
-                            self.halves.lock().unwrap_or_else(PoisonError::into_inner).join(from, payload);
+                        joined = self.halves.lock().join(from, payload);
                         let Some(joined) = &joined else { continue };
                         payload = joined;
                     }
@@ -273,7 +273,7 @@ impl DetourSocket {
     }
 
     fn unwrapped(&self) -> MutexGuard<'_, VecDeque<Batch>> {
-        self.unwrapped.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unwrapped.lock()
     }
 }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use graticule_node_atomics::Moment;
 use graticule_node_mesh::detour::{DetourCause, Echo, NodeId, Routes};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 /// The control runtime sets the routes, and the endpoints follow them.
@@ -106,12 +107,12 @@ impl Detours {
     }
 
     fn sockets(&self) -> MutexGuard<'_, BTreeMap<u8, Weak<dyn Pinger>>> {
-        self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sockets.lock()
     }
 
     /// Returns the events to the first caller.
     pub fn take_events(&self) -> Option<mpsc::Receiver<EchoEvent>> {
-        self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.receiver.lock().take()
     }
 
     /// Returns how many bytes this node has forwarded for others.

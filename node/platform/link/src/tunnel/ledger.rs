@@ -4,10 +4,11 @@
 //! that was forwarded. It counts only requests whose method is not idempotent. Sealing it refuses all that arrive later.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use graticule_node_mesh::framing::TunnelId;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::{Connection, StreamId};
 
 use super::shutdown_reason::ShutdownReason;
@@ -60,7 +61,7 @@ impl Ledgers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

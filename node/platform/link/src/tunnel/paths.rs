@@ -1,11 +1,12 @@
 //! Lists the request tunnels of all workers for the control runtime, by peer.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_mesh::mesh::TrafficCounts;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::Connection;
 
 use super::congestion;
@@ -118,7 +119,7 @@ impl Paths {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeName, PeerPaths>> {
         // Every change leaves the table valid, even if its thread panics.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,10 +3,11 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_atomics::RecentMax;
+use parking_lot::Mutex;
 
 use crate::world::Clock;
 
@@ -52,13 +53,13 @@ impl Polls {
     /// below 0.1 ms.
     pub fn longest(&self) -> Vec<(&'static str, Duration)> {
         let now = self.clock.now();
-        let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let tasks = self.tasks.lock();
         tasks.values().map(|task| (task.name, task.longest.get(now))).collect()
     }
 
     fn of(&self, name: &'static str) -> Arc<TaskPolls> {
         let fresh = || TaskPolls { name, clock: Arc::clone(&self.clock), longest: RecentMax::default() };
-        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.tasks.lock();
         Arc::clone(tasks.entry(name).or_insert_with(|| Arc::new(fresh())))
     }
 }

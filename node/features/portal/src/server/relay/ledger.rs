@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use graticule_node_policy::policy::TenantId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::Id;
@@ -23,7 +23,7 @@ pub(super) enum Entry<T> {
 
 impl<T> Ledger<T> {
     pub(super) fn enter(&self, tenant: &TenantId, id: Id) -> Entry<T> {
-        let mut forms = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut forms = self.0.lock();
         let key = (tenant.clone(), id);
         if let Some(outcome) = forms.get(&key) {
             return Entry::Known(outcome.clone());
@@ -42,7 +42,7 @@ impl<T> Ledger<T> {
     }
 
     pub(super) fn forget(&self, tenant: &TenantId, id: Id) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&(tenant.clone(), id));
+        self.0.lock().remove(&(tenant.clone(), id));
     }
 }
 

@@ -1,10 +1,10 @@
 //! Tells both the user and the operator why a sign-in has failed. The log gets nothing that identifies the user.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 use graticule_node_policy::policy::TenantId;
 use graticule_node_portal_core::oidc::ProviderError;
+use parking_lot::Mutex;
 
 use crate::oidc::SignInError;
 use crate::server::reply::Failure;
@@ -51,7 +51,7 @@ pub(super) fn cause_of(error: &SignInError) -> String {
 
 pub(super) fn warn(visit: &Visit, event: &str, cause: &str) {
     let now_s = visit.server.world.clock.wall_s();
-    let mut second = visit.server.sign_in_log.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut second = visit.server.sign_in_log.0.lock();
     if second.now_s != now_s {
         *second = Second { now_s, causes: BTreeSet::new() };
     }

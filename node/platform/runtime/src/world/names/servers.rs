@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use graticule_node_base::resolved::{Family, Instance, Resolved};
@@ -14,6 +13,7 @@ use hickory_resolver::config::{
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::os::{Native, Os};
@@ -154,17 +154,14 @@ impl Servers {
             let (mut unresponsive, others): (Vec<_>, Vec<_>) =
                 self.list.iter().partition(|server| server.is_unresponsive());
             // A name that no server answers makes all of them look unresponsive, and must not put a dead one first.
-            unresponsive.sort_by_cached_key(|server| {
-                Reverse(*server.last_answered.lock().unwrap_or_else(PoisonError::into_inner))
-            });
+            unresponsive.sort_by_cached_key(|server| Reverse(*server.last_answered.lock()));
             let order = others.into_iter().chain(unresponsive);
             let mut failure = io::Error::other("no DNS servers");
             for server in order.clone().chain(order) {
                 match server.ask(name, kind).await {
                     Err(error) => failure = error,
                     answer => {
-                        *server.last_answered.lock().unwrap_or_else(PoisonError::into_inner) =
-                            Some(Instant::now());
+                        *server.last_answered.lock() = Some(Instant::now());
                         return answer;
                     }
                 }
@@ -221,8 +218,7 @@ impl Server {
             Err(error) => {
                 // Some servers ignore queries for IPv6 addresses, but work otherwise.
                 if kind != RecordType::AAAA && !matches!(error, NetError::Dns(_)) {
-                    *self.last_unanswered.lock().unwrap_or_else(PoisonError::into_inner) =
-                        Some(Instant::now());
+                    *self.last_unanswered.lock() = Some(Instant::now());
                 }
                 Err(io::Error::other(error))
             }
@@ -230,7 +226,7 @@ impl Server {
     }
 
     fn is_unresponsive(&self) -> bool {
-        let since = *self.last_unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *self.last_unanswered.lock();
         since.is_some_and(|since| since.elapsed() < UNRESPONSIVE_PERIOD)
     }
 }
