@@ -29,6 +29,8 @@ SETTLING_S = UNCONFIRMED_S + 5
 PATIENCE_S = 30
 RECOVERY_S = 180
 SAMPLING_S = 5
+# The default of `primary.read_after_write`, with a margin.
+READ_AFTER_WRITE_S = 6
 DEMAND_TOLERANCE = 0.15
 
 
@@ -121,6 +123,8 @@ class RehearsedRun(Run):
         await until_listed(self.fleet, node.region, "alive")
 
     async def cause_under_load(self, fault: Fault) -> None:
+        # Consumers have just written, so their downloads would go to the primary, and count as its region's demand.
+        await asyncio.sleep(READ_AFTER_WRITE_S)
         sending = self.tasks.start(self.load.run(self.send, self.edges, self.random("load")))
         await self.load.until_steady(self.journal, has_moved=False, patience_s=RECOVERY_S)
         # The first call makes the nodes sample their requests.
