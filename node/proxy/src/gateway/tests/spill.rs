@@ -2,7 +2,7 @@
 
 use graticule_node_mesh::mesh::Cost;
 use graticule_node_policy::policy::PoolIndex;
-use graticule_node_routing::spill::{Progress, RegionalPool, Weight};
+use graticule_node_routing::spill::{Kind, Probes, Progress, RegionalPool, Weight};
 use graticule_node_state::testing::channel;
 
 use super::*;
@@ -156,6 +156,23 @@ fn read_is_repeated_once_and_only_a_success_replaces_its_response() {
             );
             assert_eq!(far.seen.requests.get(), repeats, "{method} {path}");
         }
+    });
+}
+
+#[test]
+fn probe_is_repeated_elsewhere_although_its_503_has_retry_after() {
+    run(async {
+        let near = Backend::on_loopback(|_: Request<Incoming>| async {
+            Response::builder().status(503).header("retry-after", "9").body(full("")).unwrap()
+        })
+        .await;
+        let far = Backend::on_loopback(echo).await;
+        let fleet = start(near.address, far.address).await;
+        let probes = Some(Probes { kind: Kind::Read, percent: 100, timeout: None });
+        weigh_own_pool(&fleet.edge, Weight { kept: 0, probes, ..Weight::FULL });
+        let answer = fleet.edge.get("/", "").await;
+        assert_eq!(status(&answer), 200, "{answer}");
+        assert_eq!([&near, &far].map(|backend| backend.seen.requests.get()), [1, 1]);
     });
 }
 
