@@ -173,9 +173,18 @@ impl Networks {
         }
     }
 
-    /// Returns whether every entry of `other` is still enforced, so that no further client can pass.
+    /// Returns whether `allow` has only the address that no client has. The ingress controller closes TLS services with it.
+    fn allows_nobody(&self) -> bool {
+        let nobody = IpNet::from(IpAddr::from([0_u8; 4]));
+        let has_nobody = |list: &Arc<NetworkList>| {
+            list.file.is_none() && list.networks.iter().all(|(network, _)| *network == nobody)
+        };
+        self.allow_feeds.is_empty() && self.allow.as_ref().is_some_and(|lists| lists.iter().all(has_nobody))
+    }
+
+    /// Returns whether no client can pass that `other` keeps out.
     fn is_within(&self, other: &Self) -> bool {
-        self.is_within_by(other, covers)
+        self.allows_nobody() || self.is_within_by(other, covers)
     }
 
     fn is_within_by(
@@ -364,6 +373,14 @@ mod tests {
         assert_eq!(check("10.1.0.1"), Err(NetworkDenial::Denied { file: Some("list.txt"), line: 2 }));
         assert_eq!(check("::ffff:10.1.0.1"), check("10.1.0.1"));
         assert_eq!([check("11.0.0.1"), check("unknown")], [Err(NetworkDenial::NotAllowed); 2]);
+    }
+
+    #[test]
+    fn allowlist_without_any_client_is_within_all_others() {
+        let [nobody, office] = ["allow = ['0.0.0.0/32']", "allow = ['10.0.0.0/8'], deny = ['10.1.0.0/16']"]
+            .map(|keys| gate(&format!("networks = {{ {keys} }}")));
+        let [nobody, office] = [&nobody, &office].map(|gate| &gate.general.networks[0].table);
+        assert!(nobody.is_within(office) && !office.is_within(nobody));
     }
 
     #[test]
