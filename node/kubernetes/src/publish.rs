@@ -101,12 +101,16 @@ impl Publisher<'_> {
         if tenant.is_vacant && current.as_ref().is_none_or(|current| !self.is_own(current)) {
             return Ok(Publication::Served { served: Served::default(), version: 0, is_own: false });
         }
+        let attempt = Attempt { admin: self.admin, tenant, current: current.as_ref(), served };
         if let Some(current) = &current
             && let Some(publication) = self.without_change(tenant, current, last)
         {
+            // Deleted routes do not wait for the rollout of an earlier translation.
+            if matches!(publication, Publication::Failed(Failure::Pending(_))) {
+                Box::pin(attempt.close_deleted_routes()).await?;
+            }
             return Ok(publication);
         }
-        let attempt = Attempt { admin: self.admin, tenant, current: current.as_ref(), served };
         match Box::pin(attempt.publish()).await {
             Err(error) if error.is("other-owner") => {
                 let owner = "another cluster or owner serves it with other rules, regions or another plan";
@@ -259,7 +263,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Closes the deleted routes at once, so that no rollback restores them. Returns the tenant's version after that.
+    /// Closes the deleted routes at once in all versions in force, so that no rollback restores them. Returns the tenant's
+    /// version after that.
     async fn close_deleted_routes(&self) -> Result<Option<u64>, AdminError> {
         let Some(current) = self.current else { return Ok(None) };
         let Some(patch) = closing_patch(&current.document, self.served, self.tenant) else {
@@ -268,7 +273,7 @@ impl Attempt<'_> {
         let call = TenantCall::<TenantResource>::new(TenantRoute::PatchTenant, &[&self.tenant.id]);
         let call = call.with_body(&patch).with(Parameter::Now, Some("true")).expecting(Some(current.version));
         match self.admin.call(&call).await {
-            // After a halt, every change needs stages.
+            // The published document has become invalid, or the node is of an earlier release. Only the rollout can help.
             Err(error) if error.is_about_body() || error.is("needs-stages") => {
                 tracing::warn!(tenant = self.tenant.id, %error, "cannot close deleted routes before the rollout");
                 Ok(Some(current.version))

@@ -235,7 +235,8 @@ impl Proposal<'_> {
         let both = old.as_ref().zip(new.as_ref());
         let is_domain = matches!(self.edit.target, Target::Domain { .. });
         let is_access = is_domain || both.is_none_or(|(old, new)| Edit::changes_only_access(old, new));
-        let is_routine = uploaded.is_none() && (is_access || self.is_routine(&draft.latest, &revision));
+        let is_routine = uploaded.is_none()
+            && (is_access || self.closes_routes(both) || self.is_routine(&draft.latest, &revision));
         if let Some((_, new)) = both.filter(|_| !is_routine) {
             self.add_side_effects(&mut draft, &revision.document, new);
         }

@@ -1,9 +1,11 @@
 //! Edits the documents of tenants as JSON, for the tenant API, and names the side effects of a change.
 //!
-//! Apart from consumers, their keys, domains, APIs and values, the edits know no key of a document. The policy crate validates the result.
+//! Apart from consumers, their keys, domains, APIs, values and closed routes, the edits know no key of a document. The
+//! policy crate validates the result.
 
 mod apis;
 mod applications;
+mod closed_routes;
 mod domains;
 mod edit;
 mod json;
@@ -18,6 +20,7 @@ mod values;
 
 pub use apis::{DEFAULT_PREFIX, PATH_PREFIX, apis};
 pub use applications::{ApplicationEdit, ApplicationError, Operation, key_id, vacant_lineage};
+pub use closed_routes::{closed_rule, condition_of, is_refusal, is_same_rule, only_closes_routes};
 pub use domains::{PROOFS, has_match_for, has_own_hosts, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_editing::{closed_rule, condition_of, is_refusal, is_same_rule};
 use serde_json::{Value, json};
 
 use crate::lifts;
 use crate::model::Table;
-use crate::tenant::{Tenant, condition_of, refusing_networks};
+use crate::tenant::{Tenant, refusing_networks};
 
 /// Returns a patch that closes the deleted routes of `published`, if it has any. The patch permits nothing new, and so needs no
 /// stages. `served` is the last translation that the nodes have served, if this leader knows it.
@@ -16,24 +17,35 @@ pub fn closing_patch(published: &Table, served: Option<&Tenant>, wanted: &Tenant
     let wanted_document = wanted.document();
     let (old, new) = (Content::of(published), Content::of(&wanted_document));
     let deleted = served.map(|served| served.conditions_lost_in(wanted)).unwrap_or_default();
-    let wanted_conditions: Vec<_> = new.rules.iter().map(condition_of).collect();
-    let wanted_backends: BTreeSet<_> = new.rules.iter().flat_map(|rule| new.backends(rule)).collect();
+    let known = Content::of(&served.map(Tenant::document).unwrap_or_default());
+    let successors: Vec<_> = new.rules.iter().map(|rule| (condition_of(rule), new.backends(rule))).collect();
     let is_deleted = |rule: &Table| {
-        let (condition, backends) = (condition_of(rule), old.backends(rule));
-        // A document does not name its resources, so a new leader goes by this alone.
-        let has_left_no_trace = !backends.is_empty()
-            && backends.is_disjoint(&wanted_backends)
-            && !wanted_conditions.contains(&condition);
-        !is_refusal(rule) && !new.has(rule) && (has_left_no_trace || deleted.contains(&condition))
+        if is_refusal(rule) || new.has(rule) {
+            return false;
+        }
+        let (condition, backends, is_known) = (condition_of(rule), old.backends(rule), known.has(rule));
+        let has_successor = successors.iter().any(|(next_condition, next_backends)| {
+            let keeps_condition = *next_condition == condition;
+            let keeps_backends = backends == *next_backends || !backends.is_disjoint(next_backends);
+            // A document does not name its resources. So a rule of unknown source stays only if its requests keep their backends.
+            if is_known { keeps_condition || keeps_backends } else { keeps_condition && keeps_backends }
+        });
+        !has_successor || deleted.contains(&condition)
     };
     if !old.rules.iter().any(is_deleted) {
         return None;
     }
     if published.get("mode").is_some_and(|mode| mode == "tls") {
-        return Some(json!({"networks": refusing_networks()}));
+        let mut networks = refusing_networks();
+        // Nodes refuse a `deny` that covers all of `allow`.
+        networks["deny"] = Value::Null;
+        return Some(json!({"networks": networks}));
     }
-    let mut content: Vec<_> =
-        old.rules.iter().map(|rule| if is_deleted(rule) { closed(rule) } else { rule.clone() }).collect();
+    let mut content: Vec<_> = old
+        .rules
+        .iter()
+        .map(|rule| if is_deleted(rule) { closed_rule(rule) } else { rule.clone() })
+        .collect();
     // Other rules may take over the requests only if the change adds nothing that would protect them.
     if new.rules.iter().all(|rule| old.has(rule)) {
         content.sort_by_cached_key(|rule| !new.has(rule));
@@ -73,23 +85,7 @@ impl Content {
         lifts::backends(rule, &self.pools)
     }
 
-    /// Ignores `lifts`, which depend on the other rules.
     fn has(&self, rule: &Table) -> bool {
-        let covers = |one: &Table, other: &Table| {
-            other.iter().all(|(key, value)| key == "lifts" || one.get(key) == Some(value))
-        };
-        self.rules.iter().any(|own| covers(own, rule) && covers(rule, own))
+        self.rules.iter().any(|own| is_same_rule(own, rule))
     }
-}
-
-fn is_refusal(rule: &Table) -> bool {
-    rule.get("respond").and_then(|respond| respond["status"].as_u64()).is_some_and(|status| status >= 400)
-}
-
-/// Keeps the name, to which a rate limit may refer. Removing that limit would need stages.
-fn closed(rule: &Table) -> Table {
-    let mut closed = condition_of(rule);
-    closed.extend(rule.get("name").map(|name| ("name".to_owned(), name.clone())));
-    closed.insert("respond".to_owned(), json!({"status": 404}));
-    closed
 }

@@ -154,7 +154,7 @@ impl Tenant {
             }
     }
 
-    /// Returns the [conditions](condition_of) of the rules whose sources have no rule in `later`.
+    /// Returns the conditions of the rules whose sources have no rule in `later`.
     pub(crate) fn conditions_lost_in(&self, later: &Self) -> Vec<Table> {
         let remaining: BTreeSet<_> = later.sources().collect();
         let Traffic::Http(entries) = &self.traffic else {
@@ -448,22 +448,7 @@ fn path_key(path: &PathMatch) -> (&'static str, &str) {
     }
 }
 
-/// Returns the keys of a document's rule that [`condition_keys`] writes.
-pub(crate) fn condition_of(rule: &Table) -> Table {
-    let keys = [
-        "path",
-        "path_prefix",
-        "path_regex",
-        "scheme",
-        "host_labels",
-        "methods",
-        "header",
-        "query",
-        "cookie",
-    ];
-    keys.into_iter().filter_map(|key| Some((key.to_owned(), rule.get(key)?.clone()))).collect()
-}
-
+/// Its keys are those that [`graticule_node_editing::condition_of`] reads.
 fn condition_keys(condition: &Condition) -> Table {
     let pair = |name: &str, value: &str| json!({"name": name, "value": value});
     let regex = |name: &str, regex: &str| json!({"name": name, "regex": regex});

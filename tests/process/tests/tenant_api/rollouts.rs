@@ -155,3 +155,37 @@ fn halted_change_stays_visible_and_later_calls_keep_it() {
         assert_eq!(next["document"]["residency"], only("DE")["residency"]);
     });
 }
+
+#[test]
+fn controller_closes_routes_on_all_nodes_during_a_rollout_and_after_its_halt() {
+    run_test(LIMIT, async {
+        let saas = with_long_stages().await;
+        let content = |[a, b]: [u16; 2]| {
+            json!([
+                { "path_prefix": "/a", "respond": { "status": a }, "lifts": ["respond"] },
+                { "path_prefix": "/b", "respond": { "status": b }, "lifts": ["respond"] },
+            ])
+        };
+        let close = async |statuses: [u16; 2]| {
+            saas.call("PATCH tenants/acme?now", json!({ "content": content(statuses) })).await.has(200);
+            for node in &saas.published.fleet.nodes {
+                for (path, status) in ["/a", "/b"].into_iter().zip(statuses) {
+                    assert_eq!(ask(node.http, &TestRequest::get("acme.app.test", path)).await.status, status);
+                }
+            }
+        };
+        let mut document = on("free");
+        document["within_plan"] = json!(true);
+        document["metadata"] = json!({ "controller": "a" });
+        document["content"] = content([200, 200]);
+        saas.call("PUT tenants/acme", document).await.has(201);
+        saas.call("PATCH tenants/acme", only("DE")).await.has(202);
+        until_staged(&saas, "acme").await;
+        close([404, 200]).await;
+
+        saas.command("history halt").await.succeeded();
+        close([404, 404]).await;
+        assert_eq!(saas.call("GET tenants/acme", NONE).await.has(200)["failed_change"]["state"], "halted");
+        saas.call("PATCH tenants/acme?now", json!({ "content": content([200, 404]) })).await.has(409);
+    });
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use graticule_node_consensus::history::{
     CallRecord, Change, DocumentPath, Memo, Revision, is_routine, is_routine_after,
 };
-use graticule_node_editing::{Action, Edit, Object, Target, restrictions_of};
+use graticule_node_editing::{Action, Edit, Object, Target, only_closes_routes, restrictions_of};
 use graticule_node_policy::document::ListedCredential;
 use graticule_node_policy::policy::TenantId;
 
@@ -24,6 +24,14 @@ impl Proposal<'_> {
             Some(partial) => is_routine_after(catalogue, partial, revision),
             None => is_routine(catalogue, std::slice::from_ref(revision)),
         }
+    }
+
+    /// Returns whether the call closes deleted routes at once. `both` are the latest document and the new one. A `PUT` does not
+    /// count, because its success would say that all nodes have the whole document.
+    pub(super) fn closes_routes(&self, both: Option<(&Object, &Object)>) -> bool {
+        self.call.options.now
+            && matches!(self.edit.action, Action::Patch(_))
+            && both.is_some_and(|(old, new)| only_closes_routes(old, new))
     }
 
     /// Returns whether the call will publish `change`, but only in stages or after the rollout in progress.

@@ -1,5 +1,7 @@
 //! What becomes of deleted routes before a change that needs stages.
 
+use graticule_node_editing::{only_closes_routes, transplant};
+
 use super::neighbours::{ingress, two_plans};
 use super::*;
 use crate::{Tenant, closing_patch, dry_run};
@@ -44,12 +46,41 @@ fn deleted_route_is_closed_although_another_takes_its_path() {
 }
 
 #[test]
-fn new_leader_closes_a_route_whose_path_and_service_are_gone() {
-    let mut cluster = with_old_route();
+fn new_leader_closes_a_deleted_route_although_another_has_its_path_or_service() {
+    for new in [rule("/new", "web"), rule("/old", "web"), rule("/new", "plain")] {
+        let mut cluster = with_old_route();
+        let before = tenant(&cluster);
+        delete(&mut cluster, Kind::HttpRoute, "shop/old");
+        cluster.route("shop/new", "a.test", &[new]);
+        assert_eq!(patched(&before, false, &cluster).unwrap(), ["/old 404", "/ kubernetes:shop/web:http"]);
+    }
+}
+
+#[test]
+fn new_leader_keeps_an_ingress_that_has_only_lost_its_rate_limit() {
+    let mut cluster = two_plans();
+    cluster.add(Kind::Ingress, "shop/main", ingress("a.test", &["/"], &[("limit-rps", "5")]));
     let before = tenant(&cluster);
-    delete(&mut cluster, Kind::HttpRoute, "shop/old");
+    cluster.add(Kind::Ingress, "shop/main", ingress("a.test", &["/"], &[]));
+    assert_eq!(patched(&before, false, &cluster), None);
+}
+
+#[test]
+fn deleted_route_is_closed_in_the_version_before_a_halted_change() {
+    let mut cluster = with_old_route();
+    let mut active = tenant(&cluster).document();
+    cluster.route("shop/old", "a.test", &[rule("/moved", "plain")]);
     cluster.route("shop/new", "a.test", &[rule("/new", "web")]);
-    assert_eq!(patched(&before, false, &cluster).unwrap(), ["/old 404", "/ kubernetes:shop/web:http"]);
+    let halted = tenant(&cluster).document();
+    assert!(!only_closes_routes(&active, &halted));
+
+    delete(&mut cluster, Kind::HttpRoute, "shop/old");
+    let mut closed = halted.clone();
+    closed["content"] = closing_patch(&halted, None, &tenant(&cluster)).unwrap()["content"].clone();
+    transplant(&halted, &closed, &mut active);
+    dry_run::read(active.clone()).unwrap();
+    assert_eq!(active["named_pools"].as_object().unwrap().len(), 1);
+    assert_eq!(summary(&active.into()), ["/old 404", "/ kubernetes:shop/web:http"]);
 }
 
 #[test]

@@ -1,0 +1,76 @@
+//! Closes the routes that were deleted in a cluster, in every version of the controller's tenant that is in force.
+
+use serde_json::{Value, json};
+
+use crate::json::Object;
+use crate::revocation::is_from_controller;
+
+/// Returns whether the ingress controller only refuses requests that `old` serves. It closes a TLS service by `networks`.
+pub fn only_closes_routes(old: &Object, new: &Object) -> bool {
+    let may_differ = |key: &str| [CONTENT, POOLS, "networks"].contains(&key);
+    is_from_controller(old)
+        && old.keys().chain(new.keys()).all(|key| may_differ(key) || old.get(key) == new.get(key))
+        && rules(new).all(|rule| is_refusal(rule) || rules(old).any(|known| is_same_rule(known, rule)))
+}
+
+/// Closes the rules of `other` whose conditions `latest` does not serve. That includes a path which has moved since, because
+/// a document does not say whether its route is among the deleted ones.
+pub(crate) fn close_routes(latest: &Object, other: &mut Object) {
+    let served: Vec<_> = rules(latest).filter(|rule| !is_refusal(rule)).map(condition_of).collect();
+    let close = |rule: &Object| {
+        let stays = is_refusal(rule) || served.contains(&condition_of(rule));
+        let mut lifts = rule.get(LIFTS).and_then(Value::as_array).cloned().unwrap_or_default();
+        // The other rules are meant to lack the new refusals.
+        if !lifts.contains(&json!(RESPOND)) {
+            lifts.push(json!(RESPOND));
+        }
+        let mut rule = if stays { rule.clone() } else { closed_rule(rule) };
+        rule.insert(LIFTS.to_owned(), lifts.into());
+        rule
+    };
+    let content: Value = rules(other).map(close).collect();
+    // Unused backends would make the next rollout look like a loss of backends. The name of a pool ends with a digest, so
+    // no other text contains it.
+    let text = content.to_string();
+    if let Some(Value::Object(pools)) = other.get_mut(POOLS) {
+        pools.retain(|name, _| text.contains(name.as_str()));
+        if pools.is_empty() {
+            other.remove(POOLS);
+        }
+    }
+    other.insert(CONTENT.to_owned(), content);
+}
+
+/// Returns a rule that refuses the same requests. It keeps the name, to which a rate limit may refer. Removing that limit would
+/// need stages.
+pub fn closed_rule(rule: &Object) -> Object {
+    let mut closed = condition_of(rule);
+    closed.extend(rule.get("name").map(|name| ("name".to_owned(), name.clone())));
+    closed.insert(RESPOND.to_owned(), json!({"status": 404}));
+    closed
+}
+
+/// Returns the keys with which the controller selects the requests of a rule.
+pub fn condition_of(rule: &Object) -> Object {
+    CONDITION_KEYS.into_iter().filter_map(|key| Some((key.to_owned(), rule.get(key)?.clone()))).collect()
+}
+
+pub fn is_refusal(rule: &Object) -> bool {
+    rule.get(RESPOND).and_then(|respond| respond["status"].as_u64()).is_some_and(|status| status >= 400)
+}
+
+/// Ignores `lifts`, which depend on the other rules.
+pub fn is_same_rule(one: &Object, other: &Object) -> bool {
+    one.keys().chain(other.keys()).all(|key| key == LIFTS || one.get(key) == other.get(key))
+}
+
+fn rules(document: &Object) -> impl Iterator<Item = &Object> {
+    document.get(CONTENT).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
+}
+
+pub(crate) const CONTENT: &str = "content";
+const POOLS: &str = "named_pools";
+const LIFTS: &str = "lifts";
+const RESPOND: &str = "respond";
+const CONDITION_KEYS: [&str; 9] =
+    ["path", "path_prefix", "path_regex", "scheme", "host_labels", "methods", "header", "query", "cookie"];
