@@ -1,15 +1,12 @@
 //! The client of the admin API. It tries the configured addresses in turn until one responds.
 
-use std::error::Error;
 use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_cli_common::{node_token, unless_silent};
-use graticule_node_api::{
-    Call, ClientError, ConnectionFault, DrainQuery, Method, Session, client, client_tls,
-};
+use graticule_node_api::{Call, DrainQuery, Method, Session, client, client_tls};
 use http::{HeaderValue, Request, Response, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
@@ -21,15 +18,17 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::fleet::{Answer, DrainResult};
+use crate::fleet::{Answer, CallError, DrainResult};
 use crate::state::{Event, Link};
 use crate::subscriptions::{Command, DrainAction, Subscriptions};
 
+mod error;
 mod orders;
 mod polls;
 mod updates;
 mod watcher;
 
+pub use error::{AccessError, NodeError};
 use orders::DrainRequests;
 use polls::Polls;
 pub use updates::{Message, Messages};
@@ -53,8 +52,6 @@ impl fmt::Debug for Access {
     }
 }
 
-type BoxError = Box<dyn Error + Send + Sync>;
-
 /// The connection's ends of the channels to the console.
 pub struct ConnectionChannels {
     /// The data that the console subscribes to.
@@ -65,11 +62,9 @@ pub struct ConnectionChannels {
     pub events: mpsc::Sender<Event>,
 }
 
-/// Forwards data from the admin API until the receiver of events is dropped. Returns an error message if
-/// the authorities cannot be loaded.
-pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(), String> {
-    let tls = client_tls(access.authorities.as_deref())
-        .map_err(|error| format!("cannot load the certificate authorities: {error}"))?;
+/// Forwards data from the admin API until the receiver of events is dropped. Fails if the authorities cannot be loaded.
+pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(), AccessError> {
+    let tls = client_tls(access.authorities.as_deref()).map_err(AccessError::Authorities)?;
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
     let client = Client::builder(TokioExecutor::new()).build(connector);
     let mut pause = PAUSE_MIN;
@@ -81,7 +76,7 @@ pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(),
             token_file: OnceLock::new(),
         };
         let Err(error) = node.follow(&mut channels, &mut pause).await else { return Ok(()) };
-        let lost = Link::Lost(address.clone(), with_advice(address, &*error));
+        let lost = Link::Lost(address.clone(), error.with_advice(address));
         if channels.events.send(Event::Link(lost)).await.is_err() {
             return Ok(());
         }
@@ -91,28 +86,6 @@ pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(),
         }
     }
     Ok(())
-}
-
-/// Describes why there is no connection to `address`, and what to do if that is known.
-fn with_advice(address: &str, error: &(dyn Error + 'static)) -> String {
-    let is_not_http =
-        error.source().and_then(|cause| cause.downcast_ref()).is_some_and(hyper::Error::is_parse);
-    let fault = if address.starts_with("https://") {
-        ConnectionFault::of_handshake(error)
-    } else {
-        is_not_http.then_some(ConnectionFault::NotHttp)
-    };
-    let advice = fault.map(|fault| format!("; {}", fault.advice())).unwrap_or_default();
-    root_cause(error) + &advice
-}
-
-/// Returns the innermost cause, because the client library's own errors only say that a request failed.
-fn root_cause(error: &(dyn Error + 'static)) -> String {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
 }
 
 /// A client of one node's admin API.
@@ -127,7 +100,7 @@ struct Node<'a> {
 impl Node<'_> {
     /// Sends requests until the node fails or the receiver of events is dropped. Resets `pause` if the
     /// node answers.
-    async fn follow(&self, channels: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), BoxError> {
+    async fn follow(&self, channels: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), NodeError> {
         let (session, first) = unless_silent(self.first_events(), async || self.answers().await).await??;
         *pause = PAUSE_MIN;
         for event in first {
@@ -139,7 +112,7 @@ impl Node<'_> {
     }
 
     /// Checks that the node can serve this console, and returns its session and the events that describe it.
-    async fn first_events(&self) -> Result<(Session, [Event; 3]), BoxError> {
+    async fn first_events(&self) -> Result<(Session, [Event; 3]), NodeError> {
         let health = self.call(&client::health()).await?;
         let session = self.call(&client::session()).await?;
         let link = Event::Link(Link::Connected(self.address.to_owned()));
@@ -151,7 +124,7 @@ impl Node<'_> {
         &self,
         session: &Session,
         ConnectionChannels { subscriptions, commands, events }: &mut ConnectionChannels,
-    ) -> Result<(), BoxError> {
+    ) -> Result<(), NodeError> {
         let orders = DrainRequests::default();
         let watcher = ListWatcher::new(self, session, subscriptions.clone(), events);
         let polls = Polls { node: self, subscriptions: subscriptions.clone(), events };
@@ -214,45 +187,41 @@ impl Node<'_> {
 
     /// Returns whether the node answers a call that needs no work.
     async fn answers(&self) -> bool {
-        self.call(&client::health()).await.err().is_none_or(|error| error.is::<ClientError>())
+        matches!(self.call(&client::health()).await, Ok(_) | Err(NodeError::Api(_)))
     }
 
-    /// Performs a call. Errors are messages for the operator.
-    async fn call_api<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, String> {
-        self.call(call).await.map_err(|error| root_cause(&*error))
+    /// Performs a call whose result the console shows, even if it fails.
+    async fn call_api<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, CallError> {
+        self.call(call).await.map_err(CallError::from)
     }
 
     /// Sends a GET request, and returns a successful response whose body is still being received.
-    async fn open(&self, path: &str) -> Result<Response<Incoming>, BoxError> {
-        let response =
-            timeout(ANSWER_TIMEOUT, self.send(Method::Get, path)).await.map_err(|_| "timed out")??;
+    async fn open(&self, path: &str) -> Result<Response<Incoming>, NodeError> {
+        let response = timeout(ANSWER_TIMEOUT, self.send(Method::Get, path)).await??;
         if response.status().is_success() {
             return Ok(response);
         }
         let status = response.status().as_u16();
-        let body = response.into_body();
-        let body = timeout(ANSWER_TIMEOUT, Limited::new(body, ANSWER_BYTES_MAX).collect()).await;
-        let body = body.map_err(|_| "timed out")??.to_bytes();
-        Err(client::health().read(status, &body).err().map_or("unexpected response".into(), Into::into))
+        let body = timeout(ANSWER_TIMEOUT, whole(response.into_body())).await??;
+        Err(client::health().read(status, &body).err().map_or(NodeError::UnexpectedResponse, NodeError::Api))
     }
 
-    async fn call<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, BoxError> {
+    async fn call<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, NodeError> {
         let (status, body) = self.fetch(call.method(), call.path()).await?;
         Ok(call.read(status, &body)?)
     }
 
     /// Returns the status and the whole body of a response.
-    async fn fetch(&self, method: Method, path: &str) -> Result<(u16, Bytes), BoxError> {
+    async fn fetch(&self, method: Method, path: &str) -> Result<(u16, Bytes), NodeError> {
         let answer = async {
             let answer = self.send(method, path).await?;
             let status = answer.status().as_u16();
-            let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
-            Ok::<_, BoxError>((status, body))
+            Ok::<_, NodeError>((status, whole(answer.into_body()).await?))
         };
-        timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| "timed out")?
+        timeout(ANSWER_TIMEOUT, answer).await?
     }
 
-    async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, BoxError> {
+    async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, NodeError> {
         let (address, token) = self.address_and_token();
         let scheme = if address.contains("://") { "" } else { "http://" };
         let method = match method {
@@ -263,7 +232,8 @@ impl Node<'_> {
         if let Some(token) = token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
-        let response = self.client.request(request.body(Empty::new())?).await?;
+        let request = request.body(Empty::new()).map_err(NodeError::transport)?;
+        let response = self.client.request(request).await.map_err(NodeError::transport)?;
         if let Some(file) = response.headers().get(node_token::FILE_HEADER)
             && let Some(connection) = response.extensions().get::<HttpInfo>()
         {
@@ -284,6 +254,12 @@ impl Node<'_> {
         let is_pinned = token.is_some() && !address.starts_with("https://");
         (if is_pinned { connection.remote_addr().to_string() } else { address }, token)
     }
+}
+
+/// Reads a body to its end.
+async fn whole(body: Incoming) -> Result<Bytes, NodeError> {
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(NodeError::Transport)?;
+    Ok(body.to_bytes())
 }
 
 /// The limit for one call to a node that answers others meanwhile.

@@ -1,6 +1,5 @@
 //! Starts the console in the mode that its options select: connected to a fleet, or replaying a recording.
 
-use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter};
 use std::path::Path;
@@ -12,24 +11,26 @@ use tokio::sync::{mpsc, watch};
 use crate::connection::ConnectionChannels;
 use crate::fleet::Answer;
 use crate::options::Options;
-use crate::recording::{Player, Recorder};
+use crate::recording::{Player, Recorder, RecordingError};
 use crate::state::{Event, Link, State};
 use crate::subscriptions::{Command, Subscriptions};
 use crate::theme::Level;
 
+mod error;
 mod interaction;
 mod playback;
 mod snapshot;
 mod switch;
 mod terminal;
 
-/// Runs the console until the operator quits, or prints a snapshot. Returns an error message for the
-/// operator.
-pub fn run(options: &Options) -> Result<(), String> {
+pub use error::ConsoleError;
+
+/// Runs the console until the operator quits, or prints a snapshot.
+pub fn run(options: &Options) -> Result<(), ConsoleError> {
     let mut state = State::new(options.theme);
     state.go(options.snapshot.as_ref().unwrap_or(&options.screen))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
+    let runtime = runtime.map_err(ConsoleError::Runtime)?;
     let result = match &options.replay {
         Some(path) => runtime.block_on(run_replay(state, read_recording(path)?, options)),
         None => runtime.block_on(run_connected(state, &options.with_named_context())),
@@ -39,16 +40,16 @@ pub fn run(options: &Options) -> Result<(), String> {
     result
 }
 
-async fn run_replay(mut state: State, mut player: Player, options: &Options) -> Result<(), String> {
+async fn run_replay(mut state: State, mut player: Player, options: &Options) -> Result<(), ConsoleError> {
     if options.snapshot.is_none() {
-        return playback::replay(state, player).await.map_err(unusable);
+        return playback::replay(state, player).await.map_err(ConsoleError::Terminal);
     }
     player.jump(Duration::MAX, &mut state);
     state.replay = Some("recording".to_owned());
     snapshot::print(&state, options)
 }
 
-async fn run_connected(mut state: State, options: &Options) -> Result<(), String> {
+async fn run_connected(mut state: State, options: &Options) -> Result<(), ConsoleError> {
     let (access, is_read_only) = options.access()?;
     state.set_context(options.fleet.context.clone(), is_read_only);
     if options.snapshot.is_some() {
@@ -60,19 +61,15 @@ async fn run_connected(mut state: State, options: &Options) -> Result<(), String
     Box::pin(interaction::interact(state, options, access, recorder)).await
 }
 
-fn read_recording(path: &Path) -> Result<Player, String> {
-    let failed = |error: &dyn Display| format!("cannot replay {}: {error}", path.display());
-    let file = File::open(path).map_err(|error| failed(&error))?;
-    Player::read(BufReader::new(file)).map_err(|error| failed(&error))
+fn read_recording(path: &Path) -> Result<Player, ConsoleError> {
+    let failed = |error| ConsoleError::Replay { path: path.to_owned(), error };
+    let file = File::open(path).map_err(RecordingError::Unopened).map_err(failed)?;
+    Player::read(BufReader::new(file)).map_err(failed)
 }
 
-fn create_recording(path: &Path) -> Result<Recorder<BufWriter<File>>, String> {
+fn create_recording(path: &Path) -> Result<Recorder<BufWriter<File>>, ConsoleError> {
     let recorder = File::create_new(path).and_then(|file| Recorder::new(BufWriter::new(file)));
-    recorder.map_err(|error| format!("cannot record to {}: {error}", path.display()))
-}
-
-fn unusable(error: impl Display) -> String {
-    format!("cannot use the terminal: {error}")
+    recorder.map_err(|error| ConsoleError::CreateRecording { path: path.to_owned(), error })
 }
 
 /// The console's ends of the channels to the connection.

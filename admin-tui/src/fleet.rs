@@ -25,12 +25,12 @@ pub enum Answer {
     Session(Session),
     /// The changes in a watched list.
     List(ListUpdate),
-    /// The wanted routing decision, or an error message.
-    Why(Result<Why, String>),
-    /// The id of a tenant, with its document or an error message.
-    Document(String, Result<TenantText, String>),
-    /// The query for a forecast, with its result or an error message.
-    Forecast(ForecastQuery, Result<Forecast, String>),
+    /// The wanted routing decision, or the error.
+    Why(Result<Why, CallError>),
+    /// The id of a tenant, with its document or the error.
+    Document(String, Result<TenantText, CallError>),
+    /// The query for a forecast, with its result or the error.
+    Forecast(ForecastQuery, Result<Forecast, CallError>),
     /// The results of a drain or undrain command.
     #[serde(rename = "told")]
     DrainResults(Vec<DrainResult>),
@@ -48,8 +48,33 @@ pub enum Answer {
 pub struct DrainResult {
     /// The node or region.
     pub target: String,
-    /// The responses of its nodes, or an error message.
-    pub result: Result<Vec<Drained>, String>,
+    /// The responses of its nodes, or the error.
+    pub result: Result<Vec<Drained>, CallError>,
+}
+
+/// Why a call has no result. Recordings have only its message, which they return as `Failed`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(from = "String", into = "String")]
+pub enum CallError {
+    /// With the message of the node or of the connection.
+    #[error("{0}")]
+    Failed(String),
+    #[error("it is not known whether the node received the request: the connection was lost")]
+    Unanswered,
+    #[error("the request was not sent: the connection was lost")]
+    NotSent,
+}
+
+impl From<String> for CallError {
+    fn from(message: String) -> Self {
+        Self::Failed(message)
+    }
+}
+
+impl From<CallError> for String {
+    fn from(error: CallError) -> Self {
+        error.to_string()
+    }
 }
 
 /// The current state of a list.
@@ -106,18 +131,18 @@ pub struct Fleet {
     pub refusals: KeyedList<Reported<Refusals>>,
     /// What is wrong in the fleet.
     pub problems: KeyedList<Finding>,
-    /// The id of the tenant whose document was requested last, with its text or an error message.
-    pub document: Option<(String, Result<TenantText, String>)>,
+    /// The id of the tenant whose document was requested last, with its text or the error.
+    pub document: Option<(String, Result<TenantText, CallError>)>,
     /// The demand and use of budgets at each node.
     pub budgets: KeyedList<Reported<Budget>>,
     /// The latest changes that nodes have detected.
     pub events: RecordList<Reported<Event>>,
     /// The latest finished requests that match the filter.
     pub requests: RecordList<Reported<LoggedRequest>>,
-    /// The last routing decision that was requested, or an error message.
-    pub why: Option<Result<Why, String>>,
-    /// The last query for a forecast, with its result or an error message.
-    pub forecast: Option<(ForecastQuery, Result<Forecast, String>)>,
+    /// The last routing decision that was requested, or the error.
+    pub why: Option<Result<Why, CallError>>,
+    /// The last query for a forecast, with its result or the error.
+    pub forecast: Option<(ForecastQuery, Result<Forecast, CallError>)>,
     /// The voters, once they have been polled.
     pub voters: Option<Result<Voters, LookupError>>,
     /// The demand and capacity of pools, once they have been polled.

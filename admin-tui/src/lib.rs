@@ -18,7 +18,3 @@ pub mod subscriptions;
 mod text;
 pub mod theme;
 pub mod view;
-
-pub use graticule_cli_common::contexts;
-#[doc(hidden)]
-pub use subscriptions as wanted;

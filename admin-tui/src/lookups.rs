@@ -1,7 +1,5 @@
 //! What the console polls because no list has it: voters, capacity, and the account of one tenant.
 
-use std::fmt;
-
 use graticule_node_api::history::History;
 use graticule_node_api::tenants::{ConsumerPage, TenantUsage};
 use graticule_node_api::{QuotaUsage, UsageTotals};
@@ -17,12 +15,15 @@ pub enum Lookup {
 }
 
 /// Why a lookup has no result.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 pub enum LookupError {
+    #[error("the connected node has an older release")]
     OlderRelease,
+    #[error("the fleet has no history; see the tenant's document")]
     NoHistory,
     /// With the message of the node or of the connection.
+    #[error("{0}")]
     Failed(String),
 }
 
@@ -85,15 +86,5 @@ impl From<History> for Voters {
             is_cut_off: history.unreachable_leader.is_some(),
             leader: history.leader.or(history.unreachable_leader),
         }
-    }
-}
-
-impl fmt::Display for LookupError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::OlderRelease => "the connected node has an older release",
-            Self::NoHistory => "the fleet has no history; see the tenant's document",
-            Self::Failed(message) => message,
-        })
     }
 }

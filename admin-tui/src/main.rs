@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap_complete::Shell;
-use graticule_tui::console;
+use graticule_tui::console::{self, ConsoleError};
 use graticule_tui::options::{Options, program};
 
 fn main() -> ExitCode {
@@ -13,16 +13,16 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // The error may contain text from a server, so control characters are removed.
-            let text = error.replace(|letter: char| letter.is_control() && letter != '\n', " ");
+            let text = error.to_string().replace(|letter: char| letter.is_control() && letter != '\n', " ");
             let _ = writeln!(std::io::stderr(), "graticule-tui: {text}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn write_completions(shell: Shell) -> Result<(), String> {
+fn write_completions(shell: Shell) -> Result<(), ConsoleError> {
     // Generated in memory first, because the generator panics if standard output is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut program(), "graticule-tui", &mut script);
-    std::io::stdout().write_all(&script).map_err(|error| format!("cannot write completions: {error}"))
+    std::io::stdout().write_all(&script).map_err(ConsoleError::Completions)
 }

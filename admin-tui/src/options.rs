@@ -6,7 +6,7 @@ use clap::{CommandFactory, Parser};
 use graticule_cli_common::contexts::Contexts;
 use graticule_cli_common::{AccessOptions, Origin, Target};
 
-use crate::connection::Access;
+use crate::connection::{Access, AccessError};
 use crate::theme::Theme;
 
 /// Watch and operate the whole fleet from any of its nodes.
@@ -58,8 +58,9 @@ impl Options {
     }
 
     /// Returns how to access the admin API, and whether the console is read-only.
-    pub fn access(&self) -> Result<(Access, bool), String> {
-        let Target { addresses, token, authorities, is_read_only, .. } = self.fleet.target()?;
+    pub fn access(&self) -> Result<(Access, bool), AccessError> {
+        let Target { addresses, token, authorities, is_read_only, .. } =
+            self.fleet.target().map_err(AccessError::Target)?;
         let authorities = authorities.map(|path| read(&path)).transpose()?;
         Ok((Access { addresses, token, authorities }, self.read_only || is_read_only))
     }
@@ -70,18 +71,20 @@ pub fn program() -> clap::Command {
     graticule_cli_common::help::documented(Options::command(), EXAMPLES)
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+fn read(path: &Path) -> Result<Vec<u8>, AccessError> {
+    std::fs::read(path).map_err(|error| AccessError::Unreadable { path: path.to_owned(), error })
 }
 
-fn size(text: &str) -> Result<(u16, u16), String> {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a width from 20 and a height from 5, such as 80x24")]
+struct InvalidSize;
+
+fn size(text: &str) -> Result<(u16, u16), InvalidSize> {
     let numbers =
         text.split_once('x').and_then(|(width, height)| Some((width.parse().ok()?, height.parse().ok()?)));
     let is_possible =
         |(width, height): &(u16, u16)| (20..=1_000).contains(width) && (5..=1_000).contains(height);
-    numbers
-        .filter(is_possible)
-        .ok_or_else(|| "expected a width from 20 and a height from 5, such as 80x24".to_owned())
+    numbers.filter(is_possible).ok_or(InvalidSize)
 }
 
 const EXAMPLES: &str = include_str!("examples.txt");
@@ -106,7 +109,7 @@ mod tests {
     fn missing_files_are_errors_with_their_names() {
         let options =
             Options::parse_from(["graticule-tui", "--admin", "a:1", "--admin-ca", "/nowhere/ca.pem"]);
-        assert!(options.access().unwrap_err().starts_with("cannot read /nowhere/ca.pem: "));
+        assert!(options.access().unwrap_err().to_string().starts_with("cannot read /nowhere/ca.pem: "));
     }
 
     #[test]

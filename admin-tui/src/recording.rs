@@ -36,6 +36,21 @@ enum Recorded {
     KeepAlive(()),
 }
 
+/// Why a recording cannot be played.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordingError {
+    #[error(transparent)]
+    Unopened(io::Error),
+    #[error("no recording; create one with --record")]
+    NoHeader,
+    #[error("it has format {0}, but this release reads formats up to {newest}; use a newer release", newest = FORMAT)]
+    UnknownFormat(u32),
+    #[error("line {number}: {error}")]
+    UnreadableLine { number: usize, error: io::Error },
+    #[error("line {number}: {error}")]
+    InvalidLine { number: usize, error: serde_json::Error },
+}
+
 /// Writes a recording.
 #[derive(Debug)]
 pub struct Recorder<W> {
@@ -68,13 +83,11 @@ impl<W: Write> Recorder<W> {
 }
 
 /// Checks that the first line of a file is the header of a recording that this release can read.
-fn check_format(head: &str) -> Result<(), String> {
+fn check_format(head: &str) -> Result<(), RecordingError> {
     match serde_json::from_str(head) {
         Ok(Head { graticule_recording: 1..=FORMAT }) => Ok(()),
-        Ok(Head { graticule_recording }) => Err(format!(
-            "it has format {graticule_recording}, but this release reads formats up to {FORMAT}; use a newer release"
-        )),
-        Err(_) => Err("no recording; create one with --record".to_owned()),
+        Ok(Head { graticule_recording }) => Err(RecordingError::UnknownFormat(graticule_recording)),
+        Err(_) => Err(RecordingError::NoHeader),
     }
 }
 
@@ -111,18 +124,18 @@ pub struct Player {
 
 impl Player {
     /// Parses a recording. Errors name the line.
-    pub fn read(file: impl BufRead) -> Result<Self, String> {
+    pub fn read(file: impl BufRead) -> Result<Self, RecordingError> {
         let mut lines = (1_usize..).zip(file.lines());
         let head = lines.next().and_then(|(_, line)| line.ok()).unwrap_or_default();
         check_format(&head)?;
         let mut entries = Vec::new();
         for (number, line) in lines {
-            let line = line.map_err(|error| format!("line {number}: {error}"))?;
+            let line = line.map_err(|error| RecordingError::UnreadableLine { number, error })?;
             match serde_json::from_str(&line) {
                 Ok(entry) => entries.push(entry),
                 // The last line is incomplete if the console was killed while writing it.
                 Err(error) if error.is_eof() => break,
-                Err(error) => return Err(format!("line {number}: {error}")),
+                Err(error) => return Err(RecordingError::InvalidLine { number, error }),
             }
         }
         Ok(Self { entries, played: 0, time: Duration::ZERO })
@@ -192,6 +205,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::fleet::CallError;
     use crate::lookups::{AccountPart, LookupError};
     use crate::theme::Theme;
     use crate::view::{as_text, testing};
@@ -273,13 +287,25 @@ mod tests {
     }
 
     #[test]
+    fn failed_call_is_recorded_as_its_message() {
+        let error = CallError::Failed("timed out".to_owned());
+        let file = recorded(&[(0, Event::from(Answer::Why(Err(error.clone()))))]);
+        let line = String::from_utf8_lossy(&file).lines().last().unwrap().to_owned();
+        assert_eq!(line, r#"{"ms":0,"answer":{"why":{"Err":"timed out"}}}"#);
+        let mut state = State::new(Theme::None);
+        Player::read(&file[..]).unwrap().jump(Duration::MAX, &mut state);
+        assert_eq!(state.fleet.why, Some(Err(error)));
+    }
+
+    #[test]
     fn other_files_are_refused_and_an_unfinished_line_is_left_out() {
-        assert!(Player::read(&b"hello\n"[..]).unwrap_err().contains("no recording"));
-        assert!(Player::read(&b"{\"graticule_recording\":9}\n"[..]).unwrap_err().contains("format 9"));
+        let refusal = |file: &[u8]| Player::read(file).unwrap_err().to_string();
+        assert!(refusal(b"hello\n").contains("no recording"));
+        assert!(refusal(b"{\"graticule_recording\":9}\n").contains("format 9"));
         let mut file = recorded(&[(0, Event::KeepAlive), (1, Event::KeepAlive)]);
         file.truncate(file.len() - 4);
         assert_eq!(Player::read(&file[..]).unwrap().entries.len(), 1);
         file.extend_from_slice(b"x\n{}\n");
-        assert!(Player::read(&file[..]).unwrap_err().starts_with("line 3: "));
+        assert!(refusal(&file).starts_with("line 3: "));
     }
 }

@@ -22,6 +22,7 @@ mod prompt;
 mod table;
 
 pub use changes::Change;
+pub use navigation::CommandError;
 use table::Step;
 pub use table::Table;
 

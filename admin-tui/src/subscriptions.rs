@@ -54,9 +54,6 @@ pub enum DrainAction {
     Uncordon,
 }
 
-#[doc(hidden)]
-pub use DrainAction as Told;
-
 /// Returns the target of a query for display.
 pub fn target(query: &DrainQuery) -> String {
     match (&query.node, &query.region) {
@@ -93,26 +90,6 @@ impl Subscriptions {
 }
 
 impl RequestFilter {
-    /// Parses `tenant=ID region=NAME outcome=OUTCOME`, in any order. Returns an error message for other
-    /// words.
-    pub fn parse<'w>(words: impl Iterator<Item = &'w str>) -> Result<Self, String> {
-        let mut filter = Self::default();
-        for word in words {
-            let field = match word.split_once('=') {
-                Some(("tenant", value)) => filter.tenant.replace(value.to_owned()),
-                Some(("region", value)) => filter.region.replace(value.to_owned()),
-                Some(("outcome", value)) => filter.outcome.replace(value.to_owned()),
-                _ => {
-                    return Err(format!("invalid filter `{word}`; expected tenant=, region= or outcome="));
-                }
-            };
-            if field.is_some() {
-                return Err(format!("`{word}` sets its key twice"));
-            }
-        }
-        Ok(filter)
-    }
-
     /// Returns whether a request matches.
     pub fn admits(&self, request: &LoggedRequest) -> bool {
         let class = request.status.map_or_else(|| "gone".to_owned(), |status| format!("{}xx", status / 100));
@@ -132,21 +109,5 @@ impl fmt::Display for RequestFilter {
         let fields = [("tenant", &self.tenant), ("region", &self.region), ("outcome", &self.outcome)];
         let mut fields = fields.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
         fields.try_for_each(|(name, value)| write!(f, " {name}={value}"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn requests_are_selected_by_named_words() {
-        let parse = |text: &str| RequestFilter::parse(text.split_whitespace());
-        let filter = parse("region=eu tenant=acme").unwrap();
-        assert_eq!((filter.tenant.as_deref(), filter.region.as_deref()), (Some("acme"), Some("eu")));
-        assert_eq!(filter.to_string(), " tenant=acme region=eu");
-        assert_eq!(parse("").unwrap(), RequestFilter::default());
-        assert!(parse("acme").unwrap_err().contains("expected tenant="));
-        assert!(parse("tenant=a tenant=b").unwrap_err().contains("twice"));
     }
 }

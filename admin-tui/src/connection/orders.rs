@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use graticule_node_api::{DrainQuery, Drained};
 
-use crate::fleet::DrainResult;
+use crate::fleet::{CallError, DrainResult};
 use crate::subscriptions::{Command, target};
 
 /// The requests of one drain or undrain command.
@@ -15,7 +15,7 @@ pub(super) struct DrainRequests(RefCell<Vec<Order>>);
 struct Order {
     target: String,
     /// `None` until the response arrives.
-    result: Option<Result<Vec<Drained>, String>>,
+    result: Option<Result<Vec<Drained>, CallError>>,
 }
 
 impl DrainRequests {
@@ -25,7 +25,7 @@ impl DrainRequests {
     }
 
     /// Stores the result of the first request that has none.
-    pub(super) fn answered(&self, result: Result<Vec<Drained>, String>) {
+    pub(super) fn answered(&self, result: Result<Vec<Drained>, CallError>) {
         if let Some(order) = self.0.borrow_mut().iter_mut().find(|order| order.result.is_none()) {
             order.result = Some(result);
         }
@@ -34,9 +34,9 @@ impl DrainRequests {
     /// Ends the command, and returns the result of each request.
     pub(super) fn take(&self) -> Vec<DrainResult> {
         // The first request without a response may have been received.
-        let mut unknown = "it is not known whether the node received the request: the connection was lost";
+        let mut unknown = CallError::Unanswered;
         let reply = |Order { target, result }| {
-            let result = result.unwrap_or_else(|| Err(std::mem::replace(&mut unknown, NOT_SENT).to_owned()));
+            let result = result.unwrap_or_else(|| Err(std::mem::replace(&mut unknown, CallError::NotSent)));
             DrainResult { target, result }
         };
         self.0.take().into_iter().map(reply).collect()
@@ -46,7 +46,7 @@ impl DrainRequests {
     pub(super) fn cancel_all(&self, waiting: impl Iterator<Item = Command>) -> Vec<Vec<DrainResult>> {
         let refused = |command| match command {
             Command::Drain(_, queries) => {
-                let reply = |query| DrainResult { target: target(query), result: Err(NOT_SENT.to_owned()) };
+                let reply = |query| DrainResult { target: target(query), result: Err(CallError::NotSent) };
                 Some(queries.iter().map(reply).collect())
             }
             Command::Forecast(_) => None,
@@ -58,8 +58,6 @@ impl DrainRequests {
             .collect()
     }
 }
-
-const NOT_SENT: &str = "the request was not sent: the connection was lost";
 
 #[cfg(test)]
 mod tests {
@@ -77,11 +75,13 @@ mod tests {
             Command::Drain(DrainAction::Drain, vec![query("d")]),
         ];
         let replies: Vec<_> = orders.cancel_all(waiting.into_iter()).into_iter().flatten().collect();
-        let messages =
-            |at: usize| (replies[at].target.as_str(), replies[at].result.clone().err().unwrap_or_default());
-        assert_eq!(messages(0), ("a", String::new()));
-        assert!(messages(1).1.starts_with("it is not known whether"), "{replies:?}");
-        assert_eq!([messages(2), messages(3)], [("c", NOT_SENT.to_owned()), ("d", NOT_SENT.to_owned())]);
+        let errors: Vec<_> =
+            replies.iter().map(|reply| (reply.target.as_str(), reply.result.clone().err())).collect();
+        let not_sent = Some(CallError::NotSent);
+        assert_eq!(
+            errors,
+            [("a", None), ("b", Some(CallError::Unanswered)), ("c", not_sent.clone()), ("d", not_sent)]
+        );
         assert!(orders.cancel_all(std::iter::empty()).is_empty());
     }
 }

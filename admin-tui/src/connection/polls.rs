@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use graticule_node_api::tenants::{Parameter, TenantCall, TenantRoute};
 use graticule_node_api::{
-    CapacityQuery, ClientError, Method, Problem, QuotaQuery, TenantTextQuery, UsageQuery, WhyQuery, client,
+    Call, CapacityQuery, Method, QuotaQuery, TenantTextQuery, UsageQuery, WhyQuery, client,
 };
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-use super::{BoxError, Node, root_cause};
+use super::{Node, NodeError};
 use crate::fleet::Answer;
 use crate::lookups::{AccountPart, LookupError, MonthlyUsage, Voters};
 use crate::state::Event;
@@ -76,33 +76,37 @@ impl Polls<'_> {
     }
 
     async fn voters(&self) -> Answer {
-        Answer::Voters(classified(self.node.call(&client::history()).await).map(Voters::from))
+        Answer::Voters(self.look_up(&client::history()).await.map(Voters::from))
     }
 
     async fn capacity(&self) -> Answer {
-        Answer::Capacity(classified(self.node.call(&client::capacity(&CapacityQuery::default())).await))
+        Answer::Capacity(self.look_up(&client::capacity(&CapacityQuery::default())).await)
     }
 
     async fn quotas(&self, tenant: String) -> Answer {
         let call = client::quotas(&QuotaQuery { tenant: tenant.clone(), consumer: None });
-        Answer::Account(tenant, AccountPart::Quotas(classified(self.node.call(&call).await)))
+        Answer::Account(tenant, AccountPart::Quotas(self.look_up(&call).await))
     }
 
     async fn consumers(&self, tenant: String) -> Answer {
-        let page = classified(self.read_tenant(TenantRoute::ListConsumers, &tenant).await);
+        let page = self.read_tenant(TenantRoute::ListConsumers, &tenant).await;
         Answer::Account(tenant, AccountPart::Consumers(page))
     }
 
     async fn usage(&self, tenant: String) -> Answer {
-        let usage = match classified(self.read_tenant(TenantRoute::GetUsage, &tenant).await) {
+        let usage = match self.read_tenant(TenantRoute::GetUsage, &tenant).await {
             Err(LookupError::NoHistory) => {
                 let call =
                     client::usage(&UsageQuery { tenant: Some(tenant.clone()), ..UsageQuery::default() });
-                classified(self.node.call(&call).await).map(|totals| MonthlyUsage::Node(Box::new(totals)))
+                self.look_up(&call).await.map(|totals| MonthlyUsage::Node(Box::new(totals)))
             }
             usage => usage.map(MonthlyUsage::Fleet),
         };
         Answer::Account(tenant, AccountPart::Usage(usage))
+    }
+
+    async fn look_up<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, LookupError> {
+        self.node.call(call).await.map_err(LookupError::from)
     }
 
     /// Reads from the tenant API; of a route with pages, the largest first page.
@@ -110,26 +114,14 @@ impl Polls<'_> {
         &self,
         route: TenantRoute,
         tenant: &str,
-    ) -> Result<T, BoxError> {
+    ) -> Result<T, LookupError> {
         let limit = Parameter::LIMIT_MAX.to_string();
         let call = TenantCall::<T>::new(route, &[tenant]).with(Parameter::Limit, Some(&limit));
         let (status, body) = self.node.fetch(Method::Get, call.path()).await?;
-        Ok(call.read(status, &body)?)
+        Ok(call.read(status, &body).map_err(NodeError::Api)?)
     }
 }
 
-fn classified<T>(result: Result<T, BoxError>) -> Result<T, LookupError> {
-    result.map_err(|error| match error.downcast_ref::<ClientError>() {
-        Some(ClientError::Problem(problem)) => match problem.r#type.as_str() {
-            Problem::UNKNOWN_PATH => LookupError::OlderRelease,
-            NO_HISTORY => LookupError::NoHistory,
-            _ => LookupError::Failed(problem.detail.clone()),
-        },
-        _ => LookupError::Failed(root_cause(&*error)),
-    })
-}
-
-const NO_HISTORY: &str = "urn:graticule:admin:no-history";
 const SHORT_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(5);
 /// For calls that parse a document, or make every node read its disk.

@@ -1,13 +1,11 @@
 //! Parses the event stream of `/v1/watch`.
 
-use std::error::Error;
-
 use bytes::Bytes;
 use graticule_node_api::{List, ListUpdate};
 use http_body_util::BodyExt;
 use hyper::body::Body;
 
-type BoxError = Box<dyn Error + Send + Sync>;
+use super::error::{BoxError, NodeError};
 
 /// A message of the event stream.
 #[derive(Debug, Clone, PartialEq)]
@@ -41,7 +39,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Messages<B> {
     }
 
     /// Waits for the next event.
-    pub async fn next(&mut self) -> Result<Message, BoxError> {
+    pub async fn next(&mut self) -> Result<Message, NodeError> {
         loop {
             let end = self.received[self.searched..].windows(2).position(|two| two == b"\n\n");
             if let Some(end) = end.map(|end| self.searched + end) {
@@ -51,12 +49,12 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Messages<B> {
             }
             self.searched = self.received.len().saturating_sub(1);
             if self.received.len() > EVENT_BYTES_MAX {
-                return Err("an event is too long".into());
+                return Err(NodeError::EventTooLong);
             }
             match self.body.frame().await {
                 None => return Ok(Message::End),
                 Some(frame) => {
-                    let frame = frame.map_err(Into::into)?;
+                    let frame = frame.map_err(NodeError::transport)?;
                     self.received.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
                 }
             }
@@ -65,7 +63,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Messages<B> {
 }
 
 /// Parses one event. Events of unknown lists become [`Message::Nothing`].
-fn message(event: &[u8]) -> Result<Message, BoxError> {
+fn message(event: &[u8]) -> Result<Message, NodeError> {
     let field = |name: &str| {
         let mut lines = event.split(|byte| *byte == b'\n');
         lines.find_map(|line| line.strip_prefix(name.as_bytes())?.strip_prefix(b": "))
@@ -110,6 +108,6 @@ mod tests {
 
     #[test]
     fn malformed_data_is_an_error() {
-        assert!(message(b"event: nodes\ndata: [\n\n").is_err());
+        assert!(matches!(message(b"event: nodes\ndata: [\n\n"), Err(NodeError::InvalidEvent(_))));
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use graticule_node_api::{ClientError, List, Session, WatchQuery, client};
+use graticule_node_api::{List, Session, WatchQuery, client};
 use hyper::body::Incoming;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::{BoxError, Message, Messages, Node, PAUSE_MIN, root_cause};
+use super::{Message, Messages, Node, NodeError, PAUSE_MIN};
 use crate::fleet::Answer;
 use crate::state::Event;
 use crate::subscriptions::{RequestFilter, Subscriptions};
@@ -41,19 +41,17 @@ impl<'w> ListWatcher<'w> {
     }
 
     /// Opens one stream after the other, until the node fails or the console ends.
-    pub(super) async fn run(mut self) -> Result<(), BoxError> {
+    pub(super) async fn run(mut self) -> Result<(), NodeError> {
         while self.stream().await?.is_continue() {}
         Ok(())
     }
 
-    async fn stream(&mut self) -> Result<ControlFlow<()>, BoxError> {
+    async fn stream(&mut self) -> Result<ControlFlow<()>, NodeError> {
         let subscriptions = self.supported();
         let query = self.cursor.resume(subscriptions);
         let has_filter = self.cursor.subscribed.requests != RequestFilter::default();
         match self.node.open(&client::watch_path(&query)).await {
-            Err(error) if has_filter && error.is::<ClientError>() => {
-                Ok(self.reject_filter(root_cause(&*error)).await)
-            }
+            Err(NodeError::Api(error)) if has_filter => Ok(self.reject_filter(error.to_string()).await),
             response => self.forward(Messages::new(response?.into_body())).await,
         }
     }
@@ -73,10 +71,10 @@ impl<'w> ListWatcher<'w> {
     }
 
     /// Forwards the messages of a stream until another one is needed.
-    async fn forward(&mut self, mut messages: Messages<Incoming>) -> Result<ControlFlow<()>, BoxError> {
+    async fn forward(&mut self, mut messages: Messages<Incoming>) -> Result<ControlFlow<()>, NodeError> {
         loop {
             let message = tokio::select! {
-                message = timeout(SILENCE_MAX, messages.next()) => message.map_err(|_| "the event stream has stalled")??,
+                message = timeout(SILENCE_MAX, messages.next()) => message.map_err(|_| NodeError::Stalled)??,
                 changed = self.subscriptions.changed() => match changed {
                     Err(_) => return Ok(Break(())),
                     Ok(()) if let wanted = self.supported() && self.cursor.serves(&wanted) => continue,

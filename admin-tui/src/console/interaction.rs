@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, interval, sleep_until};
 
+use super::error::ConsoleError;
 use super::switch::{SwitchError, switch};
 use super::terminal::{Input, Screen};
-use super::{Channels, FRAME_INTERVAL, channels, stopped, unusable};
+use super::{Channels, FRAME_INTERVAL, channels, stopped};
 use crate::connection::{self, Access};
 use crate::options::Options;
 use crate::recording::Recorder;
@@ -23,15 +24,15 @@ pub(super) async fn interact(
     options: &Options,
     mut access: Access,
     recorder: Option<Recorder<BufWriter<File>>>,
-) -> Result<(), String> {
+) -> Result<(), ConsoleError> {
     let (channels, mut ends) = channels(&state);
-    let mut stop = pin!(stopped().map_err(unusable)?);
-    let screen = Screen::open().map_err(unusable)?;
+    let mut stop = pin!(stopped().map_err(ConsoleError::Terminal)?);
+    let screen = Screen::open().map_err(ConsoleError::Terminal)?;
     let mut interaction = Interaction { screen, state, channels, recorder, start: Instant::now() };
     loop {
         let next = tokio::select! {
             next = interaction.run(options) => next?,
-            ended = connection::run(access, ends) => return ended,
+            ended = connection::run(access, ends) => return ended.map_err(ConsoleError::Access),
             () = &mut stop => None,
         };
         let Some(next) = next else { return Ok(()) };
@@ -52,7 +53,7 @@ struct Interaction {
 
 impl Interaction {
     /// Returns the access to the fleet that the operator has switched to, or `None` at the end.
-    async fn run(&mut self, options: &Options) -> Result<Option<Access>, String> {
+    async fn run(&mut self, options: &Options) -> Result<Option<Access>, ConsoleError> {
         let mut ticks = interval(TICK);
         // When the next frame may be drawn, and whether there is anything new to draw.
         let mut redraw = self.start;
@@ -75,7 +76,7 @@ impl Interaction {
             }
             is_outdated = !is_urgent && Instant::now() < redraw;
             if !is_outdated {
-                if self.screen.draw(&self.state).map_err(unusable)?.is_break() {
+                if self.screen.draw(&self.state).map_err(ConsoleError::Terminal)?.is_break() {
                     return Ok(None);
                 }
                 redraw = Instant::now() + FRAME_INTERVAL;
@@ -84,7 +85,7 @@ impl Interaction {
     }
 
     /// Handles an input and the events that are already queued, so that they are drawn in the same frame.
-    fn handle_batch(&mut self, input: Input) -> Result<ControlFlow<()>, String> {
+    fn handle_batch(&mut self, input: Input) -> Result<ControlFlow<()>, ConsoleError> {
         let mut next = Some(self.screen.event(input, &self.state));
         while let Some(event) = next {
             let now = self.start.elapsed();
@@ -120,9 +121,9 @@ impl Interaction {
         }
     }
 
-    fn record(&mut self, event: &Event, now: Duration) -> Result<(), String> {
+    fn record(&mut self, event: &Event, now: Duration) -> Result<(), ConsoleError> {
         let Some(recorder) = &mut self.recorder else { return Ok(()) };
-        recorder.record(event, now).map_err(|error| format!("cannot write the recording: {error}"))
+        recorder.record(event, now).map_err(ConsoleError::WriteRecording)
     }
 }
 

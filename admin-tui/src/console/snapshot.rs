@@ -8,14 +8,15 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::channels;
+use super::error::ConsoleError;
 use crate::connection::{self, Access};
 use crate::options::Options;
 use crate::state::{Event, Link, State};
 use crate::subscriptions::Subscriptions;
 use crate::view;
 
-/// Updates the state until the data of its screen has arrived. Returns an error message if it does not.
-pub(super) async fn load(state: &mut State, access: Access) -> Result<(), String> {
+/// Updates the state until the data of its screen has arrived. Fails if it does not.
+pub(super) async fn load(state: &mut State, access: Access) -> Result<(), ConsoleError> {
     let (mut channels, ends) = channels(state);
     let addresses = access.addresses.len();
     let time = SNAPSHOT_TIMEOUT + Silent::AFTER * addresses.saturating_sub(1) as u32;
@@ -25,8 +26,10 @@ pub(super) async fn load(state: &mut State, access: Access) -> Result<(), String
     };
     let is_late = timeout(time, complete).await.ok().transpose()?.is_none();
     match &state.link {
-        Link::Lost(address, error) => Err(format!("no connection to {address}: {error}")),
-        _ if is_late => Err("the admin API did not answer in time".to_owned()),
+        Link::Lost(address, cause) => {
+            Err(ConsoleError::NoConnection { address: address.clone(), cause: cause.clone() })
+        }
+        _ if is_late => Err(ConsoleError::Late(Silent)),
         Link::Connecting | Link::Connected(_) => Ok(()),
     }
 }
@@ -72,14 +75,12 @@ fn is_complete(state: &State) -> bool {
 }
 
 /// Prints the current screen as text or as an image.
-pub(super) fn print(state: &State, options: &Options) -> Result<(), String> {
+pub(super) fn print(state: &State, options: &Options) -> Result<(), ConsoleError> {
     let draw = if options.svg { view::as_svg } else { view::as_text };
     let text = draw(state, options.size);
     match io::stdout().write_all(text.as_bytes()) {
         // A reader such as `head` may close the pipe early.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(format!("cannot print the screen: {error}"))
-        }
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(ConsoleError::Print(error)),
         _ => Ok(()),
     }
 }

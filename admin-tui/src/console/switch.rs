@@ -1,39 +1,41 @@
 //! Finds the fleet that the operator switches to.
 
-use std::fmt;
-
 use graticule_cli_common::AccessOptions;
 use graticule_cli_common::contexts::Contexts;
 use graticule_node_api::client_tls;
 
-use crate::connection::Access;
+use crate::connection::{Access, AccessError};
 use crate::description::joined;
 use crate::options::Options;
 use crate::state::State;
 
 /// Why the console stays with its fleet.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum SwitchError {
+    #[error("a drain or cordon has no result yet; switch when it has")]
     ChangePending,
+    #[error("there are no contexts; define them in ~/.config/graticule/contexts.toml")]
+    NoContexts,
     /// With the names of all contexts.
+    #[error("type :context NAME; there are {}", joined(.0))]
     NoName(Vec<String>),
     /// The context or one of its files is missing or invalid.
-    Unusable(String),
+    #[error(transparent)]
+    Unusable(#[from] AccessError),
 }
 
 /// Returns the access to a context and an empty state for it. `-` is the fleet that the console was started with.
 pub(super) fn switch(state: &State, options: &Options, name: &str) -> Result<(State, Access), SwitchError> {
     if name.is_empty() {
         let file = Contexts::path().filter(|path| path.exists());
-        let known = file.as_deref().map(Contexts::read).transpose().map_err(SwitchError::Unusable)?;
-        return Err(SwitchError::NoName(known.unwrap_or_default().contexts.into_keys().collect()));
+        let known = file.as_deref().map(Contexts::read).transpose().map_err(AccessError::Target)?;
+        let names: Vec<_> = known.unwrap_or_default().contexts.into_keys().collect();
+        return Err(if names.is_empty() { SwitchError::NoContexts } else { SwitchError::NoName(names) });
     }
     let options = options_for(options, name);
-    let (access, is_read_only) = options.access().map_err(SwitchError::Unusable)?;
+    let (access, is_read_only) = options.access()?;
     // The connection would end the console for this.
-    client_tls(access.authorities.as_deref()).map_err(|error| {
-        SwitchError::Unusable(format!("cannot load the certificate authorities: {error}"))
-    })?;
+    client_tls(access.authorities.as_deref()).map_err(AccessError::Authorities)?;
     let mut state = state.without_fleet();
     state.set_context(options.fleet.context, is_read_only);
     Ok((state, access))
@@ -47,19 +49,6 @@ fn options_for(options: &Options, name: &str) -> Options {
     Options {
         fleet: AccessOptions { context: Some(name.to_owned()), ..AccessOptions::default() },
         ..options.clone()
-    }
-}
-
-impl fmt::Display for SwitchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ChangePending => f.write_str("a drain or cordon has no result yet; switch when it has"),
-            Self::NoName(names) if names.is_empty() => {
-                f.write_str("there are no contexts; define them in ~/.config/graticule/contexts.toml")
-            }
-            Self::NoName(names) => write!(f, "type :context NAME; there are {}", joined(names)),
-            Self::Unusable(cause) => f.write_str(cause),
-        }
     }
 }
 

@@ -4,7 +4,7 @@ use graticule_node_api::TenantText;
 
 use super::{Cell, Row, Screen, titles};
 use crate::description::Description;
-use crate::fleet::Fleet;
+use crate::fleet::{CallError, Fleet};
 use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
@@ -28,7 +28,7 @@ fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
     document.map(|(_, document)| lines(document)).unwrap_or_default()
 }
 
-fn lines(document: &Result<TenantText, String>) -> Vec<Row> {
+fn lines(document: &Result<TenantText, CallError>) -> Vec<Row> {
     let remark =
         |key: &str, text: &str, level| Row::new(key, vec![Cell::default(), Cell::text(text).at(level)]);
     let numbered = |name: &str, text: &str| {
@@ -39,7 +39,7 @@ fn lines(document: &Result<TenantText, String>) -> Vec<Row> {
     };
     let document = match document {
         Ok(document) => document,
-        Err(error) => return vec![remark("error", error, Level::Error)],
+        Err(error) => return vec![remark("error", &error.to_string(), Level::Error)],
     };
     let warning = "The node refuses this text, and uses an earlier one.";
     let mut rows = Vec::from_iter(document.refused.then(|| remark("refused", warning, Level::Error)));

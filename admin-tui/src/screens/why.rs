@@ -67,7 +67,7 @@ fn row(candidate: &Candidate) -> Row {
 fn decision(fleet: &Fleet) -> String {
     match &fleet.why {
         None => "type :why TENANT [ADDRESS] [PATH] [NODE]".to_owned(),
-        Some(Err(error)) => error.clone(),
+        Some(Err(error)) => error.to_string(),
         Some(Ok(why)) => {
             let Why { tenant, path, edge, client_country, region, reason, .. } = why;
             let via = why.via().map_or_else(String::new, |via| format!(" via {via}"));

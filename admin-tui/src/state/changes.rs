@@ -4,7 +4,7 @@ use graticule_node_api::{DrainQuery, Drained, Forecast, ForecastQuery};
 use ratatui::crossterm::event::KeyCode;
 
 use super::{Link, Mode, State};
-use crate::fleet::DrainResult;
+use crate::fleet::{CallError, DrainResult};
 use crate::subscriptions::{Command, DrainAction, target};
 use crate::theme::Level;
 
@@ -59,7 +59,7 @@ impl State {
     }
 
     /// Returns the forecast for a change, if it has arrived.
-    pub fn forecast(&self, change: &Change) -> Option<&Result<Forecast, String>> {
+    pub fn forecast(&self, change: &Change) -> Option<&Result<Forecast, CallError>> {
         let (forecast_query, forecast) = self.fleet.forecast.as_ref()?;
         (*forecast_query == change.forecast()).then_some(forecast)
     }

@@ -9,10 +9,24 @@ use crate::keys::{Action, BINDINGS, Binding};
 use crate::screens::{Row, SCREENS, Screen};
 use crate::subscriptions::RequestFilter;
 
+/// Why a command opens no screen.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommandError {
+    #[error("there is no screen `{0}`; there are {names}", names = screen_names())]
+    UnknownScreen(String),
+    /// With the keys that the screen accepts.
+    #[error("invalid filter `{word}`; expected {}=", .keys.join("=, "))]
+    UnknownKey { word: String, keys: &'static [&'static str] },
+    #[error("`{0}` sets its key twice")]
+    RepeatedKey(String),
+    #[error("invalid argument `{0}`; expected an address, a path that begins with /, or a node")]
+    InvalidWhyArgument(String),
+}
+
 impl State {
     /// Switches to the screen that `command` names. The arguments of `why` describe a request, and those of other screens
-    /// limit their rows. Returns an error message if the screen or an argument is invalid.
-    pub fn go(&mut self, command: &str) -> Result<(), String> {
+    /// limit their rows.
+    pub fn go(&mut self, command: &str) -> Result<(), CommandError> {
         let mut words = command.split_whitespace().peekable();
         let mut screen = find_screen(words.next().unwrap_or_default())?;
         match SCREENS[screen].name {
@@ -80,29 +94,40 @@ fn scope<'w>(
     screen: &Screen,
     fleet: &Fleet,
     words: impl Iterator<Item = &'w str>,
-) -> Result<RequestFilter, String> {
-    let Some(first) = screen.scope_keys.first() else { return Ok(RequestFilter::default()) };
-    let with_key = |word: &str| match word.split_once('=') {
-        None if screen.scope_keys.contains(&"region") && fleet.regions.items.contains_key(word) => {
-            Ok(format!("region={word}"))
+) -> Result<RequestFilter, CommandError> {
+    let keys = screen.scope_keys;
+    let mut filter = RequestFilter::default();
+    let Some(&first) = keys.first() else { return Ok(filter) };
+    for word in words {
+        let (key, value) = match word.split_once('=') {
+            Some(pair) => pair,
+            None if keys.contains(&"region") && fleet.regions.items.contains_key(word) => ("region", word),
+            None => (first, word),
+        };
+        let field = match (key, keys.contains(&key)) {
+            ("tenant", true) => &mut filter.tenant,
+            ("region", true) => &mut filter.region,
+            ("outcome", true) => &mut filter.outcome,
+            _ => return Err(CommandError::UnknownKey { word: word.to_owned(), keys }),
+        };
+        if field.replace(value.to_owned()).is_some() {
+            return Err(CommandError::RepeatedKey(format!("{key}={value}")));
         }
-        None => Ok(format!("{first}={word}")),
-        Some((key, _)) if screen.scope_keys.contains(&key) => Ok(word.to_owned()),
-        Some(_) => Err(format!("invalid filter `{word}`; expected {}=", screen.scope_keys.join("=, "))),
-    };
-    RequestFilter::parse(words.map(with_key).collect::<Result<Vec<_>, _>>()?.iter().map(String::as_str))
+    }
+    Ok(filter)
 }
 
-/// Returns the position of a screen, or an error message that lists all screens.
-fn find_screen(name: &str) -> Result<usize, String> {
-    Screen::find(name).ok_or_else(|| {
-        let names: Vec<_> = SCREENS.iter().map(|screen| screen.name).collect();
-        format!("there is no screen `{name}`; there are {}", names.join(", "))
-    })
+/// Returns the position of a screen.
+fn find_screen(name: &str) -> Result<usize, CommandError> {
+    Screen::find(name).ok_or_else(|| CommandError::UnknownScreen(name.to_owned()))
+}
+
+fn screen_names() -> String {
+    SCREENS.iter().map(|screen| screen.name).collect::<Vec<_>>().join(", ")
 }
 
 /// Parses the arguments of `why`: a tenant, then an address, a path and an edge node in any order.
-fn why<'w>(tenant: &str, words: impl Iterator<Item = &'w str>) -> Result<WhyQuery, String> {
+fn why<'w>(tenant: &str, words: impl Iterator<Item = &'w str>) -> Result<WhyQuery, CommandError> {
     let mut query = WhyQuery { tenant: tenant.to_owned(), ..WhyQuery::default() };
     for word in words {
         if word.starts_with('/') {
@@ -110,11 +135,7 @@ fn why<'w>(tenant: &str, words: impl Iterator<Item = &'w str>) -> Result<WhyQuer
         } else if let Ok(address) = word.parse() {
             query.ip = Some(address);
         } else {
-            let edge = word.parse().map_err(|_| {
-                format!(
-                    "invalid argument `{word}`; expected an address, a path that begins with /, or a node"
-                )
-            })?;
+            let edge = word.parse().map_err(|_| CommandError::InvalidWhyArgument(word.to_owned()))?;
             query.edge = Some(edge);
         }
     }
@@ -125,8 +146,18 @@ fn why<'w>(tenant: &str, words: impl Iterator<Item = &'w str>) -> Result<WhyQuer
 mod tests {
     use graticule_node_api::List;
 
+    use super::CommandError;
     use crate::state::tests::{keys, press};
     use crate::view::testing;
+
+    #[test]
+    fn requests_are_selected_by_named_words() {
+        let mut state = testing::state("requests region=eu tenant=acme");
+        assert_eq!(state.scope().to_string(), " tenant=acme region=eu");
+        assert_eq!(state.go("requests a tenant=b"), Err(CommandError::RepeatedKey("tenant=b".to_owned())));
+        let unknown = state.go("toml region=eu").unwrap_err();
+        assert_eq!(unknown.to_string(), "invalid filter `region=eu`; expected tenant=");
+    }
 
     #[test]
     fn arguments_of_why_may_have_any_order() {

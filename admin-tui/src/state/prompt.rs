@@ -38,7 +38,7 @@ impl State {
         } else if !word.is_empty()
             && let Err(error) = self.go(command)
         {
-            self.notice = Some((error, Level::Warning));
+            self.notice = Some((error.to_string(), Level::Warning));
         }
         ControlFlow::Continue(())
     }

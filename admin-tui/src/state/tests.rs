@@ -43,7 +43,7 @@ fn request_is_described_after_the_name_of_its_screen() {
     let subscriptions = state.subscriptions().why.unwrap();
     assert_eq!((subscriptions.tenant.as_str(), subscriptions.path.as_deref()), ("acme", Some("/a")));
     assert_eq!((subscriptions.ip, subscriptions.edge), ("2001:db8::1".parse().ok(), "eu-1".parse().ok()));
-    assert!(state.go("why acme 10.0.0.300").unwrap_err().contains("10.0.0.300"));
+    assert!(state.go("why acme 10.0.0.300").unwrap_err().to_string().contains("10.0.0.300"));
     let _ = press(&mut state, ":nodes\n");
     assert_eq!(state.subscriptions().why, None);
 }
@@ -164,8 +164,10 @@ fn marked_nodes_leave_when_the_operator_has_seen_what_happens() {
     let drained =
         serde_json::from_value(json!([{"node": "eu-central-1", "stage": "draining", "error": null}]));
     let reply = |target: &str, result| DrainResult { target: target.to_owned(), result };
-    let replies =
-        vec![reply("eu-central-1", Ok(drained.unwrap())), reply("eu-central-2", Err("no answer".into()))];
+    let replies = vec![
+        reply("eu-central-1", Ok(drained.unwrap())),
+        reply("eu-central-2", Err("no answer".to_owned().into())),
+    ];
     let _ = state.handle(Event::Answer(Box::new(Answer::DrainResults(replies))), Duration::ZERO);
     let (notice, level) = state.notice.clone().unwrap();
     assert_eq!((notice.as_str(), level), ("eu-central-1 draining, eu-central-2: no answer", Level::Error));
