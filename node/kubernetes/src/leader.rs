@@ -110,7 +110,7 @@ impl<'a> Leader<'a> {
     /// Starts what can be started, and handles one occurrence.
     pub(crate) async fn step(&mut self, cluster: &mut Cluster, updates: &mut mpsc::Receiver<Update>) {
         self.tenants.start(&self.translation);
-        self.reporting.start(cluster, &self.translation, &self.tenants.ledger);
+        self.reporting.start(cluster, &self.translation, &self.tenants.publish_results);
         tokio::select! {
             Some(update) = updates.recv() => {
                 let changes = cluster.apply(update);

@@ -86,7 +86,7 @@ pub(super) async fn run(
         shutdown_reason = until_ended(&mut phase) => shutdown_reason,
         never = shared.liveness.answer(index, is_well) => match never {},
     };
-    shared.ledgers.close_all(shutdown_reason);
+    shared.watermarks.close_all(shutdown_reason);
     endpoint_guard.close_and_wait(shutdown_reason, tasks).await;
     // Before `phase` is dropped, which tells the node that this worker has stopped.
     meter.flush();

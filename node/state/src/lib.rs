@@ -8,7 +8,7 @@ use graticule_node_archive::Archive;
 use graticule_node_atomics::{Drain, Moment, RejectionCounts};
 use graticule_node_cache::ResponseCache;
 use graticule_node_http::frame_meter::FloodCounts;
-use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
+use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Paths, ShutdownReason, Watermarks};
 use graticule_node_models::ModelState;
 use graticule_node_policy::policy::{FeedStage, Policy, TenantId};
 use graticule_node_routing::decide::Snapshot;
@@ -144,7 +144,7 @@ pub struct NodeState {
     /// The request tunnels of all workers.
     pub paths: Arc<Paths>,
     /// Which requests of other nodes may have reached a backend.
-    pub ledgers: Arc<Ledgers>,
+    pub watermarks: Arc<Watermarks>,
     pub detours: Arc<Detours>,
     pub liveness: WorkerLiveness,
 }
@@ -254,7 +254,7 @@ impl NodeState {
             firewall: Arc::default(),
             orders_certificates: AtomicBool::new(false),
             paths: Arc::default(),
-            ledgers: Arc::default(),
+            watermarks: Arc::default(),
             detours: Arc::default(),
             liveness: WorkerLiveness::new(workers),
         };

@@ -13,16 +13,16 @@ use super::export::{Export, Target};
 use crate::output::{listed, print, print_error, print_json, table};
 use crate::{Failure, display_path};
 
+mod directory;
 mod event;
 mod journal;
-mod ledger;
 mod options;
 mod sender;
 mod service;
 
+use directory::{Backlog, SenderDirectory};
 use event::Customers;
 use journal::State;
-use ledger::{Backlog, Ledger};
 pub(super) use options::SendOptions;
 use sender::Sender;
 
@@ -55,9 +55,9 @@ pub(super) async fn run(options: &SendOptions) -> Result<(), Failure> {
     let world = World::system();
     let sender = options.sender(&world)?;
     let customers = options.customers(&*world.disk)?;
-    let mut ledger = Ledger::open(&*world.disk, &options.directory, options.to)?;
-    ledger.adopt_meters(&options.meters)?;
-    if ledger.last_run_s().is_none() && !options.restored {
+    let mut directory = SenderDirectory::open(&*world.disk, &options.directory, options.to)?;
+    directory.adopt_meters(&options.meters)?;
+    if directory.last_run_s().is_none() && !options.restored {
         print_error(format_args!(
             "warning: {} is a new ledger; if you have one already, pass that directory in later runs",
             display_path(&options.directory)
@@ -67,19 +67,19 @@ pub(super) async fn run(options: &SendOptions) -> Result<(), Failure> {
         print_error(
             "warning: the directory lacks what was exported after its backup; compare invoices with `graticule usage`",
         );
-        ledger.note_restore(world.clock.wall_s())?;
+        directory.note_restore(world.clock.wall_s())?;
     }
-    review_backlog(options, &sender, &customers, &mut ledger).await?;
-    ledger.begin_run(world.clock.wall_s())?;
+    review_backlog(options, &sender, &customers, &mut directory).await?;
+    directory.begin_run(world.clock.wall_s())?;
 
     let export = Export::run(Target::Days(&options.directory), None, &options.nodes).await?;
     let mut is_complete = export.print_problems();
     let mut report = Report { export, ..Report::default() };
-    for day in ledger.unsettled_days()? {
-        let mut backlog = ledger.backlog(&day, &options.meters, &customers)?;
+    for day in directory.unsettled_days()? {
+        let mut backlog = directory.backlog(&day, &options.meters, &customers)?;
         apply_decisions(options, &sender, &mut backlog)?;
         sender.deliver(&mut backlog.journal, &backlog.events).await?;
-        is_complete &= ledger.settle(&day, &backlog)?;
+        is_complete &= directory.settle(&day, &backlog)?;
         report.add(&sender, backlog);
     }
     if options.nodes.json {
@@ -102,13 +102,13 @@ async fn review_backlog(
     options: &SendOptions,
     sender: &Sender,
     customers: &Customers,
-    ledger: &mut Ledger<'_>,
+    directory: &mut SenderDirectory<'_>,
 ) -> Result<(), Failure> {
-    let is_stale = ledger.last_run_s().is_some_and(|time_s| sender.may_have_forgotten(time_s));
+    let is_stale = directory.last_run_s().is_some_and(|time_s| sender.may_have_forgotten(time_s));
     let mut unknown: Vec<_> = options.skip.iter().chain(&options.resend).collect();
     unknown.retain(|name| ![UNCONFIRMED, STALE].contains(&name.as_str()));
-    for day in ledger.unsettled_days()? {
-        let mut backlog = ledger.backlog(&day, &options.meters, customers)?;
+    for day in directory.unsettled_days()? {
+        let mut backlog = directory.backlog(&day, &options.meters, customers)?;
         unknown.retain(|id| !backlog.ids.contains(*id));
         backlog.change(State::Stale, |_, state| is_stale && state == State::Unsent)?;
         sender.reconcile(&mut backlog.journal, &backlog.events).await?;

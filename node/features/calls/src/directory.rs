@@ -1,4 +1,4 @@
-//! The files of the call log. Every access passes here, so that the ledger has each file with its size.
+//! The files of the call log. Every access passes here, so that `DiskUsage` has each file with its size.
 //!
 //! All tenants share one directory: a directory of its own would keep the id of a tenant after its erasure.
 
@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use graticule_node_api::GapCause;
-use graticule_node_calls_core::{FileName, FormatError, Ledger, Owner, Part};
+use graticule_node_calls_core::{DiskUsage, FileName, FormatError, Owner, Part};
 use graticule_node_control::disks::{Figures, Span};
 use graticule_node_data::{Invalid, Loaded, Store};
 use graticule_node_runtime::world::DiskFile;
@@ -18,7 +18,7 @@ use crate::metrics::Counts;
 pub(crate) struct Directory {
     pub(crate) files: Store,
     /// A file that has not been read since the start counts as one block.
-    pub(crate) ledger: Ledger,
+    pub(crate) disk_usage: DiskUsage,
     /// The room for all files.
     pub(crate) bytes_max: u64,
     pub(crate) counts: Arc<Counts>,
@@ -32,7 +32,7 @@ impl Directory {
     pub(crate) fn new(files: Store, bytes_max: u64) -> Self {
         Self {
             files,
-            ledger: Ledger::default(),
+            disk_usage: DiskUsage::default(),
             bytes_max,
             counts: Arc::default(),
             unarchived: None,
@@ -43,7 +43,7 @@ impl Directory {
     /// Finds the files.
     pub(crate) fn scan(&mut self) -> io::Result<()> {
         for name in self.files.list("")?.iter().filter_map(|name| FileName::parse(name)) {
-            self.ledger.set(&name, 0);
+            self.disk_usage.set(&name, 0);
         }
         Ok(())
     }
@@ -59,11 +59,11 @@ impl Directory {
         name: &FileName,
         decode: impl FnOnce(Vec<u8>) -> Result<T, FormatError>,
     ) -> io::Result<Loaded<T>> {
-        if self.ledger.length(name).is_none() {
+        if self.disk_usage.length(name).is_none() {
             return Ok(Loaded::Absent);
         }
         let loaded = self.files.load(&name.to_string(), FILE_BYTES_MAX, |file| {
-            self.ledger.set(name, file.len() as u64);
+            self.disk_usage.set(name, file.len() as u64);
             decode(file).map_err(|error| match error {
                 FormatError::Later => Invalid::Newer,
                 FormatError::Damaged => Invalid::Damaged,
@@ -73,7 +73,7 @@ impl Directory {
             self.note_loss(name, GapCause::LostDisk, None);
         }
         if matches!(loaded, Loaded::Absent | Loaded::Discarded) {
-            self.ledger.remove(name);
+            self.disk_usage.remove(name);
         }
         Ok(loaded)
     }
@@ -85,30 +85,30 @@ impl Directory {
 
     /// After a failure, the file may have a part of the bytes.
     pub(crate) fn append(&mut self, name: &FileName, bytes: &[u8]) -> io::Result<()> {
-        self.ledger.set(name, self.ledger.length(name).unwrap_or(0) + bytes.len() as u64);
+        self.disk_usage.set(name, self.disk_usage.length(name).unwrap_or(0) + bytes.len() as u64);
         let written = self.files.append(&name.to_string(), bytes);
         self.note(written)
     }
 
     pub(crate) fn cut(&mut self, name: &FileName, length: u64) -> io::Result<()> {
         self.open(name)?.set_length(length)?;
-        self.ledger.set(name, length);
+        self.disk_usage.set(name, length);
         Ok(())
     }
 
     pub(crate) fn replace(&mut self, name: &FileName, contents: &[u8]) -> io::Result<()> {
         let replaced = self.files.replace(&name.to_string(), contents);
         // The file may exist even if this has failed.
-        if replaced.is_ok() || self.ledger.length(name).is_none() {
-            self.ledger.set(name, contents.len() as u64);
+        if replaced.is_ok() || self.disk_usage.length(name).is_none() {
+            self.disk_usage.set(name, contents.len() as u64);
         }
         self.note(replaced)
     }
 
     pub(crate) fn remove(&mut self, name: &FileName) -> io::Result<()> {
-        if self.ledger.length(name).is_some() {
+        if self.disk_usage.length(name).is_some() {
             self.files.remove(&name.to_string())?;
-            self.ledger.remove(name);
+            self.disk_usage.remove(name);
         }
         Ok(())
     }

@@ -252,19 +252,19 @@ impl OpenDay {
 
     /// Continues the last segment of the day if it has no index yet.
     fn next_segment(&self, directory: &mut Directory) -> io::Result<(u32, SegmentWriter)> {
-        let files = directory.ledger.files(&self.owner).into_iter().filter(|name| name.day == self.day);
+        let files = directory.disk_usage.files(&self.owner).into_iter().filter(|name| name.day == self.day);
         let numbers = files.filter_map(|name| match name.part {
             Part::Calls(number) | Part::Index(number) => Some(number),
             Part::Totals => None,
         });
         let Some(last) = numbers.max() else { return Ok((0, SegmentWriter::new())) };
         let name = self.owner.file(self.day, Part::Calls(last));
-        if directory.ledger.length(&self.owner.file(self.day, Part::Index(last))).is_none()
+        if directory.disk_usage.length(&self.owner.file(self.day, Part::Index(last))).is_none()
             && let Loaded::Current(writer) = directory.read(&name, |file| SegmentWriter::resume(&file))?
             && writer.bytes() < directory.segment_bytes_max()
             && writer.has_room_for_labels()
         {
-            if directory.ledger.length(&name) != Some(writer.bytes()) {
+            if directory.disk_usage.length(&name) != Some(writer.bytes()) {
                 directory.cut(&name, writer.bytes())?;
             }
             return Ok((last, writer));

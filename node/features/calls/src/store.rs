@@ -126,7 +126,7 @@ impl Store {
     /// Returns the tenants whose totals other regions have yet to take over.
     pub(crate) fn moved_away(&self) -> impl Iterator<Item = &Owner> {
         let moved = self.tenants.iter().filter(|(_, log)| log.has_moved_away());
-        moved.map(|(owner, _)| owner).filter(|owner| self.directory.ledger.has_files(owner))
+        moved.map(|(owner, _)| owner).filter(|owner| self.directory.disk_usage.has_files(owner))
     }
 
     /// Runs `job` with the log of a tenant that is in force, after checking its files against the rules.
@@ -150,7 +150,7 @@ impl Store {
         if !self.is_scanned {
             self.directory.scan()?;
             self.is_scanned = true;
-            let owners = self.directory.ledger.owners();
+            let owners = self.directory.disk_usage.owners();
             self.tenants =
                 owners.map(|owner| (owner.clone(), TenantLog::new(owner.clone(), context))).collect();
         }
@@ -274,12 +274,12 @@ impl Store {
             if let Err(error) = log.expire(directory, context) {
                 directory.report(&error);
             }
-            log.open.is_some() || directory.ledger.has_files(owner)
+            log.open.is_some() || directory.disk_usage.has_files(owner)
         });
     }
 
     fn evict(&mut self) {
-        while let Some(victim) = self.directory.ledger.victim(self.directory.bytes_max) {
+        while let Some(victim) = self.directory.disk_usage.victim(self.directory.bytes_max) {
             let last_us = self.tenants.get(&victim.owner).and_then(|log| log.last_us(&victim));
             self.directory.note_loss(&victim, GapCause::Evicted, last_us);
             let deleted = match self.tenants.get_mut(&victim.owner) {
@@ -292,7 +292,7 @@ impl Store {
             }
             self.directory.counts.evicted_files.fetch_add(1, Ordering::Relaxed);
         }
-        self.directory.counts.bytes.store(self.directory.ledger.bytes(), Ordering::Relaxed);
+        self.directory.counts.bytes.store(self.directory.disk_usage.bytes(), Ordering::Relaxed);
     }
 }
 

@@ -88,7 +88,7 @@ impl TenantLog {
         let Some(rules) = self.rules.clone().filter(|_| self.catalogue.is_none()) else { return Ok(()) };
         let mut catalogue = Catalogue::default();
         let mut unsaved = None;
-        let names = directory.ledger.files(&self.owner);
+        let names = directory.disk_usage.files(&self.owner);
         for names in names.chunk_by(|a, b| a.day == b.day) {
             let files = &mut Files { directory, catalogue: &mut catalogue, context };
             let mut day = load_day(names, &rules, files)?;
@@ -163,7 +163,7 @@ impl TenantLog {
         if self.absent_since.is_some_and(|since| context.now.since(since) >= ABSENCE_MAX) {
             return self.erase(directory);
         }
-        if self.is_handover_overdue(context.now) && directory.ledger.has_files(&self.owner) {
+        if self.is_handover_overdue(context.now) && directory.disk_usage.has_files(&self.owner) {
             tracing::warn!(tenant = %self.owner.id, "deleting daily totals that the new regions have not taken over");
             return self.erase(directory);
         }
@@ -172,7 +172,7 @@ impl TenantLog {
         let expiry_us =
             context.expiry_us(self.rules.as_ref().map_or(Some(Portal::CALLS_MAX), Rules::retention));
         let oldest_totals = Days::last(Days::COUNT_MAX, context.wall_us / 1_000_000).oldest();
-        for name in directory.ledger.files(&self.owner) {
+        for name in directory.disk_usage.files(&self.owner) {
             let is_expired = match name.part {
                 Part::Totals => name.day < oldest_totals,
                 Part::Calls(number) | Part::Index(number) => {
@@ -191,7 +191,7 @@ impl TenantLog {
     pub(crate) fn erase(&mut self, directory: &mut Directory) -> io::Result<()> {
         self.open = None;
         self.catalogue = None;
-        directory.ledger.files(&self.owner).iter().try_for_each(|name| directory.remove(name))
+        directory.disk_usage.files(&self.owner).iter().try_for_each(|name| directory.remove(name))
     }
 
     /// Returns the time of the last call in a segment.
@@ -322,7 +322,7 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
         let number = match name.part {
             Part::Calls(number) => number,
             Part::Index(number)
-                if directory.ledger.length(&owner.file(*day, Part::Calls(number))).is_none() =>
+                if directory.disk_usage.length(&owner.file(*day, Part::Calls(number))).is_none() =>
             {
                 directory.remove(name)?;
                 continue;
@@ -354,7 +354,7 @@ fn load_day(names: &[FileName], rules: &Rules, files: &mut Files<'_>) -> io::Res
         catalogue.scopes.extend(index.scopes().iter().cloned());
         let Some(times_us) = index.times_us() else { continue };
         if file.is_none() {
-            directory.ledger.set(name, index.bytes());
+            directory.disk_usage.set(name, index.bytes());
         } else if index.is_worth_saving() {
             seal(owner, (*day, number), &index, directory);
         }
@@ -429,7 +429,7 @@ fn search_segment(
     }
     let mut opened = None;
     searcher.charge(
-        FILE_COST_BYTES + directory.ledger.length(&owner.file(day, Part::Index(number))).unwrap_or(0),
+        FILE_COST_BYTES + directory.disk_usage.length(&owner.file(day, Part::Index(number))).unwrap_or(0),
     );
     searcher.scan(&index, |range| {
         let file = match opened.take() {

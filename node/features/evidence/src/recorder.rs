@@ -22,7 +22,7 @@ use crate::archive::SaveTrigger;
 use crate::files::Directory;
 use crate::period::{Heading, OpenPeriod};
 use crate::steady_time::{Reading, SteadyTime};
-use crate::writer::{Ledger, Memory, Order, Round, Writer};
+use crate::writer::{ChainWriter, Memory, Order, Round, Writer};
 use crate::{Incidents, KeySource, StoreError, activity};
 
 /// What a node needs to record evidence.
@@ -98,7 +98,7 @@ impl Recorder {
             shared: Arc::clone(shared),
             clock: Arc::clone(&world.clock),
             queue: Arc::clone(queue),
-            ledger: Ledger::new(
+            chain: ChainWriter::new(
                 world,
                 shared,
                 directory.clone(),
@@ -138,7 +138,7 @@ impl Recorder {
         if setup.expects_peers {
             // From now on, a chain that ends with a stop no longer proves that nothing was served since. The first record
             // repeats this after a failure.
-            drop(timeout(DISK_TIMEOUT, recorder.with_writer(|writer| writer.ledger.lock())).await);
+            drop(timeout(DISK_TIMEOUT, recorder.with_writer(|writer| writer.chain.lock())).await);
         } else {
             recorder.begin().await;
         }
@@ -315,14 +315,14 @@ impl Recorder {
                 guard
             });
             writer.clear_poison();
-            let sequence = guard.ledger.sequence();
+            let sequence = guard.chain.sequence();
             let result = job(&mut guard);
             if let Some(save_trigger) = save_trigger
-                && guard.ledger.sequence() != sequence
+                && guard.chain.sequence() != sequence
             {
                 save_trigger.record_written();
             }
-            if let Some(end_s) = guard.ledger.end_s() {
+            if let Some(end_s) = guard.chain.end_s() {
                 signed_s.store(end_s, Ordering::Relaxed);
             }
             result

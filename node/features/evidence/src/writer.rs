@@ -16,16 +16,16 @@ use crate::keys::{KeySource, KeyWatch};
 use crate::period::{HOUR_S, Heading, OpenPeriod, TenantLife};
 use crate::steady_time::Reading;
 
-mod ledger;
+mod chain_writer;
 
-pub(crate) use ledger::Ledger;
+pub(crate) use chain_writer::ChainWriter;
 
 /// Owns the evidence of a running node. Its calls block until the disk responds.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<NodeState>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) queue: Arc<EvidenceQueue>,
-    pub(crate) ledger: Ledger,
+    pub(crate) chain: ChainWriter,
     pub(crate) collector: Destination,
     pub(crate) key_source: KeySource,
     pub(crate) period: OpenPeriod,
@@ -95,7 +95,7 @@ impl Writer {
     pub(crate) fn open(&mut self, started_ms: u64) -> Result<(), StoreError> {
         self.period.heading.begin_at(started_ms);
         self.describe_documents();
-        let opened = self.ledger.save(&mut self.period, &self.shared.erased_lives());
+        let opened = self.chain.save(&mut self.period, &self.shared.erased_lives());
         let opened = opened.and_then(|()| self.sign(started_ms, &Round::default(), &[]));
         self.note_result(opened)
     }
@@ -109,7 +109,7 @@ impl Writer {
     }
 
     pub(crate) fn head(&self) -> Option<Head> {
-        self.ledger.head()
+        self.chain.head()
     }
 
     fn try_step(&mut self, round: &Round, order: Order) -> Result<(), StoreError> {
@@ -117,7 +117,7 @@ impl Writer {
         self.memory.contact.note(round);
         let tallies = self.absorb(round, order);
         followed?;
-        self.ledger.save(&mut self.period, &self.shared.erased_lives())?;
+        self.chain.save(&mut self.period, &self.shared.erased_lives())?;
         let complete_s = self.period.heading.complete_s;
         let reached_ms = self.period.heading.complete_ms();
         if let Some(hour_s) = self.period.passed_hour_s() {
@@ -125,13 +125,13 @@ impl Writer {
             let end_ms = if complete_s - hour_s <= LATENESS_S_MAX { hour_s * 1_000 } else { reached_ms };
             self.sign(end_ms, round, &tallies)?;
             self.memory.texts = RuleTexts::default();
-            self.ledger.expire(complete_s.min(self.shared.time.passed_s()))?;
+            self.chain.expire(complete_s.min(self.shared.time.passed_s()))?;
         }
         if order == Order::Finish {
             return self.finish(round);
         }
         let is_wanted =
-            matches!(order, Order::SignUntil(to_s) if self.ledger.end_s().is_none_or(|end_s| end_s < to_s));
+            matches!(order, Order::SignUntil(to_s) if self.chain.end_s().is_none_or(|end_s| end_s < to_s));
         let has_new_run = round.run.is_some_and(|run| run > self.period.heading.run);
         // Signing the keys or rules of many tenants later would delay a shutdown.
         let has_listing = self.memory.listed_tenants > UNSIGNED_TENANTS_MAX;
@@ -140,7 +140,7 @@ impl Writer {
             self.sign(reached_ms, round, &tallies)?;
         }
         if order == Order::Erase {
-            self.ledger.erase(&self.shared.erased_lives())?;
+            self.chain.erase(&self.shared.erased_lives())?;
         }
         Ok(())
     }
@@ -156,7 +156,7 @@ impl Writer {
         let may_have_paused = step_ms > CLOCK_TOLERANCE_S * 1_000 && !self.period.seen.is_empty();
         if !is_covered || may_have_paused {
             self.period.heading.extend_to(expected_ms);
-            self.ledger.save(&mut self.period, &self.shared.erased_lives())?;
+            self.chain.save(&mut self.period, &self.shared.erased_lives())?;
             self.end_period(expected_ms)?;
             self.period.is_over = is_covered;
         }
@@ -270,7 +270,7 @@ impl Writer {
     /// Turns the open period into a record that ends at `end_ms`, which the next save writes.
     fn end_period(&mut self, end_ms: u64) -> Result<(), StoreError> {
         let chain_end_ms = self
-            .ledger
+            .chain
             .sign(&self.period, end_ms, Ending::Continued, &self.shared.erased_lives())?
             .saturating_mul(1_000);
         self.memory.has_erased = false;
@@ -294,7 +294,7 @@ impl Writer {
                     .add(tenant, activity::continued(tally, tally.open, &mut self.memory.texts, now_ms));
             }
         }
-        self.ledger.save(&mut self.period, &erased)
+        self.chain.save(&mut self.period, &erased)
     }
 
     fn finish(&mut self, round: &Round) -> Result<(), StoreError> {
@@ -306,15 +306,15 @@ impl Writer {
         let erased = self.shared.erased_lives();
         match round.complete {
             Some(_) => {
-                self.ledger.close(&self.period, (heading.complete_s + 1) * 1_000, Ending::Stop, &erased)
+                self.chain.close(&self.period, (heading.complete_s + 1) * 1_000, Ending::Stop, &erased)
             }
             // A worker that has not stopped may have counts, and may go on serving.
-            None => self.ledger.close(&self.period, heading.complete_ms(), Ending::Crash, &erased),
+            None => self.chain.close(&self.period, heading.complete_ms(), Ending::Crash, &erased),
         }
     }
 
     fn note_result(&mut self, result: Result<(), StoreError>) -> Result<(), StoreError> {
-        self.ledger.directory.0.report(&result);
+        self.chain.directory.0.report(&result);
         self.queue.is_failing.store(result.is_err(), Ordering::Relaxed);
         let since_s = self.memory.failing_since_s.unwrap_or(self.period.heading.complete_s);
         self.memory.failing_since_s = result.is_err().then_some(since_s);

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use crate::addresses::is_ip;
 use crate::gateway_api::GROUP;
-use crate::ledger::{Ledger, Outcome};
 use crate::model::Kind;
 use crate::placement::NOT_SEPARATED;
+use crate::publish_results::{Outcome, PublishResults};
 use crate::report::{Details, Key, ListenerReport, Objection, ParentReport, Report, Verdict};
 use crate::translation::Translation;
 
@@ -16,7 +16,7 @@ use crate::translation::Translation;
 #[derive(Debug, Clone, Copy)]
 pub struct Statuses<'a> {
     pub translation: &'a Translation,
-    pub ledger: &'a Ledger,
+    pub publish_results: &'a PublishResults,
     pub controller_name: &'a str,
     /// The IP addresses or names of the default listener. While there are none, statuses keep theirs.
     pub addresses: &'a [String],
@@ -62,9 +62,9 @@ impl Statuses<'_> {
     pub fn warnings(&self, key: &Key) -> BTreeSet<Objection> {
         let Some(report) = self.translation.reports.get(key) else { return BTreeSet::new() };
         let mut warnings = report.notes.clone();
-        let certificates = self.ledger.certificate_errors(report);
+        let certificates = self.publish_results.certificate_errors(report);
         warnings.extend(certificates.map(|(_, message)| Objection::new("CertificateRefused", message)));
-        warnings.extend(match self.ledger.outcome(report, self.translation) {
+        warnings.extend(match self.publish_results.outcome(report, self.translation) {
             Outcome::Refused(objection) => Some(objection),
             Outcome::Pending(message) | Outcome::Unverified(message) => {
                 Some(Objection::new("Pending", message))
@@ -76,7 +76,7 @@ impl Statuses<'_> {
 
     fn wanted(&self, report: &Report, current: &Value) -> Option<Value> {
         let writer = Writer { generation: report.generation, now: self.now };
-        let outcome = self.ledger.outcome(report, self.translation);
+        let outcome = self.publish_results.outcome(report, self.translation);
         match &report.details {
             Details::Ingress if report.objection.as_ref().is_some_and(|one| one.reason == NOT_SEPARATED) => {
                 self.release(current)
@@ -87,7 +87,7 @@ impl Statuses<'_> {
                     let admitted = Report { objection: None, ..report.clone() };
                     let mut tenants = report.tenants.iter().filter_map(|id| self.translation.tenants.get(id));
                     tenants.any(|tenant| tenant.serves(&report.source))
-                        && self.ledger.outcome(&admitted, self.translation) == Outcome::Served
+                        && self.publish_results.outcome(&admitted, self.translation) == Outcome::Served
                 };
                 let mut mains = report.mains.iter().filter_map(|key| self.translation.reports.get(key));
                 let is_live = if report.mains.is_empty() { is_served(report) } else { mains.all(is_served) };
@@ -134,7 +134,7 @@ impl Statuses<'_> {
         } else {
             Ok(())
         };
-        let errors: Vec<_> = self.ledger.certificate_errors(report).collect();
+        let errors: Vec<_> = self.publish_results.certificate_errors(report).collect();
         let listeners = listeners.iter().map(|listener| {
             let error = errors.iter().find(|(secret, _)| listener.secrets.contains(secret));
             let uploaded = error.map_or(Ok(()), |(_, message)| Err(Objection::new("Invalid", message)));

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::model::{Host, Kind, Name};
 use crate::{
-    CONTROLLER_NAME, Failure, Ledger, PLAN_LABEL, REGIONS_ANNOTATION, Resources, Salvage, Served, Settings,
-    Statuses, Translation, translate,
+    CONTROLLER_NAME, Failure, PLAN_LABEL, PublishResults, REGIONS_ANNOTATION, Resources, Salvage, Served,
+    Settings, Statuses, Translation, translate,
 };
 
 mod defaults;
@@ -23,15 +23,19 @@ mod shapes;
 struct Cluster {
     resources: Resources,
     settings: Settings,
-    ledger: Ledger,
+    publish_results: PublishResults,
     created: u32,
 }
 
 impl Cluster {
     fn new() -> Self {
         let settings = Settings { region: "eu".to_owned(), ..Settings::default() };
-        let mut cluster =
-            Self { resources: Resources::default(), settings, ledger: Ledger::default(), created: 0 };
+        let mut cluster = Self {
+            resources: Resources::default(),
+            settings,
+            publish_results: PublishResults::default(),
+            created: 0,
+        };
         cluster.add(Kind::GatewayClass, "graticule", json!({"spec": {"controllerName": CONTROLLER_NAME}}));
         cluster.namespace("shop", json!({}));
         cluster.listeners(&[listener("http", "HTTP", 80)]);
@@ -101,7 +105,7 @@ impl Cluster {
 
     fn publish(&mut self, result: &Result<Served, Failure>) {
         for tenant in self.translate().tenants.into_values() {
-            self.ledger.record(tenant, result.clone());
+            self.publish_results.record(tenant, result.clone());
         }
     }
 
@@ -110,7 +114,7 @@ impl Cluster {
         let translation = &self.translate();
         let statuses = Statuses {
             translation,
-            ledger: &self.ledger,
+            publish_results: &self.publish_results,
             controller_name: CONTROLLER_NAME,
             addresses,
             now: &now,

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use graticule_controller_core::model::Kind;
-use graticule_controller_core::{Key, Ledger, Objection, Statuses, Translation};
+use graticule_controller_core::{Key, Objection, PublishResults, Statuses, Translation};
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
@@ -82,14 +82,19 @@ impl<'a> Reporting<'a> {
         }
     }
 
-    pub(super) fn start(&mut self, cluster: &Cluster, translation: &Translation, ledger: &Ledger) {
+    pub(super) fn start(
+        &mut self,
+        cluster: &Cluster,
+        translation: &Translation,
+        publish_results: &PublishResults,
+    ) {
         while self.running.len() < CALLS_MAX
             && let Some(key) = self.queue.pop()
         {
             if let Some(needs_review) = self.running.get_mut(&key) {
                 *needs_review = true;
             } else if !self.untranslated.contains(&key)
-                && let Some(write) = self.prepare(&key, cluster, translation, ledger)
+                && let Some(write) = self.prepare(&key, cluster, translation, publish_results)
             {
                 let client = self.client;
                 self.running.insert(key.clone(), false);
@@ -103,7 +108,7 @@ impl<'a> Reporting<'a> {
         key: &Key,
         cluster: &Cluster,
         translation: &Translation,
-        ledger: &Ledger,
+        publish_results: &PublishResults,
     ) -> Option<Write> {
         let announced = self.announced.remove(key).unwrap_or_default();
         let is_released = self.released.remove(key);
@@ -111,7 +116,7 @@ impl<'a> Reporting<'a> {
         let now = now().to_string();
         let statuses = Statuses {
             translation,
-            ledger,
+            publish_results,
             controller_name: self.controller_name,
             addresses: &self.addresses,
             now: &now,

@@ -8,7 +8,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use graticule_controller_core::model::Source;
-use graticule_controller_core::{Failure, Key, Ledger, Served, Tenant, Translation};
+use graticule_controller_core::{Failure, Key, PublishResults, Served, Tenant, Translation};
 use graticule_node_base::backoff::Backoff;
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::publish::{Publication, Publisher};
 use crate::queue::Queue;
 
 pub(super) struct Tenants<'a> {
-    pub(super) ledger: Ledger,
+    pub(super) publish_results: PublishResults,
     publisher: Publisher<'a>,
     health: &'a Health,
     /// These have changed, and come before those that are only checked again.
@@ -42,7 +42,7 @@ enum Ended {
 impl<'a> Tenants<'a> {
     pub(super) fn new(publisher: Publisher<'a>, health: &'a Health) -> Self {
         Self {
-            ledger: Ledger::default(),
+            publish_results: PublishResults::default(),
             publisher,
             health,
             changed: Queue::new(),
@@ -76,8 +76,8 @@ impl<'a> Tenants<'a> {
         if self.list_due.take_if(|due| *due <= now).is_some() {
             self.calls.push(self.publisher.list().map(Ended::List).boxed_local());
         }
-        let removals = self.failures.keys().filter(|id| !self.ledger.knows(id)).count();
-        self.health.failing_tenants.set(self.ledger.failing_tenants() + removals);
+        let removals = self.failures.keys().filter(|id| !self.publish_results.knows(id)).count();
+        self.health.failing_tenants.set(self.publish_results.failing_tenants() + removals);
     }
 
     pub(super) fn start(&mut self, translation: &Translation) {
@@ -92,7 +92,7 @@ impl<'a> Tenants<'a> {
                     .get(&id)
                     .filter(|(last, _)| tenant.as_ref().is_some_and(|own| Arc::ptr_eq(own, last)));
                 let last = last.map(|(_, publication)| publication.clone());
-                let served = self.ledger.served(&id).cloned();
+                let served = self.publish_results.served(&id).cloned();
                 self.calls.push(Box::pin(async move {
                     if let Some(tenant) = tenant {
                         let result = publisher.publish(&tenant, last, served.as_deref()).await;
@@ -168,7 +168,7 @@ impl<'a> Tenants<'a> {
             Err(error) => {
                 // One failure is usual, such as when two clusters create a tenant at once.
                 if self.retry(&tenant.id, &error) > 1 {
-                    self.ledger.record(tenant, Err(Failure::Pending(error.to_string())));
+                    self.publish_results.record(tenant, Err(Failure::Pending(error.to_string())));
                 }
                 return;
             }
@@ -191,7 +191,7 @@ impl<'a> Tenants<'a> {
         self.failures.remove(&tenant.id);
         self.rechecks.push_at(tenant.id.clone(), Instant::now() + pause);
         self.last.insert(tenant.id.clone(), (Arc::clone(&tenant), publication));
-        self.ledger.record(tenant, result);
+        self.publish_results.record(tenant, result);
     }
 
     /// Schedules another attempt, and returns how many have failed.
@@ -208,7 +208,7 @@ impl<'a> Tenants<'a> {
     }
 
     fn forget(&mut self, id: &str) {
-        self.ledger.forget(id);
+        self.publish_results.forget(id);
         self.last.remove(id);
         self.failures.remove(id);
     }

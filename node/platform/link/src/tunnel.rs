@@ -6,7 +6,6 @@ mod detour_socket;
 mod detours;
 mod endpoint;
 mod gauges;
-mod ledger;
 mod limiter;
 mod paths;
 mod peering;
@@ -16,13 +15,13 @@ mod shutdown_reason;
 mod stream;
 mod stream_limit;
 mod transport;
+mod watermark;
 
 pub use backlog::{AbortedStreamCount, Backlog, WatchedBody};
 pub use congestion::Congestion;
 pub use detour_socket::DetourSocket;
 pub use detours::{Detours, EchoEvent};
 pub use endpoint::{EndpointError, MeshPort, RequestAcceptor, bind, bind_spare};
-pub use ledger::{Ledgers, OpenLedger, tunnel_id};
 pub use paths::{PathGuard, PathSummary, Paths};
 pub use peering::{
     CONNECT_DEADLINE, Dial, PeeringError, accept, admit, dial, dial_with_restart, until_closed,
@@ -33,3 +32,4 @@ pub use shutdown_reason::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 pub use stream::{FrameReader, FrameWriter, ReadError, Reset, kind};
 pub use stream_limit::{OpenStream, StreamLimit};
 pub use transport::{CONNECTION_STREAMS_MAX, TunnelPurpose, close_text};
+pub use watermark::{OpenWatermark, Watermarks, tunnel_id};

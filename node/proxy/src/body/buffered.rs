@@ -14,7 +14,7 @@ use super::RequestBody;
 /// The memory of one worker for whole request bodies. A tenant never holds more than it leaves free, so the first
 /// can take half of the limit, the second a quarter, and so on.
 #[derive(Debug)]
-pub struct BodyBuffers(Rc<Ledger>);
+pub struct BodyBuffers(Rc<MemoryUsage>);
 
 /// A whole request body, which counts against the worker's limit until it is dropped and the request has a response.
 #[derive(Debug, Clone, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct BodyStart {
 }
 
 #[derive(Debug)]
-struct Ledger {
+struct MemoryUsage {
     bytes_max: usize,
     free_bytes: Cell<usize>,
     /// Has at most one entry for each request in flight.
@@ -41,7 +41,7 @@ struct Ledger {
 /// The part of the limit that one body holds.
 #[derive(Debug)]
 pub(crate) struct Share {
-    ledger: Rc<Ledger>,
+    memory: Rc<MemoryUsage>,
     tenant: TenantId,
     bytes: Cell<usize>,
     pub(super) kept: Cell<Kept>,
@@ -60,13 +60,17 @@ pub(super) enum Kept {
 
 impl BodyBuffers {
     pub fn new(bytes_max: usize) -> Self {
-        Self(Rc::new(Ledger { bytes_max, free_bytes: Cell::new(bytes_max), held_bytes: RefCell::default() }))
+        Self(Rc::new(MemoryUsage {
+            bytes_max,
+            free_bytes: Cell::new(bytes_max),
+            held_bytes: RefCell::default(),
+        }))
     }
 
     /// Returns an empty share.
     pub(crate) fn share(&self, tenant: &TenantId) -> Share {
         Share {
-            ledger: Rc::clone(&self.0),
+            memory: Rc::clone(&self.0),
             tenant: tenant.clone(),
             bytes: Cell::new(0),
             kept: Cell::new(Kept::Nothing),
@@ -142,8 +146,8 @@ impl Share {
 
     /// Like [`bytes_max`](Self::bytes_max), if `reserved_bytes` of the worker's limit are out of reach.
     fn bytes_max_beside(&self, reserved_bytes: usize) -> usize {
-        let held = self.ledger.held_bytes.borrow().get(&self.tenant).copied().unwrap_or(0);
-        self.bytes.get() + self.ledger.free_bytes.get().saturating_sub(held + reserved_bytes) / 2
+        let held = self.memory.held_bytes.borrow().get(&self.tenant).copied().unwrap_or(0);
+        self.bytes.get() + self.memory.free_bytes.get().saturating_sub(held + reserved_bytes) / 2
     }
 
     /// Returns whether the first `bytes` of a body that is being sent are kept, and grows to them if so.
@@ -153,7 +157,7 @@ impl Share {
             Kept::Nothing => false,
             // This is only a precaution, so it leaves half of the limit to requests that would be refused without room.
             Kept::Unread => {
-                bytes <= UNREAD_BYTES_MAX.min(self.bytes_max_beside(self.ledger.bytes_max / 2))
+                bytes <= UNREAD_BYTES_MAX.min(self.bytes_max_beside(self.memory.bytes_max / 2))
                     && self.try_grow_to(bytes)
             }
             Kept::All => self.try_grow_to(bytes),
@@ -180,8 +184,8 @@ impl Share {
     #[inline]
     fn give_back(&self, bytes: usize) {
         self.bytes.update(|own| own - bytes);
-        self.ledger.free_bytes.update(|free| free + bytes);
-        let mut tenants = self.ledger.held_bytes.borrow_mut();
+        self.memory.free_bytes.update(|free| free + bytes);
+        let mut tenants = self.memory.held_bytes.borrow_mut();
         if let Some(held) = tenants.get_mut(&self.tenant) {
             *held -= bytes;
             if *held == 0 {
@@ -195,8 +199,8 @@ impl Share {
         let added = bytes.min(self.bytes_max()).saturating_sub(self.bytes.get());
         if added > 0 {
             self.bytes.update(|bytes| bytes + added);
-            self.ledger.free_bytes.update(|free| free - added);
-            *self.ledger.held_bytes.borrow_mut().entry(self.tenant.clone()).or_default() += added;
+            self.memory.free_bytes.update(|free| free - added);
+            *self.memory.held_bytes.borrow_mut().entry(self.tenant.clone()).or_default() += added;
         }
     }
 

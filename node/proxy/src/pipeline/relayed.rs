@@ -9,7 +9,7 @@ use graticule_node_base::Reason;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_http::headers;
-use graticule_node_link::tunnel::Ledgers;
+use graticule_node_link::tunnel::Watermarks;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{PoolIndex, TenantIndex};
 use graticule_node_routing::decide::{PrimaryUse, Snapshot};
@@ -296,8 +296,8 @@ impl RelayHandler for Gateway {
         admission.record.slot().client()
     }
 
-    fn ledgers(&self) -> &Arc<Ledgers> {
-        &self.shared.ledgers
+    fn watermarks(&self) -> &Arc<Watermarks> {
+        &self.shared.watermarks
     }
 
     fn is_leaving(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use graticule_node_base::BodyError;
-use graticule_node_link::tunnel::{FrameReader, FrameWriter, Ledgers, Session, tunnel_id};
+use graticule_node_link::tunnel::{FrameReader, FrameWriter, Session, Watermarks, tunnel_id};
 use graticule_node_mesh::framing::{SealDecoder, SealFrame, SealProtocol, StreamKind};
 use quinn::StreamId;
 
@@ -38,12 +38,12 @@ async fn call(session: &Rc<Session>, frame: SealFrame) -> Result<Option<SealFram
 
 /// Answers a seal stream. The caller must set a deadline.
 pub(super) async fn answer(
-    ledgers: &Ledgers,
+    watermarks: &Watermarks,
     mut reader: FrameReader<SealProtocol>,
     writer: FrameWriter,
 ) -> Result<(), BodyError> {
     let Some(SealFrame::Seal(id)) = reader.next().await? else {
         return Err("a seal stream does not name a tunnel".into());
     };
-    Ok(writer.seal(SealFrame::Sealed { unprocessed_from: ledgers.seal(id) }).await?)
+    Ok(writer.seal(SealFrame::Sealed { unprocessed_from: watermarks.seal(id) }).await?)
 }

@@ -12,7 +12,7 @@ use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{BodyError, Reason};
 use graticule_node_http::headers::Headers;
 use graticule_node_link::tunnel::{
-    Backlog, FrameReader, FrameWriter, Ledgers, OpenLedger, Reset, Session, StreamLimit, WatchedBody,
+    Backlog, FrameReader, FrameWriter, OpenWatermark, Reset, Session, StreamLimit, WatchedBody, Watermarks,
 };
 use graticule_node_mesh::framing::{
     BodyLength, ConnectionDecoder, RequestDecoder, RequestFrame, RequestHead, RequestProtocol,
@@ -47,8 +47,8 @@ pub trait RelayHandler: ConnectionReceiver {
     /// Returns the client that sent the request.
     fn client(&self, admission: &Self::Admission) -> ClientKey;
 
-    /// Returns the ledgers of all tunnels that this process serves.
-    fn ledgers(&self) -> &Arc<Ledgers>;
+    /// Returns the watermarks of all tunnels that this process serves.
+    fn watermarks(&self) -> &Arc<Watermarks>;
 
     /// Returns whether this node is about to close its tunnels.
     fn is_leaving(&self) -> bool;
@@ -82,7 +82,7 @@ struct ServedTunnel<S> {
     handler: Rc<S>,
     session: Rc<Session>,
     node: EdgeNode,
-    ledger: OpenLedger,
+    watermark: OpenWatermark,
     /// Tracks the readers of request bodies.
     backlog: Backlog,
     /// Detects slow responses.
@@ -101,8 +101,8 @@ pub async fn serve_connection<S: RelayHandler>(
     let node = EdgeNode { address: connection.remote_address().ip(), region: Rc::new(region) };
     let ticker = Ticker::new(RESPONSE_TICK);
     let session = Session::start(connection.clone());
-    let ledger = handler.ledgers().open(&connection);
-    let edge = Rc::new(ServedTunnel { handler, session, node, ledger, backlog, ticker });
+    let watermark = handler.watermarks().open(&connection);
+    let edge = Rc::new(ServedTunnel { handler, session, node, watermark, backlog, ticker });
     while let Ok((sender, receiver)) = connection.accept_bi().await {
         let permit = stream_limit.take(&connection);
         // Boxed, because the runtime moves the future several times, and it has a few thousand bytes.
@@ -127,7 +127,7 @@ async fn serve<S: RelayHandler>(
     let head = match head {
         Opening::Request(head) => head,
         Opening::Connection => return Box::pin(receive_connection(&edge, reader, writer)).await,
-        Opening::Seal => return Box::pin(answer_seal(handler.ledgers(), reader, writer)).await,
+        Opening::Seal => return Box::pin(answer_seal(handler.watermarks(), reader, writer)).await,
     };
     let (admission, head, body) = match begin(&edge, &mut writer, head, reader).await? {
         Ok(admitted) => admitted,
@@ -209,7 +209,7 @@ type AdmittedRequest<A> = (A, Box<RequestHead>, RequestBody);
 /// Sends `accepted`, or returns why the request is refused.
 ///
 /// If the edge may repeat the request, `accepted` can leave together with the response. Otherwise it leaves
-/// first, and the tunnel's ledger has the request before a backend can.
+/// first, and the tunnel's watermark covers the request before a backend can have it.
 async fn begin<S: RelayHandler>(
     edge: &ServedTunnel<S>,
     writer: &mut FrameWriter,
@@ -222,7 +222,7 @@ async fn begin<S: RelayHandler>(
         Err(reason) => return Ok(Err(reason)),
     };
     let is_idempotent = head.method.is_idempotent();
-    if !is_idempotent && !edge.ledger.try_forward(writer.stream_id()) {
+    if !is_idempotent && !edge.watermark.try_forward(writer.stream_id()) {
         return Ok(Err(Reason::TunnelLost));
     }
     if is_idempotent && !head.upgrade && head.body == BodyLength::None {
@@ -255,11 +255,11 @@ async fn receive_connection<S: RelayHandler>(
 }
 
 async fn answer_seal(
-    ledgers: &Ledgers,
+    watermarks: &Watermarks,
     reader: FrameReader<RequestProtocol>,
     writer: FrameWriter,
 ) -> Result<(), BodyError> {
-    let answering = seal::answer(ledgers, reader.switch_to(SealDecoder::default()), writer);
+    let answering = seal::answer(watermarks, reader.switch_to(SealDecoder::default()), writer);
     within(HEAD_TIMEOUT, answering).await.ok_or(LATE_HEAD)?
 }
 

@@ -5,11 +5,11 @@
 
 mod codec;
 mod day;
+mod disk_usage;
 mod excerpt;
 mod file_name;
 mod index;
 mod label;
-mod ledger;
 mod paging;
 mod report;
 mod scope;
@@ -22,10 +22,10 @@ mod totals;
 
 pub use codec::FormatError;
 pub use day::{Day, Days};
+pub use disk_usage::DiskUsage;
 pub use file_name::{FileName, Owner, Part};
 pub use index::Index;
 pub use label::{Filter, Operation, Place, Series, Way};
-pub use ledger::Ledger;
 pub use paging::{Cursor, CursorError, merge_pages};
 pub use report::{Grouping, Report, ReportBuilder, UsageQuery};
 pub use scope::Scope;

@@ -15,7 +15,7 @@ impl Store {
         self.advance(context, context.now - HOLD_TIME)?;
         let mut unarchived = Unarchived::new();
         for (owner, log) in &self.tenants {
-            let days = self.directory.ledger.files(owner).into_iter().map(|name| name.day);
+            let days = self.directory.disk_usage.files(owner).into_iter().map(|name| name.day);
             let days =
                 days.chain(log.open.as_ref().map(|open| open.day)).filter(|day| *day >= Day::of(saved_us));
             unarchived.extend(days.map(|day| ((day, owner.clone()), Backlog { saved_us, version: 1 })));

@@ -39,7 +39,7 @@ impl TenantLog {
 
     /// Returns the days that have totals.
     pub(crate) fn days(&self, directory: &Directory) -> Vec<Day> {
-        let files = directory.ledger.files(&self.owner).into_iter();
+        let files = directory.disk_usage.files(&self.owner).into_iter();
         files.filter(|name| name.part == Part::Totals).map(|name| name.day).collect()
     }
 

@@ -1,7 +1,7 @@
 //! Passes a form to a node that can sign, and applies the forms of other nodes.
 //!
 //! Calls between nodes are short, and a change can take long. So the sender repeats its call until it has the outcome,
-//! and the [`Ledger`] of the receiver lets only the first call start anything. A form names the process that it is for,
+//! and the [`ReceivedForms`] of the receiver let only the first call start anything. A form names the process that it is for,
 //! so neither another node nor the same one after a restart accepts it.
 
 use std::sync::{Arc, OnceLock};
@@ -28,9 +28,9 @@ use super::{PortalServer, random};
 use crate::origin::Origin;
 use crate::secrets::keys_of;
 
-mod ledger;
+mod received_forms;
 
-use ledger::{Entry, Ledger};
+use received_forms::{Entry, ReceivedForms};
 
 #[derive(Debug, Default)]
 pub(super) struct Relay {
@@ -38,7 +38,7 @@ pub(super) struct Relay {
     last_signer: Mutex<Option<NodeName>>,
     /// Differs for each start of each node.
     process: OnceLock<Id>,
-    ledger: Ledger<Outcome>,
+    received: ReceivedForms<Outcome>,
 }
 
 type Id = [u8; 16];
@@ -216,7 +216,7 @@ async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer
         Question::Apply(form) if form.process != process => return Some(Answer::Restarted),
         Question::Apply(form) => form,
     };
-    let mut outcome = match relay.ledger.enter(&visit.tenant.id, form.id) {
+    let mut outcome = match relay.received.enter(&visit.tenant.id, form.id) {
         Entry::Full => return Some(Answer::Busy),
         Entry::Known(outcome) => outcome,
         Entry::New(sender) => {
@@ -228,7 +228,7 @@ async fn answer(visit: &Visit, keys: &Keys, question: Question) -> Option<Answer
                     Box::pin(apply(&visit, &keys, &form)).await.unwrap_or_else(Outcome::from),
                 ));
                 sleep(MEMORY).await;
-                visit.server.relay.ledger.forget(&visit.tenant.id, form.id);
+                visit.server.relay.received.forget(&visit.tenant.id, form.id);
             });
             outcome
         }

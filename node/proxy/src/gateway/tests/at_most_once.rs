@@ -207,7 +207,7 @@ fn post_of_a_sealed_tunnel_is_sent_to_the_same_node_again() {
         let edge = TestNode::new(snapshot(policy.clone(), ("edge-1", "us"), std::slice::from_ref(&peer)));
         let node = TestNode::new(snapshot(policy, ("node-1", "eu"), &[]));
         keep(&edge, &[peer], &stuck);
-        let _ledger = node.gateway.shared.ledgers.open(&stuck.node.connection);
+        let _watermark = node.gateway.shared.watermarks.open(&stuck.node.connection);
         let connection = successor.node.connection.clone();
         let serving =
             serve_connection(connection, "us".parse().unwrap(), Rc::clone(&node.gateway), backlog());

@@ -11,7 +11,7 @@ use graticule_node_atomics::RetryBudget;
 use graticule_node_base::BodyError;
 use graticule_node_http::headers::Headers;
 use graticule_node_link::testing::{Pair, backlog, eventually, fields, pair, run};
-use graticule_node_link::tunnel::{Backlog, Ledgers};
+use graticule_node_link::tunnel::{Backlog, Watermarks};
 use graticule_node_mesh::framing::{BodyLength, RequestHead};
 use graticule_node_policy::policy::ClientCountry;
 use graticule_node_routing::retry::{Attempt, Reach, Retries, Step, Target};
@@ -43,7 +43,7 @@ struct Script {
     admit: Result<(), Reason>,
     forward: Forward,
     forwarding: Cell<usize>,
-    ledgers: Arc<Ledgers>,
+    watermarks: Arc<Watermarks>,
 }
 
 /// Counts a request that is being forwarded.
@@ -68,8 +68,8 @@ impl RelayHandler for Script {
         ClientKey::of(std::net::Ipv4Addr::LOCALHOST.into())
     }
 
-    fn ledgers(&self) -> &Arc<Ledgers> {
-        &self.ledgers
+    fn watermarks(&self) -> &Arc<Watermarks> {
+        &self.watermarks
     }
 
     fn is_leaving(&self) -> bool {
@@ -102,7 +102,7 @@ fn script<F: Future<Output = Answer> + 'static>(
     forward: impl Fn(RequestHead, RequestBody) -> F + 'static,
 ) -> Rc<Script> {
     let forward: Forward = Box::new(move |head, body| Box::pin(forward(head, body)));
-    Rc::new(Script { admit: Ok(()), forward, forwarding: Cell::new(0), ledgers: Arc::default() })
+    Rc::new(Script { admit: Ok(()), forward, forwarding: Cell::new(0), watermarks: Arc::default() })
 }
 
 /// An edge with a tunnel to a node that runs a script, or does not respond.

@@ -62,9 +62,9 @@ fn only_the_same_process_can_prove_that_a_request_of_a_lost_tunnel_is_unprocesse
         {
             let edge = Edge::of(None).await;
             let server = unused_server();
-            let ledger = server.ledgers.open(&edge.pair.node.connection);
+            let watermark = server.watermarks.open(&edge.pair.node.connection);
             let accident = async {
-                assert!(!was_forwarded || ledger.try_forward(stream(0)));
+                assert!(!was_forwarded || watermark.try_forward(stream(0)));
                 edge.pair.node.connection.close(0u32.into(), b"bye");
                 reconnect(&edge, &if is_restarted { unused_server() } else { Rc::clone(&server) }).await
             };
@@ -78,9 +78,9 @@ fn request_in_a_stuck_tunnel_is_refused_once_its_successor_has_sealed_it() {
     run(async {
         let edge = Edge::of(None).await;
         let server = unused_server();
-        let ledger = server.ledgers.open(&edge.pair.node.connection);
+        let watermark = server.watermarks.open(&edge.pair.node.connection);
         assert_eq!(failure_after(&edge, reconnect(&edge, &server)).await, REPLACED);
-        assert!(!ledger.try_forward(stream(0)));
+        assert!(!watermark.try_forward(stream(0)));
     });
 }
 
@@ -91,7 +91,7 @@ fn sealed_tunnel_serves_only_idempotent_requests() {
         let edge = Edge::of(Some(Rc::clone(&server))).await;
         edge.send(&Method::POST, &nothing()).await.unwrap();
         let id = graticule_node_link::tunnel::tunnel_id(&edge.pair.edge.connection).unwrap();
-        assert_eq!(server.ledgers.seal(id), Some(1));
+        assert_eq!(server.watermarks.seal(id), Some(1));
         assert_eq!(edge.send(&Method::POST, &nothing()).await.unwrap_err(), REPLACED);
         edge.send(&Method::GET, &nothing()).await.unwrap();
     });
@@ -102,11 +102,11 @@ fn node_that_ends_proves_only_what_it_has_not_forwarded() {
     run(async {
         for (was_forwarded, expected) in [(false, Failure::unprocessed(Reason::Draining)), (true, LOST)] {
             let edge = Edge::of(None).await;
-            let ledgers = Arc::new(Ledgers::default());
-            let ledger = ledgers.open(&edge.pair.node.connection);
+            let watermarks = Arc::new(Watermarks::default());
+            let watermark = watermarks.open(&edge.pair.node.connection);
             let ending = async {
-                assert!(!was_forwarded || ledger.try_forward(stream(0)));
-                ledgers.close_all(ShutdownReason::Left);
+                assert!(!was_forwarded || watermark.try_forward(stream(0)));
+                watermarks.close_all(ShutdownReason::Left);
             };
             assert_eq!(failure_after(&edge, ending).await, expected);
         }

@@ -8,8 +8,9 @@ use crate::report::{Details, Objection, Report};
 use crate::tenant::Tenant;
 use crate::translation::Translation;
 
+/// The last successful and the last failed publication of each tenant, by its id.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub struct PublishResults {
     served: BTreeMap<String, (Arc<Tenant>, Served)>,
     /// The last attempts, if they have failed.
     failed: BTreeMap<String, (Arc<Tenant>, Failure)>,
@@ -47,7 +48,7 @@ pub(crate) enum Outcome {
     Refused(Objection),
 }
 
-impl Ledger {
+impl PublishResults {
     pub fn record(&mut self, tenant: Arc<Tenant>, result: Result<Served, Failure>) {
         match result {
             Ok(served) => {

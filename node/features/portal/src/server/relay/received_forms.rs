@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::Id;
 
 /// The outcomes of forms. Those that are being applied have none yet.
-pub(super) struct Ledger<T>(Mutex<BTreeMap<(TenantId, Id), Outcome<T>>>);
+pub(super) struct ReceivedForms<T>(Mutex<BTreeMap<(TenantId, Id), Outcome<T>>>);
 
 type Outcome<T> = watch::Receiver<Option<T>>;
 
@@ -21,7 +21,7 @@ pub(super) enum Entry<T> {
     Full,
 }
 
-impl<T> Ledger<T> {
+impl<T> ReceivedForms<T> {
     pub(super) fn enter(&self, tenant: &TenantId, id: Id) -> Entry<T> {
         let mut forms = self.0.lock();
         let key = (tenant.clone(), id);
@@ -46,16 +46,16 @@ impl<T> Ledger<T> {
     }
 }
 
-impl<T> Default for Ledger<T> {
+impl<T> Default for ReceivedForms<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
 /// Omits the outcomes, which have new keys.
-impl<T> fmt::Debug for Ledger<T> {
+impl<T> fmt::Debug for ReceivedForms<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Ledger")
+        f.write_str("ReceivedForms")
     }
 }
 
@@ -67,36 +67,36 @@ const FORMS_MAX: usize = 16_384;
 mod tests {
     use super::*;
 
-    fn enter(ledger: &Ledger<u8>, tenant: &str, number: usize) -> Entry<u8> {
-        ledger.enter(&tenant.parse().unwrap(), (number as u128).to_be_bytes())
+    fn enter(received: &ReceivedForms<u8>, tenant: &str, number: usize) -> Entry<u8> {
+        received.enter(&tenant.parse().unwrap(), (number as u128).to_be_bytes())
     }
 
     #[test]
     fn repeated_form_gets_the_outcome_of_the_first() {
-        let ledger = Ledger::default();
-        let Entry::New(sender) = enter(&ledger, "acme", 1) else { panic!("not new") };
-        let Entry::Known(early) = enter(&ledger, "acme", 1) else { panic!("not known") };
+        let received = ReceivedForms::default();
+        let Entry::New(sender) = enter(&received, "acme", 1) else { panic!("not new") };
+        let Entry::Known(early) = enter(&received, "acme", 1) else { panic!("not known") };
         assert_eq!(*early.borrow(), None);
         sender.send_replace(Some(7));
-        let Entry::Known(late) = enter(&ledger, "acme", 1) else { panic!("not known") };
+        let Entry::Known(late) = enter(&received, "acme", 1) else { panic!("not known") };
         assert_eq!([*early.borrow(), *late.borrow()], [Some(7); 2]);
-        assert!(matches!(enter(&ledger, "beta", 1), Entry::New(_)));
+        assert!(matches!(enter(&received, "beta", 1), Entry::New(_)));
     }
 
     #[test]
     fn tenant_that_floods_is_refused_and_displaces_no_form() {
-        let ledger = Ledger::default();
+        let received = ReceivedForms::default();
         for number in 0..FORMS_PER_TENANT_MAX {
-            let Entry::New(sender) = enter(&ledger, "acme", number) else { panic!("not new") };
+            let Entry::New(sender) = enter(&received, "acme", number) else { panic!("not new") };
             sender.send_replace(Some(0));
         }
-        assert!(matches!(enter(&ledger, "acme", FORMS_PER_TENANT_MAX), Entry::Full));
-        assert!(matches!(enter(&ledger, "acme", 0), Entry::Known(_)));
+        assert!(matches!(enter(&received, "acme", FORMS_PER_TENANT_MAX), Entry::Full));
+        assert!(matches!(enter(&received, "acme", 0), Entry::Known(_)));
         for number in 0..RUNNING_PER_TENANT_MAX {
-            assert!(matches!(enter(&ledger, "beta", number), Entry::New(_)));
+            assert!(matches!(enter(&received, "beta", number), Entry::New(_)));
         }
-        assert!(matches!(enter(&ledger, "beta", RUNNING_PER_TENANT_MAX), Entry::Full));
-        ledger.forget(&"acme".parse().unwrap(), [0; 16]);
-        assert!(matches!(enter(&ledger, "acme", FORMS_PER_TENANT_MAX), Entry::New(_)));
+        assert!(matches!(enter(&received, "beta", RUNNING_PER_TENANT_MAX), Entry::Full));
+        received.forget(&"acme".parse().unwrap(), [0; 16]);
+        assert!(matches!(enter(&received, "acme", FORMS_PER_TENANT_MAX), Entry::New(_)));
     }
 }

@@ -19,7 +19,7 @@ use crate::period::{HOUR_S, Heading, OpenPeriod, split_ms};
 use crate::signer::Signer;
 use crate::store::STOPPED_FILE;
 
-pub(crate) struct Ledger {
+pub(crate) struct ChainWriter {
     pub(super) directory: Directory,
     journal: Journal,
     signer: Signer,
@@ -50,7 +50,7 @@ struct LastRecord {
     head: Head,
 }
 
-impl Ledger {
+impl ChainWriter {
     /// Opens nothing yet, because a node must serve requests even if its disk fails.
     pub(crate) fn new(
         world: &World,

@@ -14,7 +14,8 @@ use super::service::Service;
 use crate::usage::days;
 use crate::{Failure, display_path};
 
-pub(super) struct Ledger<'a> {
+/// The locked directory of a run. The manual calls it the ledger.
+pub(super) struct SenderDirectory<'a> {
     disk: &'a dyn Disk,
     directory: &'a Path,
     progress: Progress,
@@ -58,7 +59,7 @@ pub(super) struct Backlog {
     length: Option<u64>,
 }
 
-impl<'a> Ledger<'a> {
+impl<'a> SenderDirectory<'a> {
     /// Opens or creates the directory, and locks it.
     pub(super) fn open(disk: &'a dyn Disk, directory: &'a Path, service: Service) -> Result<Self, Failure> {
         let name = display_path(directory);

@@ -1,6 +1,6 @@
 //! Remembers which requests of a tunnel may have reached a backend, so that the node can prove that the others have not.
 //!
-//! A request's id is its tunnel and the index of its stream. Like `GOAWAY` in HTTP/2, a ledger keeps only the highest index
+//! A request's id is its tunnel and the index of its stream. Like `GOAWAY` in HTTP/2, a watermark keeps only the highest index
 //! that was forwarded. It counts only requests whose method is not idempotent. Sealing it refuses all that arrive later.
 
 use std::collections::VecDeque;
@@ -13,50 +13,50 @@ use quinn::{Connection, StreamId};
 
 use super::shutdown_reason::ShutdownReason;
 
-/// The ledgers of the request tunnels that all workers of this process have accepted. Requests never take its lock.
+/// The watermarks of the request tunnels that all workers of this process have accepted. Requests never take its lock.
 #[derive(Debug, Default)]
-pub struct Ledgers(Mutex<Entries>);
+pub struct Watermarks(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    open: Vec<(Arc<Ledger>, Connection)>,
-    /// The ledgers of the tunnels that have ended last, the oldest first.
-    ended: VecDeque<Arc<Ledger>>,
+    open: Vec<(Arc<Watermark>, Connection)>,
+    /// The watermarks of the tunnels that have ended last, the oldest first.
+    ended: VecDeque<Arc<Watermark>>,
 }
 
 #[derive(Debug)]
-struct Ledger {
+struct Watermark {
     id: Option<TunnelId>,
     /// The index after that of the highest forwarded stream, and the bit [`SEALED`].
     state: AtomicU64,
 }
 
-/// The ledger of a tunnel that is being served.
+/// The watermark of a tunnel that is being served.
 #[derive(Debug)]
-pub struct OpenLedger {
-    ledger: Arc<Ledger>,
-    all: Arc<Ledgers>,
+pub struct OpenWatermark {
+    watermark: Arc<Watermark>,
+    all: Arc<Watermarks>,
 }
 
-impl Ledgers {
-    /// Begins the ledger of a tunnel.
-    pub fn open(self: &Arc<Self>, connection: &Connection) -> OpenLedger {
-        let ledger = Arc::new(Ledger { id: tunnel_id(connection), state: AtomicU64::new(0) });
-        self.lock().open.push((Arc::clone(&ledger), connection.clone()));
-        OpenLedger { ledger, all: Arc::clone(self) }
+impl Watermarks {
+    /// Begins the watermark of a tunnel.
+    pub fn open(self: &Arc<Self>, connection: &Connection) -> OpenWatermark {
+        let watermark = Arc::new(Watermark { id: tunnel_id(connection), state: AtomicU64::new(0) });
+        self.lock().open.push((Arc::clone(&watermark), connection.clone()));
+        OpenWatermark { watermark, all: Arc::clone(self) }
     }
 
     /// Seals a tunnel, and returns the index from which its streams are unprocessed; `None` if the tunnel is unknown.
     pub fn seal(&self, id: TunnelId) -> Option<u64> {
         let entries = self.lock();
-        let mut ledgers = entries.open.iter().map(|(ledger, _)| ledger).chain(&entries.ended);
-        ledgers.find(|ledger| ledger.id == Some(id)).map(|ledger| ledger.seal())
+        let mut watermarks = entries.open.iter().map(|(watermark, _)| watermark).chain(&entries.ended);
+        watermarks.find(|watermark| watermark.id == Some(id)).map(|watermark| watermark.seal())
     }
 
     /// Seals and closes all tunnels. Each edge is told which of its requests are unprocessed, because it cannot ask later.
     pub fn close_all(&self, reason: ShutdownReason) {
-        for (ledger, connection) in &self.lock().open {
-            reason.close_sealed(connection, ledger.seal());
+        for (watermark, connection) in &self.lock().open {
+            reason.close_sealed(connection, watermark.seal());
         }
     }
 
@@ -65,29 +65,29 @@ impl Ledgers {
     }
 }
 
-impl Ledger {
+impl Watermark {
     fn seal(&self) -> u64 {
         self.state.fetch_or(SEALED, Ordering::AcqRel) & !SEALED
     }
 }
 
-impl OpenLedger {
+impl OpenWatermark {
     /// Records that the request on `stream` goes to a backend. Returns `false` if it must not, because the tunnel is sealed.
     #[inline]
     pub fn try_forward(&self, stream: StreamId) -> bool {
         // A sealed state is greater than every index, so it stays as it is.
-        self.ledger.state.fetch_max(stream.index() + 1, Ordering::AcqRel) & SEALED == 0
+        self.watermark.state.fetch_max(stream.index() + 1, Ordering::AcqRel) & SEALED == 0
     }
 }
 
-impl Drop for OpenLedger {
+impl Drop for OpenWatermark {
     fn drop(&mut self) {
         let mut entries = self.all.lock();
-        entries.open.retain(|(ledger, _)| !Arc::ptr_eq(ledger, &self.ledger));
+        entries.open.retain(|(watermark, _)| !Arc::ptr_eq(watermark, &self.watermark));
         if entries.ended.len() == ENDED_TUNNELS_MAX {
             entries.ended.pop_front();
         }
-        entries.ended.push_back(Arc::clone(&self.ledger));
+        entries.ended.push_back(Arc::clone(&self.watermark));
     }
 }
 
@@ -120,14 +120,14 @@ mod tests {
         run(async {
             let pair = pair().await;
             let id = tunnel_id(&pair.edge.connection).unwrap();
-            let ledgers = Arc::new(Ledgers::default());
-            assert_eq!(ledgers.seal(id), None, "another process proves nothing");
-            let ledger = ledgers.open(&pair.node.connection);
-            assert!(ledger.try_forward(stream(4)) && ledger.try_forward(stream(2)));
-            assert_eq!(ledgers.seal(id), Some(5));
-            assert!(!ledger.try_forward(stream(5)) && !ledger.try_forward(stream(3)));
-            drop(ledger);
-            assert_eq!(ledgers.seal(id), Some(5));
+            let watermarks = Arc::new(Watermarks::default());
+            assert_eq!(watermarks.seal(id), None, "another process proves nothing");
+            let watermark = watermarks.open(&pair.node.connection);
+            assert!(watermark.try_forward(stream(4)) && watermark.try_forward(stream(2)));
+            assert_eq!(watermarks.seal(id), Some(5));
+            assert!(!watermark.try_forward(stream(5)) && !watermark.try_forward(stream(3)));
+            drop(watermark);
+            assert_eq!(watermarks.seal(id), Some(5));
         });
     }
 
@@ -136,12 +136,12 @@ mod tests {
         run(async {
             let [first, later] = [pair().await, pair().await];
             let id = tunnel_id(&first.edge.connection).unwrap();
-            let ledgers = Arc::new(Ledgers::default());
-            drop(ledgers.open(&first.node.connection));
-            (1..ENDED_TUNNELS_MAX).for_each(|_| drop(ledgers.open(&later.node.connection)));
-            assert_eq!(ledgers.seal(id), Some(0));
-            drop(ledgers.open(&later.node.connection));
-            assert_eq!(ledgers.seal(id), None);
+            let watermarks = Arc::new(Watermarks::default());
+            drop(watermarks.open(&first.node.connection));
+            (1..ENDED_TUNNELS_MAX).for_each(|_| drop(watermarks.open(&later.node.connection)));
+            assert_eq!(watermarks.seal(id), Some(0));
+            drop(watermarks.open(&later.node.connection));
+            assert_eq!(watermarks.seal(id), None);
         });
     }
 
@@ -149,11 +149,11 @@ mod tests {
     fn node_that_ends_tells_the_edge_what_is_unprocessed() {
         run(async {
             let pair = pair().await;
-            let ledgers = Arc::new(Ledgers::default());
-            let ledger = ledgers.open(&pair.node.connection);
-            assert!(ledger.try_forward(stream(11)));
-            ledgers.close_all(ShutdownReason::Left);
-            assert!(!ledger.try_forward(stream(12)));
+            let watermarks = Arc::new(Watermarks::default());
+            let watermark = watermarks.open(&pair.node.connection);
+            assert!(watermark.try_forward(stream(11)));
+            watermarks.close_all(ShutdownReason::Left);
+            assert!(!watermark.try_forward(stream(12)));
             let edge = &pair.edge.connection;
             edge.closed().await;
             assert_eq!(ShutdownReason::of(edge), Some(ShutdownReason::Left));

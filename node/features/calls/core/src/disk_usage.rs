@@ -6,7 +6,7 @@ use crate::{Day, FileName, Owner, Part};
 
 /// All files with their sizes.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub struct DiskUsage {
     owners: BTreeMap<Owner, Holding>,
     room: Room,
 }
@@ -25,7 +25,7 @@ struct Room {
     totals: u64,
 }
 
-impl Ledger {
+impl DiskUsage {
     pub fn set(&mut self, name: &FileName, bytes: u64) {
         let holding = self.owners.entry(name.owner.clone()).or_default();
         let before = holding.files.insert((name.day, name.part), bytes);
@@ -101,13 +101,13 @@ mod tests {
 
     /// Returns the files that are evicted until `blocks_max` are left. Each has a size in blocks.
     fn evicted(files: &[(&str, u64)], blocks_max: u64) -> Vec<String> {
-        let mut ledger = Ledger::default();
+        let mut disk_usage = DiskUsage::default();
         for (name, blocks) in files {
-            ledger.set(&FileName::parse(name).unwrap(), blocks * DISK_BLOCK_BYTES - 1);
+            disk_usage.set(&FileName::parse(name).unwrap(), blocks * DISK_BLOCK_BYTES - 1);
         }
         let evict = || {
-            let victim = ledger.victim(blocks_max * DISK_BLOCK_BYTES)?;
-            ledger.remove(&victim);
+            let victim = disk_usage.victim(blocks_max * DISK_BLOCK_BYTES)?;
+            disk_usage.remove(&victim);
             Some(victim.to_string())
         };
         std::iter::from_fn(evict).collect()
