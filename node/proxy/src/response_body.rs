@@ -17,9 +17,11 @@ use crate::upstream::PooledBody;
 
 mod compressed;
 mod encoder;
+mod parts;
 
 use compressed::CompressedBody;
 pub use compressed::{EncoderSlot, EncoderSlots};
+pub(crate) use parts::{FRAME_BYTES_MAX, Parts};
 
 /// The body of a response to a client, or to a node at the other end of a tunnel.
 #[derive(Debug)]

@@ -42,7 +42,6 @@ mod stop;
 mod stream;
 mod targets;
 mod token_account;
-pub(super) mod whole;
 
 use bill::Bill;
 use stop::Stop;

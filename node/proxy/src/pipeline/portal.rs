@@ -2,26 +2,21 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_base::{BodyError, Reason};
+use graticule_node_base::Reason;
 use graticule_node_http::headers::{self, Headers, X_REQUEST_ID, tenant_header};
 use graticule_node_policy::policy::SignIn;
 use graticule_node_routing::retry::Failure;
 use graticule_node_state::{PortalQueue, PortalRequest, PortalResponse};
 use http::{HeaderMap, Method, StatusCode};
-use http_body::{Body, Frame, SizeHint};
 
 use super::AttemptResult;
 use super::regional::RegionalScope;
 use crate::body::RequestBody;
 use crate::message::{Response, UpstreamRequest};
-use crate::response_body::{DynBody, ResponseBody};
-
-/// Yields a body in parts, so that a download makes visible progress, and ends when later documents forbid it.
-struct Parts(Bytes);
+use crate::response_body::{Parts, ResponseBody};
 
 /// Returns the portal's response. It is boxed, because it would enlarge the future of every request.
 #[cold]
@@ -88,31 +83,8 @@ fn for_client(response: PortalResponse, method: &Method) -> Response<ResponseBod
         headers.insert("content-length", body.len().to_string());
     }
     let body = if has_content && method != Method::HEAD { body } else { Bytes::new() };
-    Response::from_parts(head.status, headers, ResponseBody::boxed(Parts(body)))
+    Response::from_parts(head.status, headers, ResponseBody::boxed(Parts::new(body, PART_BYTES_MAX, None)))
 }
-
-impl Body for Parts {
-    type Data = Bytes;
-    type Error = BodyError;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        let bytes = self.0.len().min(PART_BYTES_MAX);
-        Poll::Ready((bytes > 0).then(|| Ok(Frame::data(self.0.split_to(bytes)))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.0.len() as u64)
-    }
-}
-
-impl DynBody for Parts {}
 
 const FOR_PORTAL: &str = "+portal";
 /// How long the whole body of a request may take.

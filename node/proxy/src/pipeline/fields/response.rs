@@ -20,8 +20,7 @@ use super::media_type::MediaType;
 use crate::body::{Codings, Share};
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::json_work::poll_turn;
-use crate::pipeline::models::whole::WholeAnswer;
-use crate::response_body::ResponseBody;
+use crate::response_body::{FRAME_BYTES_MAX, Parts, ResponseBody};
 
 /// Why a response is not sent.
 #[derive(Clone, Copy)]
@@ -161,7 +160,7 @@ async fn edit_body(
     };
     describe(headers, &output);
     let body = if is_counted {
-        ResponseBody::boxed(WholeAnswer::of(output, memory.share))
+        ResponseBody::boxed(Parts::new(output, FRAME_BYTES_MAX, Some(memory.share)))
     } else {
         ResponseBody::own(output)
     };

@@ -12,9 +12,8 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::bill::Bill;
 use super::call::Answer;
 use super::health::HealthReport;
-use super::whole::FRAME_BYTES_MAX;
 use crate::pipeline::json_work::poll_turn;
-use crate::response_body::DynBody;
+use crate::response_body::{DynBody, FRAME_BYTES_MAX};
 
 pub(super) struct LongAnswer {
     answer: Answer,

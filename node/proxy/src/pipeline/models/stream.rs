@@ -15,9 +15,8 @@ use super::advance::{Advanced, advance_here};
 use super::bill::{Attempt, Bill};
 use super::call::{Answer, has_reported_output};
 use super::health::HealthReport;
-use super::whole::FRAME_BYTES_MAX;
 use crate::pipeline::json_work::{JsonWork, is_short, poll_turn};
-use crate::response_body::DynBody;
+use crate::response_body::{DynBody, FRAME_BYTES_MAX};
 
 /// Dropping it closes the connection to the provider, which then stops generating.
 pub(super) struct EventStream {

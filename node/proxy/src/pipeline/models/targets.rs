@@ -27,14 +27,13 @@ use super::misses::Misses;
 use super::patience::{Lapse, Limits, Patience};
 use super::stop::Stop;
 use super::stream::EventStream;
-use super::whole::WholeAnswer;
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::json_work::JsonWork;
 use crate::pipeline::regional::RegionalScope;
 use crate::pipeline::responses;
-use crate::response_body::ResponseBody;
+use crate::response_body::{FRAME_BYTES_MAX, Parts, ResponseBody};
 
 pub(super) struct Targets<'a> {
     pub(super) gateway: &'a Rc<Gateway>,
@@ -503,7 +502,7 @@ impl Targets<'_> {
             ResponseBody::boxed(LongAnswer::new(answer, bill, health))
         } else {
             health.answer(true);
-            ResponseBody::boxed(WholeAnswer::new(answer))
+            ResponseBody::boxed(Parts::new(answer.output.into(), FRAME_BYTES_MAX, Some(answer.memory)))
         };
         Response::from_parts(StatusCode::OK, headers, body)
     }
