@@ -5,7 +5,8 @@ use std::io::{self, BufReader, BufWriter};
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
+use graticule_cli_common::stop_signal;
+use tokio::signal::unix::SignalKind;
 use tokio::sync::{mpsc, watch};
 
 use crate::connection::ConnectionChannels;
@@ -125,16 +126,7 @@ impl Channels {
 
 /// Returns a future that completes when the process receives a termination signal.
 fn stopped() -> io::Result<impl Future<Output = ()>> {
-    let [mut terminate, mut hang_up] = [signal(SignalKind::terminate())?, signal(SignalKind::hangup())?];
-    let [mut interrupt, mut quit] = [signal(SignalKind::interrupt())?, signal(SignalKind::quit())?];
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = hang_up.recv() => {}
-            _ = interrupt.recv() => {}
-            _ = quit.recv() => {}
-        }
-    })
+    stop_signal(&[SignalKind::quit()])
 }
 
 /// The minimum time between two frames, unless there is input.

@@ -4,11 +4,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use graticule_cli_common::stop_signal;
 use graticule_gossip_core::RegionName;
 use graticule_node_runtime::os::{Native, Os};
 use graticule_node_runtime::task;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Failure;
 use crate::client::block_on;
@@ -101,17 +101,11 @@ pub(super) fn run_backend(options: &BackendOptions) -> Result<(), Failure> {
 }
 
 async fn demo(options: &DemoOptions) -> Result<(), Failure> {
-    let signals = |kind| signal(kind).map_err(|error| Failure::with_cause("cannot wait for signals", error));
-    let mut terminate = signals(SignalKind::terminate())?;
-    let mut interrupt = signals(SignalKind::interrupt())?;
-    let mut hangup = signals(SignalKind::hangup())?;
+    let stop = stop_signal(&[]).map_err(|error| Failure::with_cause("cannot wait for signals", error))?;
     // The future owns the fleet, so dropping it ends the processes and removes the files.
     tokio::select! {
         ended = run_fleet(options) => ended,
-        _ = terminate.recv() => Ok(()),
-        _ = interrupt.recv() => Ok(()),
-        // The terminal was closed.
-        _ = hangup.recv() => Ok(()),
+        () = stop => Ok(()),
     }
 }
 

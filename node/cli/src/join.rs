@@ -17,6 +17,7 @@ use super::client::block_on;
 use super::invitation::Invitation;
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::{print, print_error};
+use super::run::split_setting;
 use super::{Failure, Wiring, display_path, mesh_address, node_config, schema};
 
 mod seeds;
@@ -119,9 +120,7 @@ impl JoinOptions {
 }
 
 fn parse_setting(flag: &str) -> Result<(&str, Value), Failure> {
-    let (key, value) = flag.split_once('=').ok_or_else(|| {
-        Failure::Failed(format!("`--set {flag}`: expected KEY=VALUE, such as ingress.http=0.0.0.0:80"))
-    })?;
+    let (key, value) = split_setting(flag)?;
     Ok((key, value.parse().unwrap_or_else(|_| value.into())))
 }
 

@@ -24,12 +24,16 @@ pub struct NodeOptions {
 pub fn overrides(flags: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let mut overrides = environment()?;
     for set in flags {
-        let (key, value) = set.split_once('=').ok_or_else(|| {
-            Failure::Failed(format!("`--set {set}`: expected KEY=VALUE, such as ingress.http=0.0.0.0:80"))
-        })?;
+        let (key, value) = split_setting(set)?;
         overrides.push((key.to_owned(), value.to_owned()));
     }
     Ok(overrides)
+}
+
+/// Returns the key and the value of a flag `--set`.
+pub(super) fn split_setting(flag: &str) -> Result<(&str, &str), Failure> {
+    let expected = "expected KEY=VALUE, such as ingress.http=0.0.0.0:80";
+    flag.split_once('=').ok_or_else(|| Failure::with_cause(format!("`--set {flag}`"), expected))
 }
 
 /// Completes when standard input is closed, for example because the parent process has died.

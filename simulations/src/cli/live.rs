@@ -8,11 +8,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use clap::value_parser;
+use graticule_cli_common::stop_signal;
 use graticule_node_cli::output::{Failure, print_error};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::os::{Native, Os};
 use graticule_node_runtime::task;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::seeds::SEED_MAX;
@@ -120,7 +120,7 @@ fn rehearse(scenario: &Scenario, seed: u64, programs: Programs) -> Result<LiveRu
     let runtime =
         task::local_runtime().map_err(|error| Failure::with_cause("cannot start a runtime", error))?;
     runtime.block_on(async {
-        let stop = stop_signal().map_err(|error| Failure::with_cause("cannot install signal handlers", error))?;
+        let stop = stop_signal(&[]).map_err(|error| Failure::with_cause("cannot install signal handlers", error))?;
         let phase = Rc::new(Cell::new(Phase::Starting));
         let nodes = scenario.fleet.node_names().count() as u64;
         let progress = Progress { nodes, whole: scenario.duration, phase: Rc::clone(&phase) };
@@ -130,20 +130,6 @@ fn rehearse(scenario: &Scenario, seed: u64, programs: Programs) -> Result<LiveRu
                 outcome.map_err(|error| Failure::with_cause(format!("cannot run {}", scenario.name), error))
             }
             () = stop => Err(Failure::Failed("stopped by a signal; all child processes have ended".to_owned())),
-        }
-    })
-}
-
-/// Installs signal handlers, and returns a future that completes with the first termination signal.
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut hang_up = signal(SignalKind::hangup())?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-            _ = hang_up.recv() => {}
         }
     })
 }

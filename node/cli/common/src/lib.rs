@@ -1,10 +1,13 @@
-//! What the programs share on the command line: how they find an admin API and notice that it is silent, and their help.
+//! What the programs share on the command line: how they find an admin API and notice that it is silent, their help, and
+//! the signals that stop them.
 
 pub mod contexts;
 pub mod help;
 pub mod node_token;
 mod options;
+mod signals;
 mod silence;
 
 pub use options::{AccessOptions, Origin, Target};
+pub use signals::stop_signal;
 pub use silence::{Silent, unless_silent};
