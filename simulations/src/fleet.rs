@@ -20,6 +20,7 @@ mod collector;
 pub(crate) mod dns;
 pub(crate) mod geo;
 pub(crate) mod history;
+mod http_server;
 pub(crate) mod https;
 pub(crate) mod issuer;
 mod machine;
@@ -231,6 +232,6 @@ impl Fleet {
     }
 }
 
-fn absent(what: &str, name: &str) -> io::Error {
+pub(crate) fn absent(what: &str, name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("the fleet has no {what} `{name}`"))
 }

@@ -2,7 +2,7 @@
 //!
 //! They are generated as text, so that a scenario that reveals a bug can be saved as a file.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::io;
 
 use graticule_node_reader::source::Source;
@@ -20,8 +20,12 @@ pub use moves::text_with_moves;
 
 /// Reads the scenario that was generated for a seed.
 pub fn parse(seed: u64, text: String) -> io::Result<Scenario> {
-    let name = format!("generated-{seed}");
-    let (scenario, found) = Scenario::parse(&name, &Source::new(format!("{name}.toml"), text));
+    parse_named(&format!("generated-{seed}"), text)
+}
+
+/// Reads a scenario that has no file. The error lists what is wrong with it.
+pub(crate) fn parse_named(name: &str, text: String) -> io::Result<Scenario> {
+    let (scenario, found) = Scenario::parse(name, &Source::new(format!("{name}.toml"), text));
     scenario.ok_or_else(|| {
         let lines: Vec<_> = found.iter().map(ToString::to_string).collect();
         io::Error::other(lines.join("\n"))
@@ -32,18 +36,10 @@ pub fn parse(seed: u64, text: String) -> io::Result<Scenario> {
 pub fn text(seed: u64) -> String {
     let mut random = generator(seed, Purpose::Fault, &[]);
     let mut text = format!("title = \"Generated faults of seed {seed}\"\nseed = {seed}\n{STAGE}");
-    let faults = random.random_range(FAULTS);
-    let mut quiet_from = 2_000;
-    for _ in 0..faults {
-        let at_ms = random.random_range(quiet_from..FAULTS_BEGIN_BEFORE_MS);
+    for _ in 0..random.random_range(FAULTS) {
+        let at_ms = random.random_range(2_000..FAULTS_BEGIN_BEFORE_MS);
         let lasts_ms = random.random_range(LASTING_MS);
-        // Writing to a string cannot fail.
-        let _ = write!(
-            text,
-            "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{}",
-            fault(&mut random, 3)
-        );
-        quiet_from = 2_000;
+        add_fault(&mut text, at_ms, lasts_ms, &fault(&mut random, 3));
     }
     text
 }
@@ -60,11 +56,7 @@ pub fn text_with_history(seed: u64) -> String {
     for _ in 0..random.random_range(FAULTS) {
         let at_ms = random.random_range(1_000..14_000);
         let lasts_ms = random.random_range(200..8_000);
-        let _ = write!(
-            text,
-            "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{}",
-            fault(&mut random, 2)
-        );
+        add_fault(&mut text, at_ms, lasts_ms, &fault(&mut random, 2));
     }
     text
 }
@@ -84,10 +76,14 @@ pub fn text_with_budget(seed: u64) -> String {
         let at_ms = random.random_range(500..18_000);
         let lasts_ms = random.random_range(LASTING_MS);
         let kind = random.random_range(0..PROCESS_AND_NETWORK_KINDS);
-        let keys = fault_of_kind(kind, &mut random, 2);
-        let _ = write!(text, "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{keys}");
+        add_fault(&mut text, at_ms, lasts_ms, &fault_of_kind(kind, &mut random, 2));
     }
     text
+}
+
+fn add_fault(text: &mut String, at_ms: impl Display, lasts_ms: impl Display, keys: &str) {
+    // Writing to a string cannot fail.
+    let _ = write!(text, "\n[[fault]]\nat = \"{at_ms}ms\"\nfor = \"{lasts_ms}ms\"\n{keys}");
 }
 
 /// Returns the keys of one fault. Each region has this number of `nodes`.

@@ -34,6 +34,7 @@ pub mod shipped;
 mod simulation;
 #[cfg(test)]
 mod testing;
+mod tls;
 mod words;
 
 pub use disk::MemoryDisk;

@@ -53,30 +53,30 @@ impl Fleet {
 
     /// Waits until [`Fleet::views_agree`] and returns how long that took, or an error after `limit`.
     pub async fn wait_until_agreed(&self, limit: Duration) -> io::Result<Duration> {
-        let began = Instant::now();
-        while !self.views_agree() {
-            if began.elapsed() >= limit {
-                let message = format!("the nodes' gossip views did not agree within {limit:?}");
-                return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-            }
-            sleep(LOOK_INTERVAL).await;
-        }
-        Ok(began.elapsed())
+        wait_until(|| Ok(self.views_agree()), limit, "the nodes' gossip views did not agree").await
     }
 
     /// Waits until [`Fleet::is_fully_connected`] and returns how long that took, or an error after
     /// `limit`.
     pub async fn wait_until_connected(&self, limit: Duration) -> io::Result<Duration> {
-        let began = Instant::now();
-        while !self.is_fully_connected()? {
-            if began.elapsed() >= limit {
-                let message = format!("nodes did not connect within {limit:?}");
-                return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-            }
-            sleep(LOOK_INTERVAL).await;
-        }
-        Ok(began.elapsed())
+        wait_until(|| self.is_fully_connected(), limit, "nodes did not connect").await
     }
+}
+
+/// Returns how long it took until `is_reached` was true. After `limit`, fails with a message that begins with `failure`.
+async fn wait_until(
+    is_reached: impl Fn() -> io::Result<bool>,
+    limit: Duration,
+    failure: &str,
+) -> io::Result<Duration> {
+    let began = Instant::now();
+    while !is_reached()? {
+        if began.elapsed() >= limit {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("{failure} within {limit:?}")));
+        }
+        sleep(LOOK_INTERVAL).await;
+    }
+    Ok(began.elapsed())
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);

@@ -1,22 +1,18 @@
 //! A simulated collector of telemetry, which keeps the spans and log records that it receives by OTLP in JSON.
 
 use std::cell::RefCell;
-use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_runtime::task;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
+use super::http_server::{accept, serve};
 use crate::plan::{COLLECTOR, FleetPlan};
 use crate::{Process, Simulation};
 
@@ -52,19 +48,11 @@ impl Collector {
         let received = Rc::<RefCell<Vec<_>>>::default();
         let kept = Rc::clone(&received);
         let process = Process::spawn(host.name(), async move {
-            while let Ok(arrival) = poll_fn(|cx| listener.poll_accept(cx)).await {
+            accept("collector connection", &*listener, |connection| {
                 let kept = Rc::clone(&kept);
-                task::spawn_detached("collector connection", async move {
-                    let service = service_fn(|request| respond(request, &kept, latency));
-                    let mut server = http1::Builder::new();
-                    let serving = server
-                        .auto_date_header(false)
-                        .serve_connection(TokioIo::new(arrival.stream), service);
-                    if let Err(error) = serving.await {
-                        tracing::debug!(%error, "collector connection failed");
-                    }
-                });
-            }
+                async move { serve(connection.stream, |request| respond(request, &kept, latency)).await }
+            })
+            .await;
         });
         Ok(Some(Self { received, _process: process }))
     }

@@ -1,6 +1,6 @@
 //! Simulated providers of models, which answer in both formats or fail as they are told.
 
-use std::future::{pending, poll_fn};
+use std::future::pending;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
@@ -10,14 +10,11 @@ use bytes::Bytes;
 use graticule_geo::Coordinates;
 use graticule_node_base::model::Tokens;
 use graticule_node_models_core::stand_in;
-use graticule_node_runtime::task;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 
+use super::http_server::{accept, serve};
 use crate::plan::provider_address;
 use crate::{Host, Process, Simulation};
 
@@ -65,20 +62,12 @@ impl Provider {
             host.world().net.listen(SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port())), false)?;
         let react = Rc::new(react);
         let process = Process::spawn(host.name(), async move {
-            while let Ok(arrival) = poll_fn(|cx| listener.poll_accept(cx)).await {
+            accept("provider connection", &*listener, |connection| {
                 let react = Rc::clone(&react);
-                let from = arrival.peer.ip();
-                task::spawn_detached("provider connection", async move {
-                    let service = service_fn(|request| respond(request, from, &*react));
-                    if let Err(error) = http1::Builder::new()
-                        .auto_date_header(false)
-                        .serve_connection(TokioIo::new(arrival.stream), service)
-                        .await
-                    {
-                        tracing::debug!(%error, "provider connection failed");
-                    }
-                });
-            }
+                let from = connection.peer.ip();
+                async move { serve(connection.stream, |request| respond(request, from, &*react)).await }
+            })
+            .await;
         });
         Ok(Self { host, url: format!("http://{address}/v1"), _process: process })
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{Certificate, CertificateParams, Issuer, KeyPair};
 use rustls::ServerConfig;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Map, Value, json};
+
+use crate::tls::{authority_params, certificate_key, server_config};
 
 /// Who signs a credential. Documents trust only the genuine key.
 #[derive(Debug, Clone, Copy)]
@@ -39,7 +39,10 @@ pub(super) fn token(claims: Map<String, Value>, signer: Signer) -> io::Result<St
 
 /// Returns the certificate of the authority in PEM.
 pub(super) fn authority() -> io::Result<String> {
-    Ok(authority_params().self_signed(&key(Signer::Genuine as u8)?).map_err(io::Error::other)?.pem())
+    Ok(authority_params(AUTHORITY_NAME)
+        .self_signed(&key(Signer::Genuine as u8)?)
+        .map_err(io::Error::other)?
+        .pem())
 }
 
 /// Issues a certificate for a server or a client, and returns it with its key.
@@ -53,7 +56,7 @@ pub(super) fn certificate(
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
     }
     let leaf = key(LEAF_SEED)?;
-    let issuer = Issuer::new(authority_params(), key(signer as u8)?);
+    let issuer = Issuer::new(authority_params(AUTHORITY_NAME), key(signer as u8)?);
     Ok((params.signed_by(&leaf, &issuer).map_err(io::Error::other)?, leaf))
 }
 
@@ -64,30 +67,13 @@ pub(super) fn subject(consumer: &str) -> String {
 
 pub(super) fn backend_tls() -> io::Result<Arc<ServerConfig>> {
     let (certificate, key) = certificate(&[BACKEND_NAME.to_owned()], Signer::Genuine, false)?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .with_no_client_auth()
-        .with_single_cert(
-            vec![certificate.der().clone()],
-            PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
-        )
-        .map_err(io::Error::other)?;
+    let mut config = server_config(&certificate, &key).map_err(io::Error::other)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    // Tickets depend on the clock of the real machine.
-    config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }
 
-fn authority_params() -> CertificateParams {
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, "simulated authority");
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params
-}
-
 fn key(seed: u8) -> io::Result<KeyPair> {
-    KeyPair::try_from(pair(seed)?.to_pkcs8v1().map_err(io::Error::other)?.as_ref()).map_err(io::Error::other)
+    certificate_key(&pair(seed)?)
 }
 
 fn pair(seed: u8) -> io::Result<Ed25519KeyPair> {
@@ -96,4 +82,5 @@ fn pair(seed: u8) -> io::Result<Ed25519KeyPair> {
 
 /// The name in the certificate of all backends.
 pub(super) const BACKEND_NAME: &str = "backends.example";
+const AUTHORITY_NAME: &str = "simulated authority";
 const LEAF_SEED: u8 = 3;

@@ -19,7 +19,7 @@ use super::network::LiveNetwork;
 use super::whole_lines::WholeLines;
 use super::{Programs, files, janitor};
 use crate::fleet::backend::{self, Journal, Site};
-use crate::fleet::{FleetPlan, MESH, TenantPlan};
+use crate::fleet::{FleetPlan, MESH, TenantPlan, absent};
 use crate::random::{Purpose, generator};
 use crate::run::driver::{Detours, PeerConditions};
 
@@ -244,10 +244,6 @@ fn nodes(plan: &FleetPlan, directory: &Path) -> io::Result<Vec<Node>> {
         Ok(node)
     };
     names.map(node).collect()
-}
-
-fn absent(what: &str, name: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, format!("the fleet has no {what} `{name}`"))
 }
 
 /// How long the nodes of a fleet without faults may take to connect to each other, on a busy machine.

@@ -94,6 +94,10 @@ impl EventRecorder {
     /// Records that a node has assigned another condition to a peer.
     pub(super) fn tunnel(&self, from: &str, to: &str, condition: &str) {
         self.note("tunnel", from, format!("holds {to} for {condition}"));
+        self.push_tunnel_change(from, to, condition);
+    }
+
+    fn push_tunnel_change(&self, from: &str, to: &str, condition: &str) {
         let now = self.now();
         let from = from.to_owned();
         let to = to.to_owned();
@@ -104,11 +108,7 @@ impl EventRecorder {
     /// Records that a node is down and assigns no condition to a peer. The trace contains the end of the
     /// node already.
     pub(super) fn tunnel_gone(&self, from: &str, to: &str) {
-        let now = self.now();
-        let from = from.to_owned();
-        let to = to.to_owned();
-        let condition = TunnelChange::NONE.to_owned();
-        self.pages().tunnels.push((now, TunnelChange { at_ms: 0, from, to, condition }));
+        self.push_tunnel_change(from, to, TunnelChange::NONE);
     }
 
     /// Records that the tunnels of a node to a peer now pass through `via`, or through no node.

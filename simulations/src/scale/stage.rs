@@ -4,9 +4,8 @@
 use std::fmt::Write;
 use std::io;
 
-use graticule_node_reader::source::Source;
-
 use crate::fleet::RegionPlan;
+use crate::generated::parse_named;
 use crate::scenario::Scenario;
 
 /// Maximum number of nodes in such a fleet.
@@ -15,12 +14,7 @@ pub const NODES_MAX: u16 = PLACES.len() as u16 * RegionPlan::NODES_MAX as u16;
 /// Returns the scenario of a fleet with this many nodes. Fails below one per region and above
 /// [`NODES_MAX`].
 pub fn scenario(nodes: u16) -> io::Result<Scenario> {
-    let name = format!("scale-{nodes}");
-    let (scenario, found) = Scenario::parse(&name, &Source::new(format!("{name}.toml"), text(nodes)));
-    scenario.ok_or_else(|| {
-        let lines: Vec<_> = found.iter().map(ToString::to_string).collect();
-        io::Error::new(io::ErrorKind::InvalidInput, lines.join("\n"))
-    })
+    parse_named(&format!("scale-{nodes}"), text(nodes))
 }
 
 /// Returns the text of that scenario.

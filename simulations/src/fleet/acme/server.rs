@@ -1,6 +1,5 @@
 //! Serves the ACME API over HTTPS.
 
-use std::future::poll_fn;
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -11,9 +10,6 @@ use graticule_node_runtime::world::{IncomingConnection, Listener};
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
@@ -23,14 +19,11 @@ use super::orders::{Authorization, Order};
 use super::problem::Problem;
 use super::validation::Challenge;
 use super::{AcmeRequest, AcmeStep, CaFault, CaState, ChallengeKind, url};
+use crate::fleet::http_server;
 
 pub(super) async fn run(state: Rc<CaState>, listener: Box<dyn Listener>, acceptor: TlsAcceptor) {
-    while let Ok(connection) = poll_fn(|cx| listener.poll_accept(cx)).await {
-        task::spawn_detached(
-            "ACME connection",
-            Box::pin(Rc::clone(&state).serve(connection, acceptor.clone())),
-        );
-    }
+    let handle = |connection| Box::pin(Rc::clone(&state).serve(connection, acceptor.clone()));
+    http_server::accept("ACME connection", &*listener, handle).await;
 }
 
 /// The contents of a successful response.
@@ -43,13 +36,7 @@ enum Resource {
 impl CaState {
     async fn serve(self: Rc<Self>, connection: IncomingConnection, acceptor: TlsAcceptor) {
         let Ok(stream) = acceptor.accept(connection.stream).await else { return };
-        let service = service_fn(|request| self.respond(request, connection.peer.ip()));
-        // The date would be that of the real machine.
-        let serving =
-            http1::Builder::new().auto_date_header(false).serve_connection(TokioIo::new(stream), service);
-        if let Err(error) = serving.await {
-            tracing::debug!(%error, "ACME connection failed");
-        }
+        http_server::serve(stream, |request| self.respond(request, connection.peer.ip())).await;
     }
 
     async fn respond(

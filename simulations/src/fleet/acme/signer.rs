@@ -6,13 +6,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rand::rngs::SmallRng;
 use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
-    DnType, IsCa, Issuer, KeyPair, date_time_ymd,
+    Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName, Issuer, KeyPair,
+    date_time_ymd,
 };
 
 use super::CaFault;
 use super::orders::Order;
 use crate::fleet::issuer::key_pair;
+use crate::tls::{authority_params, certificate_key};
 
 #[derive(Debug)]
 pub(super) struct Signer {
@@ -23,10 +24,8 @@ pub(super) struct Signer {
 impl Signer {
     pub(super) fn new(random: &mut SmallRng) -> Result<Self, Box<dyn Error + Send + Sync>> {
         // Nodes exchange digests of certificates as decimal numbers, so even their contents affect a run.
-        let key = KeyPair::try_from(key_pair(random)?.to_pkcs8v1()?.as_ref())?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "simulated ACME root");
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        let key = certificate_key(&key_pair(random)?)?;
+        let params = authority_params("simulated ACME root");
         Ok(Self { root: params.self_signed(&key)?, issuer: Issuer::new(params, key) })
     }
 

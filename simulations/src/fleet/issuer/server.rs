@@ -1,26 +1,22 @@
 //! Serves the discovery document and the key set of an issuer over HTTPS.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_runtime::task;
 use graticule_node_runtime::world::{IncomingConnection, Listener, World};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsAcceptor;
 
 use super::token::{self, Signer};
 use super::{Fetch, IssuerState};
+use crate::fleet::http_server;
 use crate::plan::{self, HTTPS_PORT};
 use crate::scenario::IssuerFault;
 
@@ -37,13 +33,11 @@ pub(super) async fn run(state: Rc<IssuerState>, world: World, acceptor: TlsAccep
 }
 
 async fn accept(state: &Rc<IssuerState>, listener: &dyn Listener, acceptor: &TlsAcceptor) {
-    while let Ok(connection) = poll_fn(|cx| listener.poll_accept(cx)).await {
-        let state = Rc::clone(state);
-        let acceptor = acceptor.clone();
-        task::spawn_detached("issuer connection", async move {
-            state.unless_down(Box::pin(state.serve(connection, acceptor))).await;
-        });
-    }
+    let handle = |connection: IncomingConnection| {
+        let (state, acceptor) = (Rc::clone(state), acceptor.clone());
+        async move { state.unless_down(Box::pin(state.serve(connection, acceptor))).await }
+    };
+    http_server::accept("issuer connection", listener, handle).await;
 }
 
 impl IssuerState {
@@ -68,13 +62,7 @@ impl IssuerState {
 
     async fn serve(&self, connection: IncomingConnection, acceptor: TlsAcceptor) {
         let Ok(stream) = acceptor.accept(connection.stream).await else { return };
-        let service = service_fn(|request| self.respond(request, connection.peer.ip()));
-        // The date would be that of the real machine.
-        let serving =
-            http1::Builder::new().auto_date_header(false).serve_connection(TokioIo::new(stream), service);
-        if let Err(error) = serving.await {
-            tracing::debug!(%error, "issuer connection failed");
-        }
+        http_server::serve(stream, |request| self.respond(request, connection.peer.ip())).await;
     }
 
     async fn respond(
