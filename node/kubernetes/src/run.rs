@@ -3,12 +3,11 @@
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use futures_util::future::{join, join_all};
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{
@@ -140,15 +139,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         client,
         health: Arc::new(Health::default()),
     };
-    let (update_sender, updates) = mpsc::channel(UPDATES_MAX);
     let (leading_sender, leading) = watch::channel(false);
-    let watches =
-        join_all(Kind::all().map(|kind| follow(environment.client.clone(), kind, update_sender.clone())));
     if options.dry_run {
-        return tokio::select! {
-            _ = watches => Err(anyhow!("the watches have ended")),
-            result = Box::pin(dry_run(&environment, updates)) => result,
-        };
+        return Box::pin(dry_run(&environment)).await;
     }
     let mut terminate = signal(SignalKind::terminate())?;
     let listener = TcpListener::bind(options.listen).await;
@@ -160,10 +153,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             environment.health.until_ready().await;
             election.campaign(leading_sender).await;
         };
-        join(Box::pin(campaign), Box::pin(control(&environment, updates, leading))).await;
+        join(Box::pin(campaign), Box::pin(control(&environment, leading))).await;
     });
     tokio::select! {
-        _ = watches => {}
         () = working => {}
         result = probes => result?,
         _ = terminate.recv() => {}
@@ -174,14 +166,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
 }
 
 /// Prints what this controller would take away from the one that has published the tenants.
-async fn dry_run(environment: &Environment, mut updates: mpsc::Receiver<Update>) -> anyhow::Result<ExitCode> {
-    let Environment { settings, admin, .. } = environment;
-    let mut cluster = Cluster::default();
-    while !cluster.is_complete()
-        && let Some(update) = updates.recv().await
-    {
-        cluster.apply(update);
-    }
+async fn dry_run(environment: &Environment) -> anyhow::Result<ExitCode> {
+    let Environment { settings, admin, client, .. } = environment;
+    let cluster = with_cluster(client, async |cluster, _| cluster).await.context("the watches have ended")?;
     let publisher = Publisher { admin, controller_name: &settings.controller_name };
     let documents = publisher.documents().await.context("cannot list the published tenants")?;
     let lines = withdrawals(&cluster.resources, settings, &documents);
@@ -192,36 +179,48 @@ async fn dry_run(environment: &Environment, mut updates: mpsc::Receiver<Update>)
     Ok(ExitCode::from(u8::from(!lines.is_empty())))
 }
 
-/// Keeps the resources up to date, and acts on them while this replica leads.
-async fn control(
-    environment: &Environment,
-    mut updates: mpsc::Receiver<Update>,
-    mut leading: watch::Receiver<bool>,
-) {
-    let mut cluster = Cluster::default();
-    loop {
-        environment.health.leading.set(0);
-        while !(cluster.is_complete() && *leading.borrow_and_update()) {
-            tokio::select! {
-                Some(update) = updates.recv() => drop(cluster.apply(update)),
-                _ = leading.changed() => {}
-            }
-            environment.health.ready.set(cluster.is_complete().into());
-        }
-        environment.health.leading.set(1);
-        let mut deposed = pin!(leading.wait_for(|is_leading| !is_leading));
-        let mut leader = tokio::select! {
+/// Acts on the resources while this replica leads.
+///
+/// It lists them anew whenever it takes over. Watches can lag or fail, so a copy from before might undo what the previous
+/// leader has published, such as the removal of a user from a Secret.
+async fn control(environment: &Environment, mut leading: watch::Receiver<bool>) {
+    let Environment { client, health, .. } = environment;
+    with_cluster(client, async |_, _| health.ready.set(1)).await;
+    while leading.wait_for(|is_leading| *is_leading).await.is_ok() {
+        tokio::select! {
             biased;
-            _ = &mut deposed => continue,
-            leader = Leader::begin(environment, &mut cluster, &mut updates) => leader,
-        };
-        loop {
-            tokio::select! {
-                biased;
-                _ = &mut deposed => break,
-                () = leader.step(&mut cluster, &mut updates) => {}
-            }
+            _ = leading.wait_for(|is_leading| !is_leading) => {}
+            _ = with_cluster(client, async |cluster, updates| lead(environment, cluster, updates).await) => {}
         }
+        health.leading.set(0);
+    }
+}
+
+async fn lead(environment: &Environment, mut cluster: Cluster, mut updates: mpsc::Receiver<Update>) {
+    environment.health.leading.set(1);
+    let mut leader = Leader::begin(environment, &mut cluster, &mut updates).await;
+    loop {
+        leader.step(&mut cluster, &mut updates).await;
+    }
+}
+
+/// Lists all resources, and runs `work` with them and their later changes. Returns `None` if the watches end first.
+async fn with_cluster<T>(
+    client: &kube::Client,
+    work: impl AsyncFnOnce(Cluster, mpsc::Receiver<Update>) -> T,
+) -> Option<T> {
+    let (sender, mut updates) = mpsc::channel(UPDATES_MAX);
+    let watches = join_all(Kind::all().map(|kind| follow(client.clone(), kind, sender.clone())));
+    let working = Box::pin(async move {
+        let mut cluster = Cluster::default();
+        while !cluster.is_complete() {
+            cluster.apply(updates.recv().await?);
+        }
+        Some(work(cluster, updates).await)
+    });
+    tokio::select! {
+        _ = watches => None,
+        result = working => result,
     }
 }
 

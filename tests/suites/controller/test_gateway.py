@@ -1,5 +1,6 @@
 """The controller in one cluster: the Gateway API, failures, and mistakes that other controllers have made."""
 
+import signal
 from urllib.error import HTTPError
 
 from controlled import CONTROLLER_NAME, HTTP, PLAN, ControllerCase, rule, secret_data
@@ -188,6 +189,24 @@ class Gateway(ControllerCase):
             standby.stop()
         self.site.controller.start()
         self.site.controller.until("it leads again", lambda: self.site.metric("leader"))
+
+    def test_replica_that_has_missed_a_removal_does_not_undo_it(self):
+        self.serve("missed")
+        with self.site.new_controller() as standby:
+            standby.until("it is running", lambda: self.site.metric("leader", standby) == 0)
+            self.serve("before-pause")
+            standby.child.send_signal(signal.SIGSTOP)
+            self.site.delete("HTTPRoute", "shop/missed")
+            self.site.until_answer(404, "missed.test")
+            self.site.controller.stop()
+            standby.child.send_signal(signal.SIGCONT)
+            self.serve("after-pause")
+            standby.stop()
+        self.site.controller.start()
+        self.site.controller.until("it leads again", lambda: self.site.metric("leader"))
+        published = [line for line in standby.log.read_text().splitlines() if "published a tenant" in line]
+        self.assertTrue(any("after-pause.test" in line for line in published), published)
+        self.assertFalse(any("missed.test" in line for line in published), published)
 
     def test_unpublished_route_is_not_accepted(self):
         token = self.site.cluster.home / "admin-token"
