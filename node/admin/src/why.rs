@@ -169,7 +169,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let mut described = describe(&names, &tunnels, &decided, &request);
     add_gate(&mut described, &gate, &decided);
     let stages = match routed {
-        Decision::Refuse(Reason::TenantSuspended) => vec![suspension()],
+        Decision::Refuse(Reason::TenantSuspended) => vec![suspension(document)],
         Decision::Refuse(Reason::RulesUnconfirmed) => {
             Vec::from_iter(unconfirmed_rules::stage(state, document))
         }
@@ -207,7 +207,7 @@ fn of_portal(
     );
     state.shared.confirmations.enforce(snapshot, &mut decided, &*state.clock);
     let last = match decided.decision {
-        Decision::Refuse(Reason::TenantSuspended) => suspension(),
+        Decision::Refuse(Reason::TenantSuspended) => suspension(tenant),
         _ => why_portal::stage(&snapshot.policy.fleet, tenant),
     };
     let tunnels = Arc::clone(&state.peers.tunnels.borrow());
@@ -238,12 +238,17 @@ fn add_gate(why: &mut Why, gate: &GateExplanation, decided: &ExplainedDecision) 
 }
 
 /// Returns the only stage of a suspended tenant, whose requests reach none of its policies.
-fn suspension() -> WhyStage {
+fn suspension(tenant: &Tenant) -> WhyStage {
+    let detail = if tenant.is_held_back {
+        "this node has an old copy of the tenant or its plan, and treats it as suspended; see `graticule status`"
+    } else {
+        "the tenant is suspended"
+    };
     WhyStage {
         stage: "suspended".to_owned(),
         route: None,
         result: "refuses".to_owned(),
-        detail: "the tenant is suspended".to_owned(),
+        detail: detail.to_owned(),
     }
 }
 

@@ -252,6 +252,7 @@ impl Comparison {
             |path, text| options.overwrite || base.as_ref().is_some_and(|base| base.knows(path, Some(text))),
         )?;
         let corrected = published.keep_revocations(&mut selection.differences);
+        published.check_revives_nothing(&selection.differences)?;
         if !corrected.is_empty() && !options.overwrite {
             published.check_revokes_nothing(&selection.differences, &corrected)?;
         }

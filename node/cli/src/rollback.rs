@@ -69,6 +69,7 @@ async fn roll_back(options: &RollbackOptions) -> Result<Enforcement, Failure> {
     kept.extend(
         published.keep_revocations(&mut differences).keys().map(|path| format!("the revocations in {path}")),
     );
+    published.check_revives_nothing(&differences)?;
     for line in kept {
         print_error(format_args!("kept: {line}"));
     }

@@ -96,7 +96,7 @@ impl Coverage<'_> {
             simulated: plan, suspended, unconfirmed_max, mode, shared_pool, redirect_http, spill, is_interchangeable,
                 similar_paths;
             irrelevant: written_residency, pool_regions, has_sessions, expose_region, informational,
-                idempotency_keys, addresses;
+                idempotency_keys, addresses, is_held_back;
             examined: listener, acme, residency, routes, pools, weight, named, content, forward_http, primary, limits,
                 budgets, gate, models, portal, backend_networks;
         }
@@ -211,7 +211,7 @@ impl Coverage<'_> {
         for consumer in consumers.all() {
             keys! { Consumer = consumer;
                 simulated: name, scopes, is_pending, expiries;
-                irrelevant: places, models, verifier, application;
+                irrelevant: places, models, verifier, application, names_files, readmit;
                 examined: credential;
             }
             match credential {

@@ -181,6 +181,8 @@ class Ingresses(ControllerCase):
         self.site.patch("Secret", "shop/users", stringData={"auth": USERS.replace("ann", "eve")})
         self.until_status(401, host, headers=login("ann:secret"), ca=ca)
         self.until_status(200, host, headers=login("eve:secret"), ca=ca)
+        self.site.patch("Secret", "shop/users", stringData={"auth": USERS})
+        self.until_status(200, host, headers=login("ann:secret"), ca=ca)
         self.site.patch("Ingress", "shop/staff", metadata=annotated({"auth-type": None}))
         self.until_status(200, host, ca=ca)
 

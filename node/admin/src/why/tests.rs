@@ -166,6 +166,14 @@ fn decryption_is_shown_for_a_restricted_tenant_and_for_its_exception() {
 }
 
 #[test]
+fn suspension_for_an_old_copy_names_that_cause() {
+    let mut tenant = Tenant::clone(&policy(&[DOCUMENT.to_owned()]).tenants[0]);
+    assert!(!suspension(&tenant).detail.contains("old copy"));
+    tenant.is_held_back = true;
+    assert!(suspension(&tenant).detail.contains("old copy"));
+}
+
+#[test]
 fn suspension_is_the_only_stage_of_a_suspended_tenant() {
     let why = why_with(policy(&[format!("suspended = true{DOCUMENT}")]), "").unwrap();
     assert_eq!(why.reason.as_deref(), Some("tenant-suspended"));

@@ -9,6 +9,7 @@ use graticule_node_editing::{
 use graticule_node_policy::document::ListedCredential;
 use graticule_node_policy::policy::TenantId;
 
+use crate::caller::Caller;
 use crate::resources::Latest;
 use crate::revocations;
 
@@ -33,6 +34,7 @@ impl Amendment {
         catalogue: &Catalogue,
         tenant: &TenantId,
         edit: &Edit,
+        caller: &Caller,
         old: Option<&Object>,
         new: Option<&Object>,
     ) -> Option<Self> {
@@ -65,7 +67,7 @@ impl Amendment {
                 }
             };
             if let Some((before, after)) = before.as_ref().zip(after.as_ref()) {
-                revoked.extend(revocations::revoked(edit, before, after));
+                revoked.extend(revocations::revoked(edit, caller, before, after));
             }
             versions.push(AmendedVersion { signed, old: before, new: after });
         }

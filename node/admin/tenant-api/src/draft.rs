@@ -193,7 +193,8 @@ impl Proposal<'_> {
         existed |= is_erasure;
         let life = self.life(tenant, &latest);
         let is_adoption = old.is_some() && !latest.is_managed();
-        let amendment = Amendment::of(catalogue, tenant, self.edit, old.as_ref(), new.as_ref());
+        let amendment =
+            Amendment::of(catalogue, tenant, self.edit, &self.call.caller, old.as_ref(), new.as_ref());
         let kind = DraftKind::Whole;
         let mut draft =
             Draft { latest, life, existed, result, change: None, warnings, relocation: None, kind };
@@ -249,7 +250,9 @@ impl Proposal<'_> {
         if amended.is_some() || is_same && draft.latest.rollout.is_some() {
             return Ok(Draft { change: amended, ..draft });
         }
-        let revoked = both.map(|(old, new)| revocations::revoked(self.edit, old, new)).unwrap_or_default();
+        let revoked = both
+            .map(|(old, new)| revocations::revoked(self.edit, &self.call.caller, old, new))
+            .unwrap_or_default();
         let mut change = self.change(vec![revision], &revoked, Some(draft.existed), is_erasure);
         self.add_files(&mut change, uploaded, new.as_ref())?;
         change.immediate = is_routine || self.call.options.now;
@@ -295,8 +298,9 @@ impl Proposal<'_> {
             let hosts = NewHosts { catalogue, zone, signer, tenant, latest };
             hosts.check_target(&self.edit.target, !existed && self.call.route == TenantRoute::PutDomain)?;
             hosts.require_proofs(old, new, &self.call.seed);
-            let revoked = catalogue.revoked_keys(&DocumentPath::tenant(tenant));
-            revocations::settle(self.edit, old, new, revoked, self.wall_s)?;
+            let path = DocumentPath::tenant(tenant);
+            let revoked = catalogue.revoked_keys(&path);
+            revocations::settle(self.edit, old, new, revoked, catalogue.latest_version(&path), self.wall_s)?;
         }
         Ok((new, warnings))
     }

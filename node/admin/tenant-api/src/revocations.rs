@@ -1,29 +1,32 @@
-//! Revokes keys and passwords under all their names, and keeps calls from reviving revoked or expired ones.
+//! Revokes credentials under all their names, and keeps calls from reviving revoked or expired ones.
 
 use std::collections::BTreeSet;
 
 use graticule_node_editing::{
-    Action, Edit, Object, Target, credentials, digest_of, is_from_controller, keep_expiries,
+    Action, Edit, OWNER, Object, Target, credentials, digest_of, is_from_controller, keep_expiries,
     remove_credentials,
 };
 use graticule_node_policy::document::ListedCredential;
 use serde_json::Value;
 
+use crate::caller::Caller;
 use crate::refusal::Refusal;
 
 /// Completes `new`, the document that an edit makes of `old`. `earlier` are the fingerprints of the credentials
-/// that were revoked before.
+/// that were revoked before, and `latest` is the latest version of the document.
 pub(super) fn settle(
     edit: &Edit,
     old: Option<&Object>,
     new: &mut Object,
     earlier: &[u64],
+    latest: u64,
     now_s: u64,
 ) -> Result<(), Refusal> {
     let before = old.map(credentials).unwrap_or_default();
     let after = credentials(new);
-    if let Some(revived) = after.difference(&before).find(|added| earlier.contains(&added.fingerprint())) {
-        let detail = format!("{revived} was revoked; issue a new one");
+    let readmit = |name: &str| new.get("consumers")?.get(name)?.get("readmit")?.as_u64();
+    let mut revived = after.difference(&before).filter(|added| earlier.contains(&added.fingerprint()));
+    if let Some(detail) = revived.find_map(|credential| credential.objection(latest, readmit)) {
         return Err(Refusal::new(409, "key-revoked", "Key revoked", detail));
     }
     let Some(old) = old else { return Ok(()) };
@@ -40,14 +43,27 @@ pub(super) fn settle(
 }
 
 /// Returns the credentials that `old` has and `new` lacks, and the key that an edit has taken from its name.
-pub(super) fn revoked(edit: &Edit, old: &Object, new: &Object) -> BTreeSet<ListedCredential> {
+pub(super) fn revoked(
+    edit: &Edit,
+    caller: &Caller,
+    old: &Object,
+    new: &Object,
+) -> BTreeSet<ListedCredential> {
     let mut revoked = &credentials(old) - &credentials(new);
-    // The controller replaces whole tenants, so only a call about a consumer is that of an operator.
-    if edit.target == Target::Tenant && is_from_controller(old) {
-        revoked.retain(|credential| !credential.is_password());
+    if may_be_from_controller(edit, caller, old) {
+        revoked.retain(ListedCredential::is_key);
     }
     revoked.extend(dropped_key(edit, old, new));
     revoked
+}
+
+/// The controller changes consumers only by replacing a whole tenant, and only one of its own owner.
+fn may_be_from_controller(edit: &Edit, caller: &Caller, old: &Object) -> bool {
+    let is_other_operator =
+        caller.may_hand_over() && caller.owner_name() != old.get(OWNER).and_then(Value::as_str);
+    matches!((&edit.target, &edit.action), (Target::Tenant, Action::Put(_)))
+        && is_from_controller(old)
+        && !is_other_operator
 }
 
 /// Returns the key that an edit of one key has removed or replaced.
@@ -59,6 +75,7 @@ fn dropped_key(edit: &Edit, old: &Object, new: &Object) -> Option<ListedCredenti
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_config::config::AdminRole;
     use serde_json::json;
 
     use super::*;
@@ -73,23 +90,57 @@ mod tests {
         Edit { target, action: Action::Put(Object::new()) }
     }
 
+    fn caller(role: AdminRole, owner: Option<&str>) -> Caller {
+        Caller { name: None, role, tenants: None, owner: owner.map(|name| name.parse().unwrap()) }
+    }
+
+    /// Returns the fingerprints of what an operator revokes by replacing a tenant.
+    fn fingerprints(old: &Object, new: &Object) -> Vec<u64> {
+        let revoked = revoked(&put(Target::Tenant), &caller(AdminRole::Operator, None), old, new);
+        revoked.iter().map(ListedCredential::fingerprint).collect()
+    }
+
     #[test]
     fn call_cannot_bring_back_an_earlier_password() {
         let edit = put(Target::Tenant);
         let changed = with_users(&["ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI="]);
-        let earlier: Vec<_> =
-            revoked(&edit, &with_users(&[ANN]), &changed).iter().map(ListedCredential::fingerprint).collect();
-        assert!(settle(&edit, Some(&changed), &mut with_users(&[ANN]), &earlier, 0).is_err());
-        assert!(settle(&edit, Some(&changed), &mut changed.clone(), &earlier, 0).is_ok());
+        let earlier = fingerprints(&with_users(&[ANN]), &changed);
+        assert!(settle(&edit, Some(&changed), &mut with_users(&[ANN]), &earlier, 4, 0).is_err());
+        assert!(settle(&edit, Some(&changed), &mut changed.clone(), &earlier, 4, 0).is_ok());
     }
 
     #[test]
-    fn user_of_the_controller_is_revoked_only_by_a_call_about_its_consumer() {
+    fn call_brings_back_an_issuer_only_if_it_names_the_latest_version() {
+        let trusting = |issuer: &str, readmit: u64| {
+            json!({ "consumers": { "staff": { "issuer": issuer, "readmit": readmit } } })
+                .as_object()
+                .unwrap()
+                .clone()
+        };
+        let current = trusting("new", 0);
+        let earlier = fingerprints(&trusting("old", 0), &current);
+        let accepted = [2, 4, 6].map(|readmit| {
+            settle(&put(Target::Tenant), Some(&current), &mut trusting("old", readmit), &earlier, 4, 0)
+                .is_ok()
+        });
+        assert_eq!(accepted, [false, true, false]);
+    }
+
+    #[test]
+    fn user_of_the_controller_is_revoked_by_every_call_but_its_own() {
         let mut old = with_users(&[ANN]);
         old.insert("within_plan".to_owned(), json!(true));
         old.insert("metadata".to_owned(), json!({ "controller": "a" }));
-        let counts = [Target::Tenant, Target::Consumer("staff".to_owned())]
-            .map(|target| revoked(&put(target), &old, &with_users(&[])).len());
-        assert_eq!(counts, [0, 1]);
+        old.insert(OWNER.to_owned(), json!("cluster"));
+        let owner = caller(AdminRole::Tenants, Some("cluster"));
+        let operator = caller(AdminRole::Operator, None);
+        for (edit, caller, count) in [
+            (put(Target::Tenant), &owner, 0),
+            (put(Target::Tenant), &operator, 1),
+            (put(Target::Consumer("staff".to_owned())), &owner, 1),
+            (Edit { target: Target::Tenant, action: Action::Patch(Object::new()) }, &owner, 1),
+        ] {
+            assert_eq!(revoked(&edit, caller, &old, &with_users(&[])).len(), count, "{edit:?} {caller:?}");
+        }
     }
 }

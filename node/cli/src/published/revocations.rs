@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use graticule_node_api::history::NewRevision;
 use graticule_node_consensus::history::{DocumentKind, DocumentPath};
 use graticule_node_editing::{from_toml, is_managed, is_suspended};
-use graticule_node_policy::document::{ListedCredential, listed_credentials, written_life};
+use graticule_node_policy::document::{ListedCredential, listed_credentials, revival, written_life};
 use graticule_node_reader::source::Source;
 
 use super::{Difference, PublishedDocuments, named_files};
@@ -75,16 +75,12 @@ impl PublishedDocuments {
     /// can apply at once, and a rollout that fails afterwards returns to them.
     pub(crate) fn revocations_in(&self, differences: &[Difference]) -> Vec<Difference> {
         let new = new_texts(differences);
-        let contents = |file: &str| {
-            let path: DocumentPath = file.parse().ok()?;
-            new.get(&path).copied().or_else(|| self.text(&path)).map(str::as_bytes)
-        };
         let mut by_path = BTreeMap::new();
         for (&path, &text) in &new {
             let credentials = if path.kind() == DocumentKind::File {
                 ListedCredential::in_file(text).collect()
             } else {
-                listed_credentials(&Source::new(path.as_str(), text), contents)
+                self.credentials_of(&Source::new(path.as_str(), text), &new)
             };
             by_path.insert(path, credentials);
         }
@@ -100,6 +96,38 @@ impl PublishedDocuments {
             Some(Difference { path: path.clone(), text: Some(text) })
         });
         revoking.collect()
+    }
+
+    /// Fails if a change brings back a revoked CA, issuer or token key without `readmit`. Taking that out of the text
+    /// would lock out the clients of a rotation that is reverted. The leader refuses it too, but only after the earlier
+    /// parts of the change are published.
+    pub(crate) fn check_revives_nothing(&self, differences: &[Difference]) -> Result<(), Failure> {
+        let new = new_texts(differences);
+        let files: Vec<_> = new.keys().filter(|path| path.kind() == DocumentKind::File).collect();
+        for (path, document) in self.by_path.iter().filter(|(_, document)| !document.revoked_keys.is_empty())
+        {
+            let last = document.text.as_deref().unwrap_or_default();
+            let names_new_file = || files.iter().any(|file| last.contains(file.as_str()));
+            let Some(text) = new.get(path).copied().or_else(|| names_new_file().then_some(last)) else {
+                continue;
+            };
+            let source = Source::new(path.as_str(), text);
+            let before = self.credentials_of(&Source::new(path.as_str(), last), &NewTexts::new());
+            let after = self.credentials_of(&source, &new);
+            let revoked: BTreeSet<_> = document.revoked_keys.iter().copied().collect();
+            if let Some(objection) = revival(&source, after.difference(&before), &revoked, document.latest) {
+                return Err(Failure::Failed(format!("{path}: {objection}; nothing was published")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the credentials of a tenant or plan, with the `new` texts of its files, or else the published ones.
+    fn credentials_of(&self, source: &Source, new: &NewTexts<'_>) -> BTreeSet<ListedCredential> {
+        listed_credentials(source, |file| {
+            let path: DocumentPath = file.parse().ok()?;
+            new.get(&path).copied().or_else(|| self.text(&path)).map(str::as_bytes)
+        })
     }
 
     /// Fails if an `outdated` text also lacks a key or user. That may succeed the revoked one, and would be lost for good.
@@ -248,6 +276,27 @@ mod tests {
         let mut stale = vec![difference("keys.txt", &format!("# app\n{LEAKED}  -\n{GOOD}\n"))];
         published.keep_revocations(&mut stale);
         assert_eq!(stale[0].text, Some(format!("# app\n{GOOD}\n")));
+    }
+
+    #[test]
+    fn stale_file_of_cas_is_refused_whole_until_its_consumer_readmits_it() {
+        let pem = |der: &str| format!("-----BEGIN CERTIFICATE-----\n{der}\n-----END CERTIFICATE-----\n");
+        let trusting = acme(&[], "consumers.partner.ca = 'ca.pem'");
+        let mut published = Directory::new().found();
+        published.set(ACME, Some(&trusting));
+        published.set("ca.pem", Some(&pem("b2xk")));
+        let old = published.credentials_of(&Source::new(ACME, trusting.as_str()), &NewTexts::new());
+        published.set("ca.pem", Some(&pem("bmV3")));
+        let document = published.by_path.get_mut(&ACME.parse::<DocumentPath>().unwrap()).unwrap();
+        document.revoked_keys = old.iter().map(ListedCredential::fingerprint).collect();
+        let line = format!("readmit = {}", document.latest);
+
+        let mut stale = vec![difference("ca.pem", &pem("b2xk"))];
+        assert!(published.keep_revocations(&mut stale).is_empty());
+        let Err(Failure::Failed(message)) = published.check_revives_nothing(&stale) else { panic!() };
+        assert!(message.contains(&line) && message.contains("`partner`"), "{message}");
+        stale.push(difference(ACME, &format!("consumers.partner.{line}\n{trusting}")));
+        assert!(published.check_revives_nothing(&stale).is_ok());
     }
 
     #[test]

@@ -13,11 +13,20 @@ use crate::edit::consumers;
 use crate::json::Object;
 use crate::values::METADATA;
 
-/// Returns the keys and passwords that a document lists itself, and not in files.
+/// Returns the keys, passwords and authorities that a document lists itself, and not in files.
 pub fn credentials(document: &Object) -> BTreeSet<ListedCredential> {
     let lists =
         consumers(document).flat_map(|(_, consumer)| ListedCredential::LISTS.map(|list| consumer.get(list)));
-    lists.flatten().filter_map(Value::as_array).flatten().filter_map(credential_of).collect()
+    let authorities = consumers(document).flat_map(|(name, consumer)| {
+        ListedCredential::written_authorities(name, |key| consumer.get(key)?.as_str(), |_| None)
+    });
+    lists
+        .flatten()
+        .filter_map(Value::as_array)
+        .flatten()
+        .filter_map(credential_of)
+        .chain(authorities)
+        .collect()
 }
 
 fn credential_of(item: &Value) -> Option<ListedCredential> {

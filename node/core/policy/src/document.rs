@@ -46,7 +46,9 @@ pub use file_names::misnamed;
 pub use fleet::FleetDocument;
 pub use formats::DocumentFormat;
 pub use life_text::{with_life, without_life, written_life};
-pub use listed_credentials::{CONTROLLER_KEY, ListedCredential, is_from_controller, listed_credentials};
+pub use listed_credentials::{
+    CONTROLLER_KEY, ListedCredential, is_from_controller, listed_credentials, revival,
+};
 pub use lives::{Lives, LivesError, Publishing};
 pub use parsed_documents::DocumentCache;
 pub use plan_limits::exceeded_plan_limits;

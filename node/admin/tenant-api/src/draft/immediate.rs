@@ -73,7 +73,9 @@ impl Proposal<'_> {
         let Some(restricted) = restrictions_of(old, new) else { return Ok(None) };
         let catalogue = &self.history.catalogue;
         let edit = Edit { target: Target::Tenant, action: Action::Patch(Object::new()) };
-        if let Some(amendment) = Amendment::of(catalogue, tenant, &edit, Some(old), Some(&restricted)) {
+        let caller = &self.call.caller;
+        if let Some(amendment) = Amendment::of(catalogue, tenant, &edit, caller, Some(old), Some(&restricted))
+        {
             return self.amend(tenant, &amendment, None);
         }
         let next = NextVersion {
@@ -84,7 +86,7 @@ impl Proposal<'_> {
         };
         let revision = self.signer.revise(catalogue, self.mesh(), &next)?;
         let mut change =
-            self.change(vec![revision], &revocations::revoked(&edit, old, &restricted), None, false);
+            self.change(vec![revision], &revocations::revoked(&edit, caller, old, &restricted), None, false);
         let is_accepted =
             self.signer.examine(catalogue, self.mesh(), &mut change).is_ok() && change.immediate;
         Ok(is_accepted.then_some(change))

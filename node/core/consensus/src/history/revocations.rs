@@ -1,19 +1,19 @@
-//! Records the API keys and passwords that a change removes, and keeps later changes from bringing them back.
+//! Records the API keys, passwords and authorities that a change removes, and keeps later changes from bringing them back.
 
 use std::collections::BTreeSet;
 
-use graticule_node_policy::document::{ListedCredential, is_from_controller, listed_credentials};
+use graticule_node_policy::document::{ListedCredential, is_from_controller, listed_credentials, revival};
 
 use super::catalogue::Catalogue;
 use super::document_path::DocumentPath;
 use super::entry::Change;
 use super::memo::Memo;
 use super::outcome::Outcome;
-use super::permission::may_name;
+use super::permission::{is_managed, may_name};
 use super::signature::SignedDocument;
 
 /// Returns the memos of a change, with the credentials that it removes from tenants and plans, directly or in their
-/// files. Fails if it adds one that was removed before.
+/// files. Fails if it adds one that was removed before, except an authority that it readmits.
 ///
 /// A document that is removed as a whole keeps its credentials, so that its removal can be undone.
 pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<Option<Vec<Memo>>, String> {
@@ -32,15 +32,20 @@ pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<
         }
         let [old, new] = [&before, &after].map(|outcome| credentials_of(outcome, path));
         let mut known: BTreeSet<_> = earlier.iter().copied().collect();
-        if let Some(revived) = new.difference(&old).find(|added| known.contains(&added.fingerprint())) {
-            return Err(format!("{path}: {revived} was revoked; remove it, and issue a new one"));
+        if let Some(source) = after.get(path).and_then(SignedDocument::source)
+            && let Some(objection) =
+                revival(&source, new.difference(&old), &known, catalogue.latest_version(path))
+        {
+            return Err(format!("{path}: {objection}"));
         }
         known.extend(memos.iter().filter(|memo| memo.path == *path).flat_map(|memo| &memo.revoked));
         let mut removed: Vec<_> = old.difference(&new).collect();
-        if removed.iter().any(|credential| credential.is_password())
+        // The tenant API knows whether the controller has called it, and has written the memos for other callers.
+        if removed.iter().any(|credential| !credential.is_key())
+            && after.get(path).is_some_and(is_managed)
             && before.get(path).and_then(SignedDocument::source).is_some_and(|text| is_from_controller(&text))
         {
-            removed.retain(|credential| !credential.is_password());
+            removed.retain(|credential| credential.is_key());
         }
         let fingerprints = removed.into_iter().map(ListedCredential::fingerprint);
         let revoked: Vec<_> = fingerprints.filter(|number| !known.contains(number)).take(room).collect();
@@ -73,6 +78,8 @@ const FINGERPRINTS_MAX: usize = 50_000;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_reader::source::MANAGED_MARK;
+
     use super::*;
     use crate::history::testing::{Author, BOTH, append, change, founded, mesh, path, tenant};
     use crate::history::{Entry, FrameEncoder, Revision, RootSigners, Snapshot};
@@ -198,15 +205,40 @@ mod tests {
     }
 
     #[test]
-    fn users_of_the_controller_return_with_their_secret() {
-        for (marks, returns) in
-            [("within_plan = true\nmetadata.controller = 'a'", true), ("metadata.controller = 'a'", false)]
-        {
+    fn users_of_the_controller_return_with_their_secret_unless_a_file_has_removed_them() {
+        let adopted = "within_plan = true\nmetadata.controller = 'a'";
+        for (marks, returns) in [
+            (format!("{MANAGED_MARK}\n{adopted}"), true),
+            (format!("{MANAGED_MARK}\nmetadata.controller = 'a'"), false),
+            (adopted.to_owned(), false),
+        ] {
             let mut catalogue = founded(&Author::new(1));
-            publish(&mut catalogue, |known| vec![with_users(known, &[ANN], marks)]).unwrap();
-            publish(&mut catalogue, |known| vec![with_users(known, &[], marks)]).unwrap();
-            let result = publish(&mut catalogue, |known| vec![with_users(known, &[ANN], marks)]);
+            publish(&mut catalogue, |known| vec![with_users(known, &[ANN], &marks)]).unwrap();
+            publish(&mut catalogue, |known| vec![with_users(known, &[], &marks)]).unwrap();
+            let result = publish(&mut catalogue, |known| vec![with_users(known, &[ANN], &marks)]);
             assert_eq!(result.is_ok(), returns, "{marks}");
+        }
+    }
+
+    #[test]
+    fn removed_ca_or_issuer_returns_only_in_the_change_that_readmits_it() {
+        let ca =
+            |der: &str| format!("ca = '''-----BEGIN CERTIFICATE-----\n{der}\n-----END CERTIFICATE-----'''");
+        let issuer = |host: &str| format!("issuer = 'https://{host}.example'");
+        for [old, new] in [["b2xk", "bmV3"].map(ca), ["old", "new"].map(issuer)] {
+            let mut catalogue = founded(&Author::new(1));
+            let trust = |catalogue: &mut Catalogue, authority: &str, readmit: u64| {
+                let keys = format!("consumers.app.{authority}\nconsumers.app.readmit = {readmit}");
+                publish(catalogue, |known| vec![with_users(known, &[], &keys)])
+            };
+            trust(&mut catalogue, &old, 0).unwrap();
+            trust(&mut catalogue, &new, 0).unwrap();
+            let latest = catalogue.latest_version(&path("acme"));
+            let refusal = trust(&mut catalogue, &old, 0).unwrap_err();
+            assert!(refusal.contains(&format!("`readmit = {latest}`")), "{refusal}");
+            trust(&mut catalogue, &old, latest).unwrap();
+            publish(&mut catalogue, |known| vec![with_users(known, &[], "")]).unwrap();
+            assert!(trust(&mut catalogue, &old, latest).is_err());
         }
     }
 

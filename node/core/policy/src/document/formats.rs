@@ -198,7 +198,7 @@ const KEYS: &[FormatRow] = &[
     (7, "portal_admins", "claims:free"),
     (7, "labels", "namespace ingress route service services:free"),
     (7, "primary", "region pool cells requests read_after_write"),
-    (8, "consumer", "all_tenants all_directories"),
+    (8, "consumer", "all_tenants all_directories readmit"),
     (8, "portal_sign_in portal_admins", "all_tenants"),
 ];
 

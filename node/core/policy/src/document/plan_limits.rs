@@ -139,6 +139,6 @@ const TENANT_KEYS: &[&str] = &[
 /// The further keys of a signer with `may_route`.
 const ROUTING_KEYS: &str = "within_plan content route pools named_pools mode forward_http redirect_http informational \
     access networks ask waf limits cors headers respond compression budgets lifts listener";
-const ROUTING_CONSUMER_KEYS: [&str; 6] =
-    ["users", "realm", "ca", "subjects", "certificate_headers", "intermediates_max"];
+const ROUTING_CONSUMER_KEYS: [&str; 7] =
+    ["users", "realm", "ca", "subjects", "certificate_headers", "intermediates_max", "readmit"];
 const CONSUMER_KEYS: &[&str] = &["keys", "scopes", "header", "pending", "models", "team", "requested"];

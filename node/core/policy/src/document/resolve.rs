@@ -124,6 +124,7 @@ impl Resolver<'_> {
             has_sessions,
             plan: document.plan().cloned(),
             suspended: document.suspended,
+            is_held_back: false,
             unconfirmed_max: document.unconfirmed_max,
             mode: document.mode.value,
             acme: document.acme,

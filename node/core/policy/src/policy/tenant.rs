@@ -47,6 +47,8 @@ pub struct TenantSettings {
     pub plan: Option<PlanName>,
     /// Whether all its requests are refused.
     pub suspended: bool,
+    /// Whether this node has suspended it, because its copied files go back.
+    pub is_held_back: bool,
     /// How long a node may serve it without confirming that its documents are current.
     pub unconfirmed_max: Option<Duration>,
     pub mode: Mode,
@@ -175,6 +177,7 @@ impl Tenant {
             has_sessions: false,
             plan: None,
             suspended: false,
+            is_held_back: false,
             unconfirmed_max: None,
             mode: Mode::Http,
             listener: None,

@@ -358,6 +358,8 @@ mod tests {
             scopes: boxed(scopes),
             models: None,
             verifier: Digest([0; 32]),
+            names_files: false,
+            readmit: None,
         }
     }
 

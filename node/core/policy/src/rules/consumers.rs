@@ -76,6 +76,10 @@ pub struct Consumer {
     pub expiries: Box<[(ApiKeyDigest, u64)]>,
     /// Set if it belongs to a team of the portal.
     pub application: Option<Box<Application>>,
+    /// Whether any of its credentials are in files, which have no version.
+    pub names_files: bool,
+    /// The version of its document whose successor is meant to bring removed credentials back.
+    pub readmit: Option<u64>,
 }
 
 /// The kind of credential of a consumer.
@@ -319,18 +323,14 @@ impl Consumers {
         })
     }
 
-    /// Returns the same consumers with only some of their API keys and users.
+    /// Returns the same consumers with only some of their API keys. `restrict` takes other credentials from each.
     pub(crate) fn filtered(
         &self,
         keeps_key: impl Fn(&ApiKeyDigest) -> bool,
-        keeps_user: impl Fn(&PasswordUser) -> bool,
+        restrict: impl Fn(&mut Consumer),
     ) -> Self {
         let mut all = self.all.clone();
-        for consumer in &mut all {
-            if let Credential::Password(passwords) = &mut consumer.credential {
-                passwords.users = passwords.users.iter().filter(|user| keeps_user(user)).cloned().collect();
-            }
-        }
+        all.iter_mut().for_each(restrict);
         Self::new(all, self.keys.iter().filter(|(digest, _)| keeps_key(digest)).copied().collect())
     }
 

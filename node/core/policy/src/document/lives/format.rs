@@ -103,9 +103,14 @@ impl RollbackGuard {
             let _ = writeln!(text, "fleet {mesh} {version}");
         }
         let mut room = 0..FINGERPRINTS_MAX;
-        for (name, Record { version, residency, removed_s, listed, revoked, .. }) in &self.records {
+        for (name, Record { version, residency, removed_s, is_suspended, listed, revoked, .. }) in
+            &self.records
+        {
             let removed = removed_s.map_or_else(|| "present".to_owned(), |at_s| at_s.to_string());
             let _ = write!(text, "document {name} {version} {residency} {removed}");
+            if *is_suspended {
+                let _ = write!(text, " {SUSPENDED}");
+            }
             let revoked = revoked.iter().map(|one| ('-', one.fingerprint));
             let signed = revoked.chain(listed.iter().map(|one| ('+', *one)));
             for ((sign, fingerprint), _) in signed.zip(&mut room) {
@@ -137,7 +142,7 @@ impl Words<'_> {
                 Some(("-", digits)) => {
                     record.revoked.push(Revoked { fingerprint: number(digits)?, final_s: 0 });
                 }
-                _ => {}
+                _ => record.is_suspended |= word == SUSPENDED,
             }
         }
         Some(record)
@@ -145,5 +150,6 @@ impl Words<'_> {
 }
 
 const HEADER: &str = "graticule-lives 1";
-/// The most keys and passwords that are saved, of all documents together.
+const SUSPENDED: &str = "suspended";
+/// The most credentials that are saved, of all documents together.
 const FINGERPRINTS_MAX: usize = 8_000_000;

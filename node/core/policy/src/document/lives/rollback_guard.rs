@@ -1,7 +1,8 @@
 //! Keeps old copies of files from undoing what a node has had in force, also after a restart.
 //!
-//! The node has only versions and hashes of what was in force. So it suspends the tenants of an older document, and takes
-//! revoked keys and passwords out of a document that has them again. A higher version ends both.
+//! The node has only versions and hashes of what was in force. So it suspends the tenants of a document that is older, or
+//! that has dropped its suspension, and takes revoked credentials out of a document that has them again. A higher version
+//! ends both, but for credentials in files only together with `readmit`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,9 +11,10 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 
 use super::Lives;
 use super::record::{Record, Subject};
-use crate::digest::Canonical;
+use crate::digest::{Canonical, Digest};
 use crate::document::{Documents, ListedCredential, LoadedDocuments};
 use crate::policy::{Fleet, Policy, TenantSettings};
+use crate::rules::consumers::{Consumer, Credential, KeySet, TokenKeys};
 
 /// What a node with copied files has had in force.
 #[derive(Debug, Default)]
@@ -25,7 +27,7 @@ pub(super) struct RollbackGuard {
 
 /// What the tenants of a document do not get.
 struct Restriction {
-    is_older: bool,
+    is_held_back: bool,
     withheld: BTreeSet<ListedCredential>,
 }
 
@@ -42,15 +44,16 @@ impl Lives {
             && fleet.version.0 < highest
         {
             let problem = lower("the fleet document", fleet.version.0, highest);
-            errors.extend(error(documents.fleet.file(), problem, highest));
+            errors.extend(error(documents.fleet.file(), problem, &version_after(highest)));
         }
         for subject in subjects(documents) {
             if let Some(record) = self.guard.records.get(&key(subject.kind, subject.name))
+                && record.removed_s.is_none()
                 && record.is_newer_than(&subject)
                 && record.residency != subject.residency()
             {
                 let problem = format!("{}; its residency rules may differ", older(&subject, record));
-                errors.extend(error(subject.document.file(), problem, record.version));
+                errors.extend(error(subject.document.file(), problem, &version_after(record.version)));
             }
         }
         errors
@@ -74,9 +77,10 @@ impl Lives {
             let mut record = before.remove(&key).unwrap_or_default();
             self.is_unsaved |= record.follow(&subject, now_s);
             if let Some(problem) = problem(&subject, &record) {
-                errors.extend(error(subject.document.file(), problem, record.version));
-                let is_older = record.is_newer_than(&subject);
-                restrictions.insert(key.clone(), Restriction { is_older, withheld: record.withheld.clone() });
+                errors.extend(error(subject.document.file(), problem, &remedy(&record)));
+                let is_held_back = record.holds_back(&subject);
+                restrictions
+                    .insert(key.clone(), Restriction { is_held_back, withheld: record.withheld.clone() });
             }
             self.guard.records.insert(key, record);
         }
@@ -87,14 +91,16 @@ impl Lives {
         errors
     }
 
-    /// Keeps the credentials of the documents that were removed last, because an old copy may bring those back.
+    /// Keeps the records of the documents that were removed last, because an old copy may bring those back.
     fn keep_removed(&mut self, removed: BTreeMap<String, Record>, now_s: u64) {
         let mut removed: Vec<_> = removed.into_iter().collect();
         for (_, record) in &mut removed {
             self.is_unsaved |= record.removed_s.is_none();
             record.removed_s = record.removed_s.or(Some(now_s));
         }
-        removed.retain(|(_, record)| !record.listed.is_empty() || !record.revoked.is_empty());
+        removed.retain(|(_, record)| {
+            record.is_suspended || !record.listed.is_empty() || !record.revoked.is_empty()
+        });
         removed.sort_by_key(|(_, record)| record.removed_s);
         self.guard.records.extend(removed.into_iter().rev().take(Self::ENDED_MAX));
     }
@@ -154,22 +160,66 @@ fn restrict(policy: &mut Policy, restrictions: &BTreeMap<String, Restriction>) {
 
 impl Restriction {
     fn apply(&self, settings: &mut TenantSettings) {
-        settings.suspended |= self.is_older;
+        settings.suspended |= self.is_held_back;
+        settings.is_held_back |= self.is_held_back;
         let Some(gate) = settings.gate.as_mut().map(Arc::make_mut) else { return };
         gate.consumers = gate.consumers.filtered(
-            |digest| !self.withheld.contains(&ListedCredential::Key(*digest)),
-            |user| !self.withheld.contains(&ListedCredential::of_user(user)),
+            |digest| self.keeps(&ListedCredential::Key(*digest)),
+            |consumer| self.withhold_from(consumer),
         );
         // Caches of verified credentials are keyed by the digest.
+        gate.digest = self.derive(gate.digest);
+    }
+
+    fn withhold_from(&self, consumer: &mut Consumer) {
+        // Neither an open connection nor an edge node may rely on a verification by the withheld authority.
+        if !ListedCredential::authorities_of(consumer).iter().all(|authority| self.keeps(authority)) {
+            consumer.verifier = self.derive(consumer.verifier);
+        }
+        let name = consumer.name.as_str();
+        match &mut consumer.credential {
+            Credential::Key => {}
+            Credential::Password(passwords) => {
+                let kept = passwords.users.iter().filter(|user| self.keeps(&ListedCredential::of_user(user)));
+                passwords.users = kept.cloned().collect();
+            }
+            Credential::Certificate(trusted) => {
+                let kept =
+                    trusted.authorities.iter().filter(|der| self.keeps(&ListedCredential::of_ca(name, der)));
+                trusted.authorities = kept.cloned().collect();
+            }
+            Credential::Token(token) => {
+                if !self.keeps(&ListedCredential::of_issuer(name, token)) {
+                    token.keys = TokenKeys::Fixed(Arc::new(KeySet::empty()));
+                } else if let TokenKeys::Fixed(set) = &mut token.keys {
+                    *set =
+                        Arc::new(set.filtered(|key| self.keeps(&ListedCredential::of_token_key(name, key))));
+                }
+            }
+        }
+    }
+
+    fn keeps(&self, credential: &ListedCredential) -> bool {
+        !self.withheld.contains(credential)
+    }
+
+    /// Returns the digest of something after this restriction.
+    fn derive(&self, written: Digest) -> Digest {
         let fingerprints = self.withheld.iter().map(ListedCredential::fingerprint);
-        gate.digest =
-            fingerprints.fold(Canonical::of("withheld").bytes(&gate.digest.0), Canonical::number).digest();
+        fingerprints.fold(Canonical::of("withheld").bytes(&written.0), Canonical::number).digest()
     }
 }
 
 fn problem(subject: &Subject<'_>, record: &Record) -> Option<String> {
     if record.is_newer_than(subject) {
         return Some(format!("{}, so this node refuses its requests", older(subject, record)));
+    }
+    if record.holds_back(subject) {
+        let Subject { kind, name, .. } = subject;
+        return Some(format!(
+            "{kind} `{name}` was suspended in version {}, and stays suspended",
+            record.version
+        ));
     }
     let first = record.withheld.first()?;
     let more = match record.withheld.len() - 1 {
@@ -187,10 +237,21 @@ fn lower(what: &str, version: u64, highest: u64) -> String {
     format!("version {version} of {what} is lower than version {highest}, which was in force")
 }
 
-fn error(file: &str, problem: String, highest: u64) -> Vec<Diagnostic> {
-    let next = highest.saturating_add(1);
-    let help =
-        format!("copy the current files to this node; to go back on purpose, write `version = {next}`");
+/// Returns what an operator writes to end the restrictions of a record.
+fn remedy(record: &Record) -> String {
+    let version = version_after(record.version);
+    if record.withheld.is_empty() {
+        return version;
+    }
+    format!("{version}, and `readmit = {}` in each consumer that gets a credential back", record.version)
+}
+
+fn version_after(highest: u64) -> String {
+    format!("`version = {}`", highest.saturating_add(1))
+}
+
+fn error(file: &str, problem: String, remedy: &str) -> Vec<Diagnostic> {
+    let help = format!("copy the current files to this node; to go back on purpose, write {remedy}");
     let diagnostics = Diagnostics::new(file);
     diagnostics.error_with(Location::Document, problem, help);
     diagnostics.into_diagnostics()

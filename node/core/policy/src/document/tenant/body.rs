@@ -23,6 +23,7 @@ use crate::policy::{
     SpillScope,
 };
 use crate::regex::Regex;
+use crate::rules::consumers::Consumer;
 use crate::rules::limits;
 
 /// All keys of a tenant and its plan apart from `id`, `version`, `match`, `domains`, `proofs`, `owner`, `metadata` and
@@ -156,12 +157,16 @@ impl TenantBody {
         tables.filter(|(name, _)| matches!(name, TableName::Consumer(_)))
     }
 
-    /// Returns the API keys and passwords of all consumers.
-    pub(in crate::document) fn credentials(&self) -> impl Iterator<Item = ListedCredential> {
+    /// Returns the API keys, passwords and authorities of all consumers, each with its consumer.
+    pub(in crate::document) fn credentials(&self) -> impl Iterator<Item = (ListedCredential, &Consumer)> {
         self.gate.iter().map(|written| &written.gate.consumers).flat_map(|consumers| {
-            let keys = consumers.keys().map(|(digest, _)| ListedCredential::Key(*digest));
-            let passwords = consumers.all().iter().filter_map(|consumer| consumer.credential.passwords());
-            keys.chain(passwords.flat_map(|passwords| passwords.users.iter()).map(ListedCredential::of_user))
+            let keys = consumers.keys().map(|(digest, consumer)| (ListedCredential::Key(*digest), consumer));
+            keys.chain(consumers.all().iter().flat_map(|consumer| {
+                let users = consumer.credential.passwords().into_iter().flat_map(|own| own.users.iter());
+                let others =
+                    users.map(ListedCredential::of_user).chain(ListedCredential::authorities_of(consumer));
+                others.map(move |credential| (credential, consumer))
+            }))
         })
     }
 

@@ -37,6 +37,11 @@ impl IssuerName {
                 .is_some_and(|(name, tenant)| Self::names(name, tenant, issuer))
     }
 
+    /// Returns the name as it is written in the document.
+    pub(crate) fn as_str(&self) -> &str {
+        &self.written
+    }
+
     /// Returns whether it is exactly this name.
     pub fn is(&self, name: &str) -> bool {
         *self.written == *name

@@ -25,7 +25,7 @@ pub struct KeySet {
     digest: Digest,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct PublicKey {
     id: Option<KeyId>,
     jwk: Jwk,
@@ -102,6 +102,22 @@ impl KeySet {
             }
         }
         Ok(set)
+    }
+
+    /// Returns a set that verifies no signature.
+    pub(crate) fn empty() -> Self {
+        Self { keys: Vec::new(), skipped: Vec::new(), digest: Digest::of(b"") }
+    }
+
+    /// Returns the same set with only some of its [public keys](Self::public_keys).
+    pub(crate) fn filtered(&self, keeps: impl Fn(&[u8]) -> bool) -> Self {
+        let keys = self.keys.iter().filter(|key| keeps(key.jwk.public_key())).cloned().collect();
+        Self { keys, skipped: self.skipped.clone(), digest: self.digest }
+    }
+
+    /// Returns the point or modulus of each usable key, which is the same in every spelling and under every id.
+    pub(crate) fn public_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.iter().map(|key| key.jwk.public_key())
     }
 
     /// Returns whether it has no usable key.

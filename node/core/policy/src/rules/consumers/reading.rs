@@ -8,7 +8,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{
-    boolean, count, mismatch, non_empty, one_of, text, unix_time, values,
+    boolean, count, integer, mismatch, non_empty, one_of, text, unix_time, values,
 };
 
 use super::certificate_headers::{self, CertificateHeader};
@@ -77,8 +77,16 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
         places: credential_place::read(&table),
         credential,
         verifier: verifier(reader, &table),
+        names_files: names_files(&table),
+        readmit: table.optional("readmit", integer(0..=i64::MAX)).map(|at| at.value.unsigned_abs()),
     };
     Some((consumer, keys.into_iter().map(|key| key.digest).collect()))
+}
+
+fn names_files(table: &Table<'_>) -> bool {
+    let mut values = ["keys", "users", "jwks"].into_iter().filter_map(|key| table.entry(key));
+    values.any(|entry| is_file(&entry.node) || entry.node.as_list().unwrap_or_default().iter().any(is_file))
+        || table.entry("ca").is_some_and(|entry| !entry.node.as_text().is_some_and(is_pem))
 }
 
 /// The tenant's models are compared with these names when they have been read.
@@ -333,7 +341,9 @@ fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
 const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
-    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
+    keys(
+        "keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending readmit",
+    ),
     keys(
         "users realm models team requested certificate_headers intermediates_max all_tenants all_directories",
     ),

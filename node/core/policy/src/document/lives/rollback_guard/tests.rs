@@ -85,11 +85,11 @@ fn acme_in(place: &str, version: u64, keys: &str) -> Source {
     Source::new("tenants/acme.toml", format!("{keys}\n{text}"))
 }
 
-/// Returns a plan with the keys in `list`, and two tenants of it.
-fn with_plan(version: u64) -> Vec<Source> {
+/// Returns a plan with the keys in `list` and the settings `more`, and two tenants of it.
+fn with_plan(version: u64, more: &str) -> Vec<Source> {
     let plan = format!(
         "version = {version}\nmatch = [{{ host = '{{id}}.app.example' }}]\nresidency.allow = ['country:DE']
-        pools.de.backends = ['10.0.0.1:80']\n{KEYS}\nconsumers.app.all_tenants = true"
+        pools.de.backends = ['10.0.0.1:80']\n{KEYS}\nconsumers.app.all_tenants = true\n{more}"
     );
     let tenant =
         |id| Source::new(format!("tenants/{id}.toml"), format!("version = 1\nid = '{id}'\nplan = 'pro'"));
@@ -124,7 +124,7 @@ fn older_residency_or_fleet_document_prevents_the_start_unless_the_mesh_is_anoth
 }
 
 #[test]
-fn removed_key_returns_only_with_a_higher_version() {
+fn key_that_was_removed_from_a_file_returns_only_once_with_readmit() {
     let mut node = Node::new();
     node.admitted(&acme(1, KEYS), "ab");
     node.admitted(&acme(1, KEYS), "a");
@@ -138,8 +138,98 @@ fn removed_key_returns_only_with_a_higher_version() {
         );
         node.restart();
     }
-    assert_eq!(node.admitted(&acme(3, KEYS), "abc"), "abc");
+    assert_eq!(node.admitted(&acme(3, KEYS), "abc"), "ac");
+    assert!(node.errors.contains("write `version = 4`, and `readmit = 3`"), "{}", node.errors);
+    let meant = format!("{KEYS}\nconsumers.app.readmit = 3");
+    assert_eq!(node.admitted(&acme(4, &meant), "abc"), "abc");
     assert_eq!(node.errors, "");
+    node.admitted(&acme(4, &meant), "ac");
+    assert_eq!(node.admitted(&acme(5, &meant), "abc"), "ac");
+}
+
+#[test]
+fn old_file_beside_a_new_document_revokes_no_newer_key() {
+    let mut node = Node::new();
+    for (version, list, admitted) in [(1, "a", "a"), (1, "b", "b"), (1, "a", ""), (2, "a", ""), (2, "b", "b")]
+    {
+        assert_eq!(node.admitted(&acme(version, KEYS), list), admitted, "{list} in version {version}");
+    }
+}
+
+#[test]
+fn suspension_ends_only_with_a_higher_version_even_after_a_removal() {
+    let mut node = Node::new();
+    assert!(!node.load(&acme(2, "suspended = true"))[0].is_held_back);
+    for _ in 0..2 {
+        let tenants = node.load(&acme(2, ""));
+        assert!(tenants[0].suspended && tenants[0].is_held_back);
+        assert!(
+            node.errors.contains("stays suspended") && node.errors.contains("`version = 3`"),
+            "{}",
+            node.errors
+        );
+        node.restart();
+    }
+    node.load(&[]);
+    for (version, is_suspended) in [(1, true), (2, true), (3, false)] {
+        assert_eq!(node.load(&acme(version, ""))[0].suspended, is_suspended, "{version}");
+    }
+}
+
+#[test]
+fn suspension_of_a_plan_ends_with_a_version_of_the_plan_alone() {
+    let mut node = Node::new();
+    node.admitted(&with_plan(1, "suspended = true"), "a");
+    assert!(node.load(&with_plan(1, "")).iter().all(|tenant| tenant.suspended));
+    assert!(node.load(&with_plan(2, "")).iter().all(|tenant| !tenant.suspended));
+}
+
+#[test]
+fn old_file_of_cas_is_not_trusted_or_attested_without_readmit() {
+    let mut node = Node::new();
+    let mut verifiers = Vec::new();
+    for (version, ca, readmit, count) in
+        [(1, "old", 0, 1), (1, "new", 0, 1), (2, "old", 0, 0), (3, "old", 2, 1)]
+    {
+        node.list = Some(ca.to_owned());
+        let keys = format!("access = 'consumers'\nconsumers.app = {{ ca = 'list', readmit = {readmit} }}");
+        let tenants = node.load(&acme(version, &keys));
+        let consumer = &tenants[0].gate.as_ref().unwrap().consumers.all()[0];
+        assert_eq!(consumer.credential.certificate().unwrap().authorities.len(), count, "{version}");
+        assert_eq!(node.errors.contains("a CA of the consumer `app` was removed"), count == 0);
+        verifiers.push(consumer.verifier);
+    }
+    assert_ne!(verifiers[0], verifiers[2]);
+}
+
+/// Returns how many keys verify the tokens of the first tenant; `None` if nodes fetch them.
+fn token_keys(tenants: &[Arc<Tenant>]) -> Option<usize> {
+    let (_, token) = tenants[0].gate.as_ref().unwrap().consumers.with_tokens().next().unwrap();
+    if let TokenKeys::Fixed(set) = &token.keys { Some(set.public_keys().count()) } else { None }
+}
+
+#[test]
+fn old_key_set_brings_back_no_token_key() {
+    let keys = "access = 'consumers'\nconsumers.app = { issuer = 'i', audience = ['a'], jwks = 'file:list' }";
+    let key = |digit: char| serde_json::json!({ "kty": "OKP", "crv": "Ed25519", "x": digit.to_string().repeat(43) });
+    let mut node = Node::new();
+    for (version, digits, count) in [(1, "AB", 2), (1, "B", 1), (2, "AB", 1)] {
+        let set: Vec<_> = digits.chars().map(key).collect();
+        node.list = Some(serde_json::json!({ "keys": set }).to_string());
+        assert_eq!(token_keys(&node.load(&acme(version, keys))), Some(count), "{version}");
+    }
+}
+
+#[test]
+fn issuer_in_the_document_returns_only_with_a_higher_version() {
+    let mut node = Node::new();
+    for (version, host, count) in [(1, "old", None), (1, "new", None), (1, "old", Some(0)), (2, "old", None)]
+    {
+        let keys = format!(
+            "access = 'consumers'\nconsumers.app = {{ issuer = 'https://{host}.example', audience = ['a'] }}"
+        );
+        assert_eq!(token_keys(&node.load(&acme(version, &keys))), count, "{host} in version {version}");
+    }
 }
 
 #[test]
@@ -183,13 +273,13 @@ fn removed_tenant_returns_with_any_version_but_only_with_its_last_keys() {
 #[test]
 fn plan_is_held_back_for_all_its_tenants() {
     let mut node = Node::new();
-    node.admitted(&with_plan(2), "ab");
-    node.admitted(&with_plan(2), "a");
+    node.admitted(&with_plan(2, ""), "ab");
+    node.admitted(&with_plan(2, ""), "a");
     node.restart();
-    assert_eq!(node.admitted(&with_plan(2), "ab"), "a");
+    assert_eq!(node.admitted(&with_plan(2, ""), "ab"), "a");
     assert_eq!(node.errors.matches("stays revoked").count(), 1, "{}", node.errors);
-    assert!(node.load(&with_plan(1)).iter().all(|tenant| tenant.suspended));
-    assert_eq!(node.admitted(&with_plan(3), "ab"), "ab");
+    assert!(node.load(&with_plan(1, "")).iter().all(|tenant| tenant.suspended));
+    assert_eq!(node.admitted(&with_plan(3, "consumers.app.readmit = 2"), "ab"), "ab");
 }
 
 #[test]

@@ -5,12 +5,12 @@ use aws_lc_rs::signature::{
 };
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use jsonwebtoken::{Algorithm, DecodingKey};
+use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
 use serde_json::Value;
 use x509_parser::public_key::PublicKey as CertifiedKey;
 
 /// A key that can verify signatures.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Jwk {
     /// The algorithms that fit the key. A token cannot select any other.
     pub(super) algorithms: Vec<Algorithm>,
@@ -75,6 +75,15 @@ impl Jwk {
             key,
             issuer: member(written, "issuer").and_then(Value::as_str).map(Into::into),
         })
+    }
+
+    /// Returns its point or modulus.
+    pub(super) fn public_key(&self) -> &[u8] {
+        match self.key.kind() {
+            DecodingKeyKind::SecretOrDer(bytes) | DecodingKeyKind::RsaModulusExponent { n: bytes, .. } => {
+                bytes
+            }
+        }
     }
 }
 
