@@ -53,7 +53,7 @@ fn row(budget: &Budget) -> Row {
         rate(budget.used_per_s),
         Cell::text(&budget.enforcement).at_if(Level::Error, is_broken),
         Cell::text(budget.limit_shown()),
-        Cell::optional(budget.steward.as_ref(), |steward| Cell::text(steward.as_str())),
+        Cell::optional(budget.steward.as_ref(), |leader| Cell::text(leader.as_str())),
     ];
     Row::new(budget.key(), cells).of_tenant(&budget.tenant)
 }

@@ -30,7 +30,7 @@ pub(super) fn describe(limiter: &Arc<Limiter>, leases: &LeaseStatus, now: Moment
         used_per_s: rounded(reading.usage),
         exceeded: meter.exceeded(),
         in_flight: matches!(budget.limit, BudgetLimit::InFlight(_)).then(|| meter.in_flight()),
-        steward: leases.and_then(|leases| leases.steward.clone()),
+        steward: leases.and_then(|leases| leases.leader.clone()),
         problem: leases.and_then(|leases| leases.violation).map(|violation| violation.to_string()),
         remaining: limiter.least_remaining(now).map(u64::from),
     }

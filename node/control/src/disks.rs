@@ -154,7 +154,7 @@ impl Disks {
     }
 
     /// Returns whether this node looks after these figures in the archive. For a moment, two nodes may think so.
-    pub fn is_steward(&self, figures: Figures) -> bool {
+    pub fn is_responsible_for(&self, figures: Figures) -> bool {
         let view = Arc::clone(&self.peers.view.borrow());
         !self.list().disks.values().any(|record| {
             record.region == self.peers.region

@@ -1,4 +1,4 @@
-//! Drives this node's holder of leases: samples its strict budgets, and exchanges messages with the steward.
+//! Drives this node's holder of leases: samples its strict budgets, and exchanges messages with the leader.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -58,8 +58,8 @@ impl Driver {
             self.exchange = Box::pin(async move { mesh.ask_for_leases(&recipient, ask).await });
         }
         self.mesh.shared().leases.publish(LeaseStatus {
-            needs_steward: self.holder.needs_steward(),
-            steward: self.holder.steward(now).cloned(),
+            needs_leader: self.holder.needs_leader(),
+            leader: self.holder.leader(now).cloned(),
             violation: self.holder.violation(),
         });
     }

@@ -116,7 +116,7 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
         let _ = shared.readiness.lacks_certificates.subscribe().wait_for(|lacks| !lacks).await;
         if let Some(history) = history {
             history.caught_up().await;
-            shared.leases.steward_found().await;
+            shared.leases.leader_found().await;
             shared.quotas.leader_found().await;
         }
     };

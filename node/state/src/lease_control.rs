@@ -21,19 +21,19 @@ pub struct LeaseControl {
     status: watch::Sender<LeaseStatus>,
 }
 
-/// The state of a node's contact with the steward.
+/// The state of a node's contact with the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeaseStatus {
     /// Whether the node has strict budgets for which it asks for leases.
-    pub needs_steward: bool,
+    pub needs_leader: bool,
     /// The node that has granted leases lately.
-    pub steward: Option<NodeName>,
+    pub leader: Option<NodeName>,
     pub violation: Option<Violation>,
 }
 
 impl LeaseStatus {
-    pub fn lacks_steward(&self) -> bool {
-        self.needs_steward && self.steward.is_none()
+    pub fn lacks_leader(&self) -> bool {
+        self.needs_leader && self.leader.is_none()
     }
 }
 
@@ -48,25 +48,24 @@ impl LeaseControl {
         if let Some(violation) = status.violation.filter(|_| status.violation != before.violation) {
             tracing::error!(%violation, "strict budgets may be exceeded");
         }
-        match &status.steward {
-            same if *same == before.steward || !status.needs_steward => {}
-            Some(steward) => tracing::info!(%steward, "leasing budgets from the leader"),
+        match &status.leader {
+            same if *same == before.leader || !status.needs_leader => {}
+            Some(leader) => tracing::info!(steward = %leader, "leasing budgets from the leader"),
             None => tracing::warn!("cannot reach the leader; strict budgets reject all requests"),
         }
         self.status.send_replace(status);
     }
 
-    /// Waits until the steward has granted leases, if the node needs any.
-    pub async fn steward_found(&self) {
-        self.until(|status| !status.lacks_steward()).await;
+    /// Waits until the leader has granted leases, if the node needs any.
+    pub async fn leader_found(&self) {
+        self.until(|status| !status.lacks_leader()).await;
     }
 
     /// Returns all leases, so that other nodes need not wait until they end.
     pub async fn return_leases(&self) {
         self.leaving.notify_one();
-        let _ =
-            timeout(ANSWER_TIMEOUT, self.until(|status| !status.needs_steward || status.steward.is_none()))
-                .await;
+        let _ = timeout(ANSWER_TIMEOUT, self.until(|status| !status.needs_leader || status.leader.is_none()))
+            .await;
     }
 
     async fn until(&self, holds: impl FnMut(&LeaseStatus) -> bool) {
@@ -84,8 +83,8 @@ mod tests {
 
     use super::*;
 
-    fn status(needs_steward: bool, steward: Option<&str>) -> LeaseStatus {
-        LeaseStatus { needs_steward, steward: steward.map(|name| name.parse().unwrap()), violation: None }
+    fn status(needs_leader: bool, leader: Option<&str>) -> LeaseStatus {
+        LeaseStatus { needs_leader, leader: leader.map(|name| name.parse().unwrap()), violation: None }
     }
 
     async fn time_to_return(leases: &LeaseControl) -> Duration {
@@ -95,13 +94,13 @@ mod tests {
     }
 
     #[test]
-    fn steward_is_waited_for_only_while_it_is_needed_and_missing() {
+    fn leader_is_waited_for_only_while_it_is_needed_and_missing() {
         let leases = LeaseControl::default();
         for (status, is_found) in
             [(status(false, None), true), (status(true, None), false), (status(true, Some("eu-1")), true)]
         {
             leases.publish(status);
-            assert_eq!(leases.steward_found().now_or_never().is_some(), is_found, "{:?}", leases.status());
+            assert_eq!(leases.leader_found().now_or_never().is_some(), is_found, "{:?}", leases.status());
         }
     }
 
@@ -119,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn silent_steward_delays_leaving_for_a_limited_time_and_missing_one_not_at_all() {
+    async fn silent_leader_delays_leaving_for_a_limited_time_and_missing_one_not_at_all() {
         let leases = LeaseControl::default();
         leases.publish(status(true, Some("eu-1")));
         assert_eq!(time_to_return(&leases).await, ANSWER_TIMEOUT);

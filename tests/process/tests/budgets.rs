@@ -153,7 +153,7 @@ fn flood_from_many_addresses_leaves_slots_for_another_tenant() {
 }
 
 #[test]
-fn three_regions_share_one_strict_budget_also_without_their_first_steward() {
+fn three_regions_share_one_strict_budget_also_without_their_first_leader() {
     run_test_alone(LIMIT, async {
         let document = tenant("acme", "all = { rate = '500/s', burst = 100, strict = true }");
         let published =
@@ -181,7 +181,7 @@ fn three_regions_share_one_strict_budget_also_without_their_first_steward() {
     });
 }
 
-/// Waits until this many `nodes` hold the whole budget from one steward, and returns its name.
+/// Waits until this many `nodes` hold the whole budget from one leader, and returns its name.
 async fn until_shared(fleet: &Fleet, asked: &str, nodes: usize) -> String {
     let query = BudgetQuery { tenant: Some("acme".to_owned()) };
     eventually("the nodes share the budget", SOON, async || {
@@ -191,8 +191,8 @@ async fn until_shared(fleet: &Fleet, asked: &str, nodes: usize) -> String {
         let is_shared = states.len() == nodes
             && total > 0.95
             && states.iter().all(|state| state.item.enforcement == "exact");
-        let steward = states.first().and_then(|state| state.item.steward.as_ref()).filter(|_| is_shared);
-        steward.map(ToString::to_string).ok_or(states)
+        let leader = states.first().and_then(|state| state.item.steward.as_ref()).filter(|_| is_shared);
+        leader.map(ToString::to_string).ok_or(states)
     })
     .await
 }

@@ -1,4 +1,4 @@
-//! Carries asks for leases to the steward, and its answers back.
+//! Carries asks for leases to the leader, and its answers back.
 
 use std::sync::atomic::Ordering;
 

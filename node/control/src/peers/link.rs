@@ -63,10 +63,10 @@ impl Mesh {
         }
     }
 
-    /// Returns the longest pause before `target` is dialled again. A node that lacks a steward may be rejecting
+    /// Returns the longest pause before `target` is dialled again. A node that lacks a leader may be rejecting
     /// requests, so it must not wait for long after a partition has ended.
     fn pause_max(&self, target: &PeerTarget) -> Duration {
-        let is_urgent = self.shared.leases.status().lacks_steward() && self.voters().contains(&target.node);
+        let is_urgent = self.shared.leases.status().lacks_leader() && self.voters().contains(&target.node);
         if is_urgent { URGENT_PAUSE_MAX } else { Duration::MAX }
     }
 

@@ -257,7 +257,7 @@ fn hop_key(connection: &Connection) -> Option<HopKey> {
 const LINKS_PER_NODE_MAX: usize = 16;
 /// Maximum number of gossip messages in flight on one tunnel. Further ones are dropped.
 const GOSSIP_IN_FLIGHT_MAX: usize = 16;
-/// The same for notices about the history. A steward sends 40 heartbeats a second to each voter.
+/// The same for notices about the history. A leader sends 40 heartbeats a second to each voter.
 const NOTICES_IN_FLIGHT_MAX: usize = 32;
 /// Maximum number of gossip addresses in the table.
 const ADDRESSES_MAX: usize = 8_192;

@@ -84,7 +84,7 @@ impl Mesh {
     /// Returns a limited number of live nodes in each region, and as many that gossip considers dead.
     /// Dead nodes are dialled until they are forgotten, so that the parts of a partitioned mesh
     /// reconnect. They have a separate limit, so that they do not displace live ones. A connected node
-    /// counts as live regardless of gossip. Voters are always included: each may become leader and steward.
+    /// counts as live regardless of gossip. Voters are always included: each may become leader.
     /// So are the leaders of features.
     fn select_targets(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
         let fleet = &snapshot.policy.fleet;

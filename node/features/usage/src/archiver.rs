@@ -108,7 +108,9 @@ impl Archiver {
         }
         if is_review_due {
             self.archive.delete(&exported).await?;
-            if began_s / DAY_S != self.reviewed_s / DAY_S && self.archive.disks.is_steward(Figures::Usage) {
+            if began_s / DAY_S != self.reviewed_s / DAY_S
+                && self.archive.disks.is_responsible_for(Figures::Usage)
+            {
                 self.expire().await?;
             }
             self.reviewed_s = began_s;

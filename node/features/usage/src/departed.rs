@@ -55,7 +55,7 @@ pub async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
                 && record.archive != ArchiveUse::None
         }
     });
-    (may_have_records && disks.is_steward(Figures::Usage)).then_some(archive)
+    (may_have_records && disks.is_responsible_for(Figures::Usage)).then_some(archive)
 }
 
 /// Returns records of the first partition that has any. The next one follows when these are acknowledged.

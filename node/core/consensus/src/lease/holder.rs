@@ -68,7 +68,7 @@ impl Holder {
     /// How often [`sample`](Self::sample) must be called, unless the holder [is idle](Self::is_idle).
     pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-    /// Creates the holder of a process. Without a history there is no steward, and it spends equal shares.
+    /// Creates the holder of a process. Without a history there is no leader, and it spends equal shares.
     pub fn new(generation: Generation, has_history: bool) -> Self {
         Self {
             accounts: Vec::new(),
@@ -87,7 +87,7 @@ impl Holder {
     }
 
     /// Continues with the budgets of another policy, from the next sample on. Leases of removed budgets are
-    /// dropped, and expire at the steward.
+    /// dropped, and expire at the leader.
     pub fn follow(&mut self, budgets: &Budgets, now: Moment) {
         self.has_quotas = !budgets.quotas.is_empty();
         let mut before = std::mem::take(&mut self.accounts).into_iter().peekable();
@@ -155,7 +155,7 @@ impl Holder {
         let is_due = |at: &usize| self.accounts[*at].is_due(self.reign, horizon);
         // Without any budget to list, asks only keep this node in the list of holders.
         let interval = if listed.is_empty() { TTL / 2 } else { ASK_INTERVAL };
-        if waited < interval && self.discovery.steward(now).is_some() && !listed.iter().any(is_due) {
+        if waited < interval && self.discovery.leader(now).is_some() && !listed.iter().any(is_due) {
             return None;
         }
         if listed.len() > FEW_BUDGETS {
@@ -180,7 +180,7 @@ impl Holder {
         match answer.outcome {
             AskOutcome::Leases(leases) => self.accept(&listed, &leases, now),
             AskOutcome::OtherReign(reign) => (self.reign, self.clocks) = (Some(reign), ClockCheck::default()),
-            AskOutcome::NotSteward(leader) => {
+            AskOutcome::NotLeader(leader) => {
                 self.discovery.redirected(leader.and_then(|name| name.parse().ok()));
             }
             AskOutcome::Superseded => {
@@ -210,9 +210,9 @@ impl Holder {
         }
     }
 
-    /// Takes the reading of the steward's clock in the answer that has arrived at `now`.
-    fn compare_clocks(&mut self, steward: Moment, now: Moment) {
-        self.circumstances.clocks_agree = self.clocks.observe(self.last_ask_at..now, steward);
+    /// Takes the reading of the leader's clock in the answer that has arrived at `now`.
+    fn compare_clocks(&mut self, leader: Moment, now: Moment) {
+        self.circumstances.clocks_agree = self.clocks.observe(self.last_ask_at..now, leader);
         self.violation = (!self.circumstances.clocks_agree).then_some(Violation::ClockDrift);
     }
 
@@ -238,13 +238,13 @@ impl Holder {
     }
 
     /// Returns whether the node has strict budgets and a history, and has not returned its leases.
-    pub fn needs_steward(&self) -> bool {
+    pub fn needs_leader(&self) -> bool {
         self.is_asking() && !self.accounts.is_empty()
     }
 
-    /// Returns the steward of the node's strict budgets, if it has answered within the time of a lease.
-    pub fn steward(&self, now: Moment) -> Option<&NodeName> {
-        if self.accounts.is_empty() { None } else { self.discovery.steward(now) }
+    /// Returns the leader if the node has strict budgets, and it has answered within the time of a lease.
+    pub fn leader(&self, now: Moment) -> Option<&NodeName> {
+        if self.accounts.is_empty() { None } else { self.discovery.leader(now) }
     }
 
     /// Returns the assumption that the last answer has shown to be false, if the node has strict budgets.

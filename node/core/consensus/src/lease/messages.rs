@@ -1,4 +1,4 @@
-//! The messages between a node and the steward.
+//! The messages between a node and the leader.
 
 use graticule_gossip_core::NodeName;
 use graticule_node_routing::budget::BudgetKey;
@@ -56,7 +56,7 @@ pub(super) struct Listing {
     /// `None` if the node wants no lease. Only a node of 0.5.0 sends that, for a budget that is not strict.
     #[n(3)]
     pub(super) demand: Option<Demand>,
-    /// A steward of 0.5.0 ignores this.
+    /// A leader of 0.5.0 ignores this.
     #[n(4)]
     pub(super) unspent: Option<Unspent>,
 }
@@ -66,7 +66,7 @@ pub(super) struct Listing {
 pub(super) struct Unspent {
     #[n(0)]
     pub(super) tokens: u32,
-    /// Identifies that grant by [`Leases::clock`]. The number of its ask would not, because a steward that has
+    /// Identifies that grant by [`Leases::clock`]. The number of its ask would not, because a leader that has
     /// forgotten a silent node decides about a repeated ask again.
     #[n(1)]
     pub(super) decided_at: u64,
@@ -88,9 +88,9 @@ pub(super) enum AskOutcome {
     /// The ask has to name this reign.
     #[n(1)]
     OtherReign(#[n(0)] ReignId),
-    /// The recipient is not the steward. It names the leader, if it knows one.
+    /// The recipient does not lead. It names the leader, if it knows one.
     #[n(2)]
-    NotSteward(#[n(0)] Option<String>),
+    NotLeader(#[n(0)] Option<String>),
     /// A process that has started later uses the same node name.
     #[n(3)]
     Superseded,
@@ -104,7 +104,7 @@ pub(super) struct Leases {
     /// Budgets that the node should list soon, because its fair portion has changed.
     #[cbor(n(1), with = "codec::texts")]
     pub(super) outdated: Vec<BudgetKey>,
-    /// The steward's clock at the decision, in microseconds.
+    /// The leader's clock at the decision, in microseconds.
     #[n(2)]
     pub(super) clock: u64,
 }
@@ -137,9 +137,9 @@ impl Ask {
         (ask.budgets.len() <= Self::BUDGETS_MAX).then_some(ask).ok_or_else(|| "too many budgets".to_owned())
     }
 
-    /// Returns the answer of a node that is not the steward.
+    /// Returns the answer of a node that is not the leader.
     pub fn redirect(&self, leader: Option<&NodeName>) -> Answer {
-        self.answer(AskOutcome::NotSteward(leader.map(ToString::to_string)))
+        self.answer(AskOutcome::NotLeader(leader.map(ToString::to_string)))
     }
 
     pub(super) fn answer(&self, outcome: AskOutcome) -> Answer {

@@ -13,9 +13,9 @@ pub(super) enum Rule {
     LargerPortionCounts,
     /// Rule 5: all counted portions fit into the budget.
     PortionsFit,
-    /// Rule 5: no lease grows until the steward knows all of them.
+    /// Rule 5: no lease grows until the leader knows all of them.
     Freeze,
-    /// Rule 6: a majority confirms the steward between a decision and its answer.
+    /// Rule 6: a majority confirms the leader between a decision and its answer.
     AnswerIsConfirmed,
     /// Rule 7: the log lists a node before it gets leases.
     HoldersAreLogged,

@@ -10,7 +10,7 @@ use graticule_node_atomics::Moment;
 
 use super::attendance::Attendance;
 use crate::history::{Candidacy, Catalogue, Condition, Entry, Notice, Progress};
-use crate::lease::{Answer, IncomingAsk, Steward};
+use crate::lease::{Answer, Grantor, IncomingAsk};
 use crate::raft::{Position, Replica, ReplicaError, Role, Save, SnapshotMeta, VoterId, VoterMessage};
 
 /// The replica of the log, and what is decided from it. `L` is where the answer to an ask for leases goes.
@@ -27,7 +27,7 @@ pub struct Consensus<L> {
     /// Whether this node is shutting down; `None` if it takes no part in the replacement of voters.
     is_leaving: Option<bool>,
     verdict: Verdict,
-    steward: Steward<L>,
+    grantor: Grantor<L>,
     /// When the save or read in progress began.
     disk_busy_since: Option<Moment>,
     has_save_failed: bool,
@@ -108,7 +108,7 @@ impl<L> Consensus<L> {
             attendance: Attendance::default(),
             is_leaving: None,
             verdict: Verdict::default(),
-            steward: Steward::default(),
+            grantor: Grantor::default(),
             disk_busy_since: None,
             has_save_failed: false,
             leadership: None,
@@ -135,8 +135,8 @@ impl<L> Consensus<L> {
         now: Moment,
         emit: &mut impl FnMut(Output<'_, L>),
     ) {
-        if self.steward.is_reigning() {
-            self.steward.handle_ask(incoming, &mut self.replica, now);
+        if self.grantor.is_reigning() {
+            self.grantor.handle_ask(incoming, &mut self.replica, now);
         } else {
             let answer = incoming.ask.redirect(self.leader(now).as_ref());
             emit(Output::Answer { reply: incoming.reply, answer });
@@ -396,10 +396,10 @@ impl<L> Consensus<L> {
     /// Sends the answers about leases that the voters have confirmed.
     fn send_leases(&mut self, now: Moment, emit: &mut impl FnMut(Output<'_, L>)) {
         // A reign begins with the holders according to all committed entries.
-        if !self.committed.is_empty() && self.steward.begins_reign(&self.replica) {
+        if !self.committed.is_empty() && self.grantor.begins_reign(&self.replica) {
             return;
         }
-        for (reply, answer) in self.steward.poll(&mut self.replica, self.catalogue.holders(), now) {
+        for (reply, answer) in self.grantor.poll(&mut self.replica, self.catalogue.holders(), now) {
             emit(Output::Answer { reply, answer });
         }
     }

@@ -64,7 +64,7 @@ pub enum Enforcement {
     Idle,
     /// The node counts together with all other nodes.
     Shared,
-    /// The node spends only what the steward has leased to it.
+    /// The node spends only what the leader has leased to it.
     Exact,
     /// The node misses a part of what the others spend, so the fleet may exceed the budget.
     Approximate,

@@ -30,7 +30,7 @@ pub(super) fn start(log: &Arc<CallLog>, archive: &DiskArchive) {
     let mut swept_s = 0;
     archive.inner().keep_saved("expiry of calls", async move |_: &Archive, reason| {
         let is_current = !*log.shared.readiness.joining.borrow();
-        if reason == SaveReason::Routine && is_current && own.disks.is_steward(Figures::Calls) {
+        if reason == SaveReason::Routine && is_current && own.disks.is_responsible_for(Figures::Calls) {
             swept_s = Box::pin(sweep_if_due(&log, &own, swept_s)).await?;
         }
         Ok(())

@@ -86,13 +86,13 @@ fn write_shares(limiters: &[&Limiter], now: Moment, page: &mut Exposition) {
 
 fn write_leases(leases: &LeaseControl, page: &mut Exposition) {
     let status = leases.status();
-    if !status.needs_steward {
+    if !status.needs_leader {
         return;
     }
     let help = "1 with the name of the leader, or 0 if none answers.";
     page.family("graticule_lease_steward", Kind::Gauge, help);
-    let steward = status.steward.as_ref().map_or("", |steward| steward.as_str());
-    page.sample(&[("steward", steward)], status.steward.is_some().into());
+    let leader = status.leader.as_ref().map_or("", |leader| leader.as_str());
+    page.sample(&[("steward", leader)], status.leader.is_some().into());
     let help = "Whether clocks drift or two processes use this node's name: 1 or 0.";
     page.single("graticule_lease_assumption_violated", Kind::Gauge, help, status.violation.is_some().into());
     for (name, help, counter) in [
@@ -161,16 +161,16 @@ mod tests {
     }
 
     #[test]
-    fn leases_have_metrics_only_if_a_steward_is_needed() {
+    fn leases_have_metrics_only_if_a_leader_is_needed() {
         let text = |status| text("[budgets.all]\nrate = '10/s'\n", 10, status);
         assert!(!text(LeaseStatus::default()).contains("graticule_lease"));
-        let missing = LeaseStatus { needs_steward: true, steward: None, violation: None };
+        let missing = LeaseStatus { needs_leader: true, leader: None, violation: None };
         let drifting =
-            LeaseStatus { steward: "eu-1".parse().ok(), violation: Some(Violation::ClockDrift), ..missing };
-        for (status, steward, value) in [(missing, "", 0), (drifting, "eu-1", 1)] {
+            LeaseStatus { leader: "eu-1".parse().ok(), violation: Some(Violation::ClockDrift), ..missing };
+        for (status, leader, value) in [(missing, "", 0), (drifting, "eu-1", 1)] {
             let text = text(status);
             assert!(
-                text.contains(&format!("graticule_lease_steward{{steward=\"{steward}\"}} {value}\n")),
+                text.contains(&format!("graticule_lease_steward{{steward=\"{leader}\"}} {value}\n")),
                 "{text}"
             );
             assert!(text.contains(&format!("\ngraticule_lease_assumption_violated {value}\n")), "{text}");

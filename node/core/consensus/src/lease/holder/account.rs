@@ -25,7 +25,7 @@ pub(super) struct Circumstances {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Terms {
     pub(super) reign: Option<ReignId>,
-    /// The steward's clock at the decision, in microseconds.
+    /// The leader's clock at the decision, in microseconds.
     pub(super) decided_at: u64,
     pub(super) until: Moment,
 }
@@ -198,7 +198,7 @@ impl Account {
     }
 }
 
-/// A lease is renewed this long before it ends, which is enough to replace a failed steward.
+/// A lease is renewed this long before it ends, which is enough to replace a failed leader.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Checks that the clocks of a node and its steward run at the same speed.
+//! Checks that the clocks of a node and its leader run at the same speed.
 //!
-//! The steward reads its clock between the sending of an ask and the arrival of the answer. Two such readings
+//! The leader reads its clock between the sending of an ask and the arrival of the answer. Two such readings
 //! therefore bound the ratio of the clocks, and no delay causes a false alarm. A clock that does not count
 //! suspended time fails the check as well.
 
@@ -13,22 +13,22 @@ use crate::lease::DRIFT_FACTOR;
 
 #[derive(Debug, Default)]
 pub(super) struct ClockCheck {
-    /// An earlier exchange on this node's clock, with the steward's reading.
+    /// An earlier exchange on this node's clock, with the leader's reading.
     reference: Option<(Range<Moment>, Moment)>,
     has_drifted: bool,
 }
 
 impl ClockCheck {
-    /// Takes the steward's reading during an `exchange`. Returns whether the clocks agree.
-    pub(super) fn observe(&mut self, exchange: Range<Moment>, steward: Moment) -> bool {
-        let (earlier, steward_earlier) = self.reference.get_or_insert((exchange.clone(), steward));
+    /// Takes the leader's reading during an `exchange`. Returns whether the clocks agree.
+    pub(super) fn observe(&mut self, exchange: Range<Moment>, leader: Moment) -> bool {
+        let (earlier, leader_earlier) = self.reference.get_or_insert((exchange.clone(), leader));
         let least = exchange.start.since(earlier.end);
         let most = exchange.end.since(earlier.start);
         let possible =
             least.div_f64(DRIFT_FACTOR).saturating_sub(TOLERANCE)..=most.mul_f64(DRIFT_FACTOR) + TOLERANCE;
-        let is_possible = possible.contains(&steward.since(*steward_earlier));
+        let is_possible = possible.contains(&leader.since(*leader_earlier));
         if !is_possible || least >= PERIOD {
-            *self = Self { reference: Some((exchange, steward)), has_drifted: !is_possible };
+            *self = Self { reference: Some((exchange, leader)), has_drifted: !is_possible };
         }
         !self.has_drifted
     }
@@ -44,11 +44,11 @@ mod tests {
     use super::*;
 
     /// Returns the seconds of ten minutes in which a drift is reported, with exchanges of 200 ms.
-    fn alarms(steward_ms: impl Fn(u64) -> u64) -> Vec<u64> {
+    fn alarms(leader_ms: impl Fn(u64) -> u64) -> Vec<u64> {
         let mut check = ClockCheck::default();
         let is_alarm = |second: &u64| {
             let sent = second * 1_000;
-            let read = Moment::from_millis(steward_ms(sent + second % 3 * 100));
+            let read = Moment::from_millis(leader_ms(sent + second % 3 * 100));
             !check.observe(Moment::from_millis(sent)..Moment::from_millis(sent + 200), read)
         };
         (0..600).filter(is_alarm).collect()

@@ -1,4 +1,4 @@
-//! Finds the steward among the voters.
+//! Finds the leader among the voters.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(super) struct Discovery {
     /// The last node that has not answered, and when. Voters name it as their leader until they elect another.
     silent: Option<(NodeName, Moment)>,
     /// The last node that has granted leases, and when.
-    steward: Option<(NodeName, Moment)>,
+    leader: Option<(NodeName, Moment)>,
 }
 
 impl Discovery {
@@ -32,7 +32,7 @@ impl Discovery {
     }
 
     pub(super) fn record_answer(&mut self, now: Moment) {
-        self.steward = self.recipient.clone().map(|node| (node, now));
+        self.leader = self.recipient.clone().map(|node| (node, now));
     }
 
     pub(super) fn redirected(&mut self, leader: Option<NodeName>) {
@@ -43,8 +43,8 @@ impl Discovery {
         self.silent = self.recipient.take().map(|node| (node, now));
     }
 
-    pub(super) fn steward(&self, now: Moment) -> Option<&NodeName> {
-        self.steward.as_ref().filter(|(_, since)| now.since(*since) < TTL).map(|(node, _)| node)
+    pub(super) fn leader(&self, now: Moment) -> Option<&NodeName> {
+        self.leader.as_ref().filter(|(_, since)| now.since(*since) < TTL).map(|(node, _)| node)
     }
 }
 

@@ -1,4 +1,4 @@
-//! How long a node waits for an answer. Leases take a round trip to the steward, and another from there to a majority.
+//! How long a node waits for an answer. Leases take a round trip to the leader, and another from there to a majority.
 //! Safety does not depend on the result.
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub(super) struct Patience {
 impl Patience {
     /// Returns how long to wait for the answer to an ask.
     pub(super) fn timeout(&self) -> Duration {
-        // The loss of a steward explains one timeout. More may mean that round trips have become longer.
+        // The loss of a leader explains one timeout. More may mean that round trips have become longer.
         self.usual_timeout().max(ANSWER_TIMEOUT * self.timeouts).min(TIMEOUT_MAX)
     }
 

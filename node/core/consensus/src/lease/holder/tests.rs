@@ -72,7 +72,7 @@ fn strict_budgets(count: usize) -> String {
 fn node_without_a_history_never_asks() {
     let mut node = Node { holder: Holder::new(Generation(7), false), budgets: budgets(STRICT) };
     node.follow(&format!("{STRICT}, {QUOTA}"), 0);
-    assert!(!node.holder.needs_steward() && !node.holder.is_idle());
+    assert!(!node.holder.needs_leader() && !node.holder.is_idle());
     assert_eq!(node.ask(10_000), None);
 }
 
@@ -80,8 +80,8 @@ fn node_without_a_history_never_asks() {
 fn node_without_strict_budgets_or_quotas_is_idle() {
     let mut node = Node::leased(STRICT);
     node.follow("all = { rate = '100/s' }, each = { rate = '5/s', per = 'address' }", 1_100);
-    assert!(node.holder.is_idle() && !node.holder.needs_steward());
-    assert_eq!(node.holder.steward(at(1_100)), None);
+    assert!(node.holder.is_idle() && !node.holder.needs_leader());
+    assert_eq!(node.holder.leader(at(1_100)), None);
     assert_eq!(node.ask(10_000), None);
 }
 
@@ -126,7 +126,7 @@ fn redirected_node_asks_the_leader_but_not_in_a_busy_loop() {
     redirected.holder.handle_answer(ask.redirect(Some(&node("leader"))), at(1_001));
     assert_eq!(redirected.poll(1_001), None);
     assert_eq!(redirected.poll(1_100).unwrap().0, node("leader"));
-    assert_eq!(redirected.holder.steward(at(1_100)), None, "it has not answered yet");
+    assert_eq!(redirected.holder.leader(at(1_100)), None, "it has not answered yet");
 }
 
 #[test]
@@ -138,9 +138,9 @@ fn node_with_leases_asks_every_250_ms_and_reports_them() {
 }
 
 #[test]
-fn node_with_only_quotas_asks_every_2500_ms_but_needs_no_steward() {
+fn node_with_only_quotas_asks_every_2500_ms_but_needs_no_leader() {
     let mut node = Node::leased(QUOTA);
-    assert!(!node.holder.needs_steward() && !node.holder.is_idle());
+    assert!(!node.holder.needs_leader() && !node.holder.is_idle());
     assert_eq!(node.ask(3_499), None);
     assert_eq!(node.ask(3_500).unwrap().budgets, []);
 }
@@ -152,7 +152,7 @@ fn up_to_24_budgets_are_listed_in_every_ask_and_more_only_when_they_are_due() {
 }
 
 #[test]
-fn budget_that_the_steward_calls_outdated_is_listed_early() {
+fn budget_that_the_leader_calls_outdated_is_listed_early() {
     let mut node = Node::leased(&strict_budgets(25));
     let ask = node.ask(1_250).unwrap();
     let key: BudgetKey = "a/b7".parse().unwrap();
@@ -181,7 +181,7 @@ fn second_answer_to_the_same_ask_is_ignored() {
 }
 
 #[test]
-fn clock_of_a_new_steward_is_not_compared_with_that_of_the_previous_one() {
+fn clock_of_a_new_leader_is_not_compared_with_that_of_the_previous_one() {
     let violation = |is_replaced: bool| {
         let mut node = Node::leased(STRICT);
         if is_replaced {
@@ -221,7 +221,7 @@ fn requests_with_an_earlier_policy_cannot_spend_a_lease_that_is_no_longer_report
 }
 
 #[test]
-fn leaving_node_ignores_the_answer_in_flight_and_asks_until_the_steward_knows() {
+fn leaving_node_ignores_the_answer_in_flight_and_asks_until_the_leader_knows() {
     let mut node = Node::leased(STRICT);
     let in_flight = node.ask(1_250).unwrap();
     node.holder.leave(at(1_260));
@@ -231,13 +231,13 @@ fn leaving_node_ignores_the_answer_in_flight_and_asks_until_the_steward_knows() 
     assert!([&lost, &repeated].iter().all(|ask| ask.is_leaving && ask.is_whole && ask.budgets.is_empty()));
     node.holder.handle_answer(halves(&repeated, 2_400), at(2_400));
     node.holder.leave(at(2_500));
-    assert!(!node.holder.needs_steward());
+    assert!(!node.holder.needs_leader());
     assert_eq!(node.ask(10_000), None);
 }
 
 #[test]
-fn steward_is_known_for_the_time_of_a_lease() {
+fn leader_is_known_for_the_time_of_a_lease() {
     let mut node = Node::leased(STRICT);
-    assert_eq!([5_999, 6_000].map(|millis| node.holder.steward(at(millis)).is_some()), [true, false]);
+    assert_eq!([5_999, 6_000].map(|millis| node.holder.leader(at(millis)).is_some()), [true, false]);
     assert_eq!(node.ask(6_000).unwrap().budgets[0].held, Portion::NONE);
 }

@@ -13,7 +13,7 @@ use graticule_node_routing::budget::{BudgetRequest, Budgets, Reading};
 use http::Method;
 
 use crate::history::Entry;
-use crate::lease::{Answer, Ask, Holder, Steward};
+use crate::lease::{Answer, Ask, Grantor, Holder};
 use crate::raft::testing::{Random, save};
 use crate::raft::{Replica, SavedLog, VoterId, VoterMessage};
 
@@ -60,7 +60,7 @@ pub(super) struct Node {
     /// The answers that have arrived while the cluster is not automatic.
     pub(super) answers: Vec<Answer>,
     clock: Moment,
-    steward: Steward<usize>,
+    grantor: Grantor<usize>,
     budgets: Budgets,
     disk: SavedLog,
     inbox: Vec<(usize, Message)>,
@@ -74,7 +74,7 @@ enum Message {
 }
 
 impl Cluster {
-    /// Starts a cluster in which the test moves asks and answers. The first of three voters is the steward.
+    /// Starts a cluster in which the test moves asks and answers. The first of three voters is the leader.
     pub(super) fn manual(policy: Policy) -> Self {
         Self::with_nodes(NODES, policy)
     }
@@ -127,23 +127,23 @@ impl Cluster {
 
     pub(super) fn set_voter(&mut self, node: usize, is_voter: bool) {
         let id = self.nodes[node].replica.id();
-        let steward = self.steward().unwrap();
-        let replica = &mut self.nodes[steward].replica;
+        let leader = self.leader().unwrap();
+        let replica = &mut self.nodes[leader].replica;
         if is_voter { replica.add_voter(id) } else { replica.remove_voter(id) }.unwrap();
         self.run(600);
     }
 
-    /// Returns the steward with the highest term that is not cut off.
-    pub(super) fn steward(&self) -> Option<usize> {
-        let reigns = |at: &usize| self.nodes[*at].steward.is_reigning() && !self.nodes[*at].is_cut_off;
+    /// Returns the leader with the highest term that is not cut off.
+    pub(super) fn leader(&self) -> Option<usize> {
+        let reigns = |at: &usize| self.nodes[*at].grantor.is_reigning() && !self.nodes[*at].is_cut_off;
         (0..self.nodes.len()).filter(reigns).max_by_key(|at| self.nodes[*at].replica.term())
     }
 
-    /// Cuts off the steward, and returns the next one as soon as it reigns.
-    pub(super) fn replace_steward(&mut self) -> usize {
-        let old = self.until(Self::steward);
+    /// Cuts off the leader, and returns the next one as soon as it reigns.
+    pub(super) fn replace_leader(&mut self) -> usize {
+        let old = self.until(Self::leader);
         self.nodes[old].is_cut_off = true;
-        self.until(Self::steward)
+        self.until(Self::leader)
     }
 
     /// Restarts a node. Without its disk, it is another voter.
@@ -255,7 +255,7 @@ impl Cluster {
         let node = &mut self.nodes[at];
         node.receive(&self.names);
         let votes = node.execute();
-        let answers = node.steward.poll(&mut node.replica, &node.holders, node.clock);
+        let answers = node.grantor.poll(&mut node.replica, &node.holders, node.clock);
         if self.now_ms.is_multiple_of(100) {
             node.holder.sample(self.names.len() as u32, node.clock);
         }
@@ -300,7 +300,7 @@ impl Node {
         let mut holder = Holder::new(Generation(generation), true);
         holder.follow(&budgets, clock);
         let replica = Replica::new(id, &disk, id.0, clock).unwrap();
-        let (holders, is_cut_off, is_stalled, answers, steward, inbox) = Default::default();
+        let (holders, is_cut_off, is_stalled, answers, grantor, inbox) = Default::default();
         Self {
             replica,
             holder,
@@ -311,7 +311,7 @@ impl Node {
             clock_speed: 1.0,
             answers,
             clock,
-            steward,
+            grantor,
             budgets,
             disk,
             inbox,
@@ -352,7 +352,7 @@ impl Node {
             match message {
                 Message::Vote(voter, message) => self.replica.receive(voter, message, self.clock),
                 Message::Ask(ask) => {
-                    self.steward.handle_ask(
+                    self.grantor.handle_ask(
                         crate::lease::IncomingAsk { from: names[from].clone(), ask: &ask, reply: from },
                         &mut self.replica,
                         self.clock,

@@ -1,4 +1,4 @@
-//! Failures of stewards, voters and holders: the budget is never exceeded, and is used again afterwards.
+//! Failures of leaders, voters and holders: the budget is never exceeded, and is used again afterwards.
 
 use graticule_node_policy::document::testing::policy_with_budgets;
 
@@ -17,12 +17,12 @@ fn assert_recovers(mut cluster: Cluster, case: &str) {
 fn node_that_is_elected_again_drops_the_answers_of_its_first_reign() {
     let mut cluster = Cluster::manual(policy_with_budgets(STRICT));
     cluster.exchange(&[A, A], 0);
-    cluster.replace_steward();
+    cluster.replace_leader();
     assert_eq!(cluster.answer(A, 0), None);
     let is_elected_again = (0..9).any(|_| {
         cluster.nodes.iter_mut().for_each(|node| node.is_cut_off = false);
         cluster.run(1_000);
-        cluster.replace_steward() == 0
+        cluster.replace_leader() == 0
     });
     assert!(is_elected_again);
     cluster.exchange(&[B; 20], 0);
@@ -37,26 +37,26 @@ fn voter_restarts_between_its_vote_and_the_reply() {
     cluster.until(|cluster| (cluster.nodes[2].replica.term() > term).then_some(()));
     cluster.nodes[2].is_cut_off = true;
     cluster.run(STEP_MS);
-    assert_eq!(cluster.steward(), None, "the reply is lost");
+    assert_eq!(cluster.leader(), None, "the reply is lost");
     cluster.restart(2, true);
     assert_recovers(cluster, "");
 }
 
 #[test]
-fn steward_restarts_five_times_within_its_freeze() {
+fn leader_restarts_five_times_within_its_freeze() {
     let mut cluster = Cluster::automatic(STRICT);
     cluster.nodes[B].is_cut_off = true;
     for _ in 0..6 {
-        let steward = cluster.until(Cluster::steward);
+        let leader = cluster.until(Cluster::leader);
         cluster.run(500);
-        cluster.restart(steward, true);
+        cluster.restart(leader, true);
     }
     assert_recovers(cluster, "");
 }
 
 /// Clocks count suspended time, so a suspension is a long stall.
 #[test]
-fn steward_voter_or_holder_stalls_at_each_step_of_an_exchange() {
+fn leader_voter_or_holder_stalls_at_each_step_of_an_exchange() {
     for (node, stall_ms) in [0, 1, A].into_iter().flat_map(|node| [(node, 10_000), (node, 60_000)]) {
         for step in 0..25 {
             let mut cluster = Cluster::automatic(STRICT);
@@ -77,12 +77,12 @@ fn steward_voter_or_holder_stalls_at_each_step_of_an_exchange() {
 }
 
 #[test]
-fn budget_is_used_at_round_trips_of_700_ms_also_after_the_loss_of_the_steward() {
+fn budget_is_used_at_round_trips_of_700_ms_also_after_the_loss_of_the_leader() {
     let mut cluster = Cluster::automatic(STRICT);
     cluster.latency_steps = 350 / STEP_MS - 1;
     cluster.run(10_000);
     assert!(cluster.run(20_000) >= 194);
-    cluster.replace_steward();
+    cluster.replace_leader();
     cluster.run(15_000);
     assert!(cluster.run(20_000) >= 194);
     assert!(cluster.is_within_bound());
@@ -159,7 +159,7 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 fn inject(cluster: &mut Cluster, random: &mut Random) {
-    let at = cluster.steward().filter(|_| random.with(200)).unwrap_or_else(|| random.below(NODES));
+    let at = cluster.leader().filter(|_| random.with(200)).unwrap_or_else(|| random.below(NODES));
     let node = &mut cluster.nodes[at];
     match random.below(8) {
         0 => node.is_cut_off = true,

@@ -16,7 +16,7 @@ fn leaving_node_returns_its_lease_and_is_removed_from_the_log() {
     let mut cluster = Cluster::automatic(STRICT);
     cluster.nodes[A].leave();
     cluster.run(500);
-    assert!(!cluster.nodes[A].holder.needs_steward());
+    assert!(!cluster.nodes[A].holder.needs_leader());
     assert!(cluster.run(2_000) >= 194 && cluster.is_within_bound());
     assert_eq!(cluster.nodes[1].holders.len(), NODES);
     cluster.run(4_500);
@@ -65,7 +65,7 @@ fn nodes_without_strict_budgets_stay_holders_only_if_they_have_quotas() {
 }
 
 #[test]
-fn share_follows_demand_among_many_budgets_and_all_leases_outlast_the_steward() {
+fn share_follows_demand_among_many_budgets_and_all_leases_outlast_the_leader() {
     let mut cluster = Cluster::manual(many_budgets());
     cluster.is_automatic = true;
     cluster.set_loads([0, 0, 0, 4, 0]);

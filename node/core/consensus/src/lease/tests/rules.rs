@@ -24,10 +24,10 @@ fn needs_with(rule: Rule, policy: &Policy, scene: impl Fn(&mut Cluster)) {
     DISABLED.set(None);
 }
 
-/// `A` gets the whole budget just before the steward is lost, and never reports it to the next one.
+/// `A` gets the whole budget just before the leader is lost, and never reports it to the next one.
 fn silent_holder(cluster: &mut Cluster) {
     cluster.exchange(&[A], 0);
-    let next = cluster.replace_steward();
+    let next = cluster.replace_leader();
     cluster.exchange(&[B, B], next);
 }
 
@@ -41,7 +41,7 @@ fn rule_2_ask_is_delayed_past_an_election() {
     needs(Rule::AskNamesReign, |cluster| {
         let delayed = cluster.ask(A);
         cluster.exchange(&[A], 0);
-        let next = cluster.replace_steward();
+        let next = cluster.replace_leader();
         cluster.exchange(&[B, B], next);
         cluster.deliver(A, delayed, next);
         cluster.exchange(&[B], next);
@@ -89,10 +89,10 @@ fn rule_5_holder_stays_silent_after_an_election() {
 }
 
 #[test]
-fn rule_6_steward_is_cut_off_for_ten_seconds_and_reconnected() {
+fn rule_6_leader_is_cut_off_for_ten_seconds_and_reconnected() {
     needs(Rule::AnswerIsConfirmed, |cluster| {
         cluster.exchange(&[A], 0);
-        let next = cluster.replace_steward();
+        let next = cluster.replace_leader();
         for _ in 0..18 {
             cluster.exchange(&[A], 0);
             cluster.exchange(&[B], next);
@@ -102,7 +102,7 @@ fn rule_6_steward_is_cut_off_for_ten_seconds_and_reconnected() {
 }
 
 #[test]
-fn rule_7_next_steward_has_never_heard_of_a_holder() {
+fn rule_7_next_leader_has_never_heard_of_a_holder() {
     needs(Rule::HoldersAreLogged, silent_holder);
 }
 
@@ -133,7 +133,7 @@ fn rule_10_part_of_a_report_is_lost() {
         cluster.nodes[A].load = 0;
         cluster.restart(A, true);
         cluster.exchange(&[A, A, A], 0);
-        let next = cluster.replace_steward();
+        let next = cluster.replace_leader();
         cluster.exchange(&[A], next);
         cluster.ask(A);
         cluster.exchange(&[A, B, B], next);

@@ -1,4 +1,4 @@
-//! The steward's state machine: when it reigns, and when its answers may be sent.
+//! The leader's state machine for leases: when it reigns, and when its answers may be sent.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use reign::Reign;
 ///
 /// Every `now` must have been read after the other arguments were received.
 #[derive(Debug)]
-pub struct Steward<R> {
+pub struct Grantor<R> {
     office: Option<Office<R>>,
     ready: Vec<(R, Answer)>,
 }
@@ -36,7 +36,7 @@ struct Office<R> {
     unconfirmed: BTreeMap<NodeName, PendingAnswer<R>>,
 }
 
-/// An answer that waits until a majority has confirmed the steward in `round`.
+/// An answer that waits until a majority has confirmed the leader in `round`.
 #[derive(Debug)]
 struct PendingAnswer<R> {
     round: Round,
@@ -44,7 +44,7 @@ struct PendingAnswer<R> {
     answer: Answer,
 }
 
-impl<R> Default for Steward<R> {
+impl<R> Default for Grantor<R> {
     fn default() -> Self {
         Self { office: None, ready: Vec::new() }
     }
@@ -57,12 +57,12 @@ pub struct IncomingAsk<'a, R> {
     pub from: NodeName,
     /// What it asks for.
     pub ask: &'a Ask,
-    /// Identifies the answer in the result of [`Steward::poll`].
+    /// Identifies the answer in the result of [`Grantor::poll`].
     pub reply: R,
 }
 
-impl<R> Steward<R> {
-    /// Returns whether this node was the steward at the last [`poll`](Self::poll).
+impl<R> Grantor<R> {
+    /// Returns whether this node was the leader at the last [`poll`](Self::poll).
     pub fn is_reigning(&self) -> bool {
         self.office.is_some()
     }
@@ -144,24 +144,24 @@ mod tests {
     use crate::lease::portion::Portion;
     use crate::lease::testing::{ask, at, committed, follower, leader, node};
 
-    /// A steward whose replies are numbers, with the only voter of a history.
+    /// A grantor whose replies are numbers, with the only voter of a history.
     struct Leader {
-        steward: Steward<u8>,
+        grantor: Grantor<u8>,
         replica: Replica,
     }
 
     impl Leader {
         fn new(holders: &[NodeName]) -> Self {
-            let mut leader = Self { steward: Steward::default(), replica: leader() };
-            assert_eq!(leader.steward.poll(&mut leader.replica, holders, at(0)), []);
-            assert!(leader.steward.is_reigning());
+            let mut leader = Self { grantor: Grantor::default(), replica: leader() };
+            assert_eq!(leader.grantor.poll(&mut leader.replica, holders, at(0)), []);
+            assert!(leader.grantor.is_reigning());
             leader
         }
 
         /// Passes an ask of the node `a` that names this reign. Its reply is its sequence number.
         fn ask(&mut self, sequence: u8) {
             let ask = Ask { reign: reign_of(&self.replica), ..ask(sequence.into(), Portion::NONE) };
-            self.steward.handle_ask(
+            self.grantor.handle_ask(
                 IncomingAsk { from: node("a"), ask: &ask, reply: sequence },
                 &mut self.replica,
                 at(100),
@@ -170,7 +170,7 @@ mod tests {
 
         fn replies(&mut self, millis: u64) -> Vec<u8> {
             self.replica.tick(at(millis));
-            self.steward
+            self.grantor
                 .poll(&mut self.replica, &[], at(millis))
                 .into_iter()
                 .map(|(reply, _)| reply)
@@ -180,25 +180,25 @@ mod tests {
 
     #[test]
     fn node_that_does_not_lead_redirects_asks() {
-        let mut steward = Steward::default();
+        let mut grantor = Grantor::default();
         let mut replica = follower();
         let ask = ask(1, Portion::NONE);
-        steward.handle_ask(IncomingAsk { from: node("a"), ask: &ask, reply: 7 }, &mut replica, at(0));
-        assert_eq!(steward.poll(&mut replica, &[], at(0)), [(7, ask.redirect(None))]);
-        assert!(!steward.is_reigning());
+        grantor.handle_ask(IncomingAsk { from: node("a"), ask: &ask, reply: 7 }, &mut replica, at(0));
+        assert_eq!(grantor.poll(&mut replica, &[], at(0)), [(7, ask.redirect(None))]);
+        assert!(!grantor.is_reigning());
     }
 
     #[test]
     fn ask_for_another_reign_learns_this_one_and_makes_no_holder() {
-        let Leader { mut steward, mut replica } = Leader::new(&[]);
+        let Leader { mut grantor, mut replica } = Leader::new(&[]);
         let this = ReignId { term: replica.term(), voter: 1 };
         // The same term can occur again after a recovery.
         for reign in [None, Some(ReignId { term: this.term + 1, ..this }), Some(ReignId { voter: 2, ..this })]
         {
             let ask = Ask { reign, ..ask(1, Portion::NONE) };
-            steward.handle_ask(IncomingAsk { from: node("a"), ask: &ask, reply: 7 }, &mut replica, at(0));
+            grantor.handle_ask(IncomingAsk { from: node("a"), ask: &ask, reply: 7 }, &mut replica, at(0));
             assert_eq!(
-                steward.poll(&mut replica, &[], at(0)),
+                grantor.poll(&mut replica, &[], at(0)),
                 [(7, ask.answer(AskOutcome::OtherReign(this)))]
             );
         }
@@ -228,8 +228,8 @@ mod tests {
     fn pending_answers_end_with_the_reign() {
         let mut leader = Leader::new(&[node("a")]);
         leader.ask(1);
-        assert_eq!(leader.steward.poll(&mut follower(), &[node("a")], at(150)), []);
-        assert!(!leader.steward.is_reigning());
+        assert_eq!(leader.grantor.poll(&mut follower(), &[node("a")], at(150)), []);
+        assert!(!leader.grantor.is_reigning());
         assert!(leader.replies(200).is_empty());
     }
 }

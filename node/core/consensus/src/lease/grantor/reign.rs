@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_has_the_clock_of_the_steward_and_the_outdated_budgets_of_its_holder() {
+    fn answer_has_the_clock_of_the_leader_and_the_outdated_budgets_of_its_holder() {
         let mut reign = Reign::begin(&[], at(0));
         granted(&mut reign, "a", &ask(1, Portion::NONE), 0);
         granted(&mut reign, "b", &ask(1, Portion::NONE), 1);

@@ -21,7 +21,7 @@ impl HolderList {
         Self { committed: committed.iter().cloned().collect(), proposed: None }
     }
 
-    /// Returns whether the next steward will wait for `node`, whatever becomes of the proposed entry.
+    /// Returns whether the next leader will wait for `node`, whatever becomes of the proposed entry.
     pub(super) fn contains(&self, node: &NodeName) -> bool {
         self.committed.contains(node) && self.proposed.as_ref().is_none_or(|(_, nodes)| nodes.contains(node))
     }
