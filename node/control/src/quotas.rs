@@ -31,7 +31,7 @@ pub struct QuotaSetup {
     pub generation: Generation,
 }
 
-/// Counts quotas, and keeps their ledger whenever this node leads, until the future is dropped.
+/// Counts quotas, and runs their allocator whenever this node leads, until the future is dropped.
 pub async fn run(mesh: Rc<Mesh>, setup: QuotaSetup) {
     let saver = Saver::new(&setup, mesh.shared().snapshot().here.node.clone());
     tokio::join!(leader::run(&mesh, &setup.world), keep_books(&mesh, &setup, &saver), saver.erase(&mesh));

@@ -9,7 +9,7 @@ use graticule_node_atomics::Moment;
 use graticule_node_base::BodyError;
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::history::{Entry, Request, Response};
-use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Ledger, Surroundings};
+use graticule_node_consensus::quota::{Allocator, Answer, Bookkeeper, Call, Surroundings};
 use graticule_node_mesh::framing::StreamKind;
 use quinn::{RecvStream, SendStream};
 use tokio::sync::Notify;
@@ -23,11 +23,11 @@ pub(crate) struct QuotaBooks {
     /// `None` before the first quota.
     pub(crate) bookkeeper: RefCell<Option<Bookkeeper>>,
     /// `None` unless this node leads.
-    pub(crate) ledger: RefCell<Option<Ledger>>,
+    pub(crate) allocator: RefCell<Option<Allocator>>,
     /// Until when no other node can have begun to grant allowances.
     pub(crate) confirmed_until: Cell<Moment>,
-    /// This node leads, and was called without having a ledger.
-    pub(crate) ledger_wanted: Notify,
+    /// This node leads, and was called without having an allocator.
+    pub(crate) allocator_wanted: Notify,
 }
 
 impl Mesh {
@@ -119,21 +119,21 @@ impl Mesh {
         let state = history.state();
         let now = self.world.clock.now();
         let (checkpoint, answer) = {
-            let mut ledger = self.quotas.ledger.borrow_mut();
-            let Some(ledger) = ledger.as_mut() else {
-                self.quotas.ledger_wanted.notify_one();
+            let mut allocator = self.quotas.allocator.borrow_mut();
+            let Some(allocator) = allocator.as_mut() else {
+                self.quotas.allocator_wanted.notify_one();
                 return Answer::Unavailable;
             };
-            let used = |ledger: &Ledger, keys: &[CountKey]| {
-                Answer::Used(keys.iter().map(|key| ledger.used(key, &state.catalogue)).collect())
+            let used = |allocator: &Allocator, keys: &[CountKey]| {
+                Answer::Used(keys.iter().map(|key| allocator.used(key, &state.catalogue)).collect())
             };
             match call {
                 _ if now >= self.quotas.confirmed_until.get() => return Answer::Unavailable,
-                Call::Report(report) => return ledger.handle_report(from, report, &state.catalogue, now),
-                _ if ledger.is_frozen() => return Answer::Unavailable,
-                Call::Read(keys) => return used(ledger, keys),
+                Call::Report(report) => return allocator.handle_report(from, report, &state.catalogue, now),
+                _ if allocator.is_frozen() => return Answer::Unavailable,
+                Call::Read(keys) => return used(allocator, keys),
                 Call::Reset(keys) => {
-                    (ledger.reset(keys, &state.catalogue, self.passed_s(), now), used(ledger, keys))
+                    (allocator.reset(keys, &state.catalogue, self.passed_s(), now), used(allocator, keys))
                 }
             }
         };

@@ -1,9 +1,9 @@
-//! Keeps the ledger of quotas while this node leads, and writes its checkpoints to the log.
+//! Runs the allocator of quotas while this node leads, and writes its checkpoints to the log.
 
 use std::time::Duration;
 
 use graticule_node_consensus::history::{Entry, Request, Response};
-use graticule_node_consensus::quota::Ledger;
+use graticule_node_consensus::quota::Allocator;
 use graticule_node_runtime::world::World;
 use rand::Rng;
 use tokio::time::{sleep, timeout};
@@ -14,7 +14,7 @@ use crate::peers::Mesh;
 /// Never returns.
 pub(super) async fn run(mesh: &Mesh, world: &World) {
     loop {
-        mesh.quotas.ledger_wanted.notified().await;
+        mesh.quotas.allocator_wanted.notified().await;
         let Some(history) = mesh.history() else { continue };
         tokio::select! {
             biased;
@@ -22,13 +22,13 @@ pub(super) async fn run(mesh: &Mesh, world: &World) {
             () = confirm(mesh, history, world) => {}
             () = lead(mesh, history, world) => {}
         }
-        mesh.quotas.ledger.take();
+        mesh.quotas.allocator.take();
     }
 }
 
 async fn deposed(mesh: &Mesh) {
     while mesh.is_leader() {
-        sleep(Ledger::POLL_INTERVAL).await;
+        sleep(Allocator::POLL_INTERVAL).await;
     }
 }
 
@@ -51,18 +51,18 @@ async fn lead(mesh: &Mesh, history: &HistoryHandle, world: &World) {
         return;
     }
     let nodes = mesh.spending_nodes();
-    let ledger = &mesh.quotas.ledger;
-    ledger.replace(Some(Ledger::new(nodes, world.random.generator().next_u64(), world.clock.now())));
+    let allocator = &mesh.quotas.allocator;
+    allocator.replace(Some(Allocator::new(nodes, world.random.generator().next_u64(), world.clock.now())));
     loop {
-        sleep(Ledger::POLL_INTERVAL).await;
-        let poll = |ledger: &mut Ledger| {
-            ledger.poll_checkpoint(&history.state().catalogue, mesh.passed_s(), world.clock.now())
+        sleep(Allocator::POLL_INTERVAL).await;
+        let poll = |allocator: &mut Allocator| {
+            allocator.poll_checkpoint(&history.state().catalogue, mesh.passed_s(), world.clock.now())
         };
-        let Some(checkpoint) = ledger.borrow_mut().as_mut().and_then(poll) else { continue };
+        let Some(checkpoint) = allocator.borrow_mut().as_mut().and_then(poll) else { continue };
         let response = history.request(Request::Submit(Entry::Counts(checkpoint.clone()))).await;
         let is_committed = matches!(response, Response::Submitted(_));
-        if !is_committed && let Some(ledger) = ledger.borrow_mut().as_mut() {
-            ledger.handle_rejected(&checkpoint);
+        if !is_committed && let Some(allocator) = allocator.borrow_mut().as_mut() {
+            allocator.handle_rejected(&checkpoint);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Counts quotas in the whole fleet: the [`Bookkeeper`] of each node reports what it has spent, and the leader of the
-//! history hands out allowances from its [`Ledger`].
+//! history hands out allowances from its [`Allocator`].
 //!
 //! `docs/contributing/quotas.md` has the rules, and the argument for the bound.
 
@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use crate::count::CountKey;
 
+mod allocator;
 mod bookkeeper;
-mod ledger;
 mod messages;
 
+pub use allocator::Allocator;
 pub use bookkeeper::{Bookkeeper, Contact, SavedAccount, Surroundings};
-pub use ledger::Ledger;
 pub use messages::{Answer, Call, Report};
 
 /// How long a node waits for the leader before it spends equal shares. An election takes less.

@@ -1,4 +1,4 @@
-//! Runs bookkeepers and ledgers in a model of a fleet, and checks what clients have seen.
+//! Runs bookkeepers and allocators in a model of a fleet, and checks what clients have seen.
 
 mod checker;
 mod fleet;

@@ -11,13 +11,13 @@ use graticule_node_routing::quota::{CountName, Shortage, Tally, Wish};
 use super::checker::{Failure, Response, Status};
 use crate::count::{Checkpoint, CountKey};
 use crate::history::{Catalogue, Entry};
-use crate::quota::{Answer, Bookkeeper, Ledger, Report, Surroundings};
+use crate::quota::{Allocator, Answer, Bookkeeper, Report, Surroundings};
 
 pub(super) struct Fleet {
     /// Milliseconds since 1970.
     pub(super) time: u64,
     nodes: Vec<Node>,
-    leader: Option<(usize, Ledger)>,
+    leader: Option<(usize, Allocator)>,
     election_at: u64,
     log: Vec<(u64, Checkpoint)>,
     messages: Vec<(u64, Message)>,
@@ -173,10 +173,12 @@ impl Fleet {
 
     pub(super) fn reset(&mut self) {
         let key = CountKey::of(&self.tally(), self.time / 1_000);
-        let (leader, ledger) = self.leader.as_mut().unwrap();
+        let (leader, allocator) = self.leader.as_mut().unwrap();
         let now = Moment::from_millis(self.time);
-        self.log
-            .push((self.time, ledger.reset(&[key], &self.nodes[*leader].catalogue, self.time / 1_000, now)));
+        self.log.push((
+            self.time,
+            allocator.reset(&[key], &self.nodes[*leader].catalogue, self.time / 1_000, now),
+        ));
     }
 
     fn tally(&self) -> Arc<Tally> {
@@ -208,10 +210,10 @@ impl Fleet {
             self.elect();
             self.deliver();
             (0..self.nodes.len()).for_each(|node| self.step(node));
-            if let Some((leader, ledger)) = &mut self.leader {
+            if let Some((leader, allocator)) = &mut self.leader {
                 let now = Moment::from_millis(self.time);
                 let checkpoint =
-                    ledger.poll_checkpoint(&self.nodes[*leader].catalogue, self.time / 1_000, now);
+                    allocator.poll_checkpoint(&self.nodes[*leader].catalogue, self.time / 1_000, now);
                 self.log.extend(checkpoint.map(|checkpoint| (self.time, checkpoint)));
             }
         }
@@ -236,7 +238,7 @@ impl Fleet {
             self.nodes[leader].copy(&self.log, u64::MAX);
             let names = reachable.iter().map(|node| self.nodes[*node].name.clone()).collect();
             self.leader =
-                Some((leader, Ledger::new(names, self.draw(u64::MAX), Moment::from_millis(self.time))));
+                Some((leader, Allocator::new(names, self.draw(u64::MAX), Moment::from_millis(self.time))));
         }
         for (at, node) in self.nodes.iter_mut().enumerate() {
             if node.process.is_some() && (node.is_isolated || !has_quorum) {
@@ -262,9 +264,9 @@ impl Fleet {
             match message {
                 Message::Report { from, to, sent_at, report } if self.is_reachable(to) => {
                     let answer = match &mut self.leader {
-                        Some((leader, ledger)) if *leader == to => {
+                        Some((leader, allocator)) if *leader == to => {
                             let now = Moment::from_millis(time);
-                            ledger.handle_report(
+                            allocator.handle_report(
                                 &self.nodes[from].name,
                                 &report,
                                 &self.nodes[to].catalogue,

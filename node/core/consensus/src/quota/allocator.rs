@@ -16,11 +16,11 @@ mod counter;
 
 use counter::{Counter, Session};
 
-/// The counts that are in use, for as long as one node leads. All others are only in the catalogue.
+/// Hands out allowances while one node leads. It has the counts that are in use; all others are only in the catalogue.
 ///
-/// Every `catalogue` must include the entries that were committed before the ledger was created.
+/// Every `catalogue` must include the entries that were committed before the allocator was created.
 #[derive(Debug)]
-pub struct Ledger {
+pub struct Allocator {
     counters: BTreeMap<CountKey, Counter>,
     sessions: BTreeMap<NodeName, Session>,
     /// The last report of each node with a session, and when it has arrived.
@@ -51,11 +51,11 @@ struct Backlog {
     last_regular_at: Moment,
 }
 
-impl Ledger {
+impl Allocator {
     /// How often [`poll_checkpoint`](Self::poll_checkpoint) must be called.
     pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-    /// Creates the ledger of a new leader, which waits for the reports of `nodes`. `random` distinguishes its
+    /// Creates the allocator of a new leader, which waits for the reports of `nodes`. `random` distinguishes its
     /// sessions from those of other leaders.
     pub fn new(nodes: BTreeSet<NodeName>, random: u64, now: Moment) -> Self {
         Self {
@@ -148,7 +148,7 @@ impl Ledger {
         keys.take(Call::KEYS_MAX / 2).map(recall).collect()
     }
 
-    /// Returns whether the ledger may lack what nodes have spent or hold.
+    /// Returns whether the allocator may lack what nodes have spent or hold.
     pub fn is_frozen(&self) -> bool {
         !self.awaited.is_empty()
     }
@@ -321,40 +321,40 @@ mod tests {
         CountKey { name: format!("{number:0191}").parse().unwrap(), start_s: 0, end_s: 60 }
     }
 
-    /// Returns a ledger with so many counts that the log lacks, each with the parts of so many nodes.
-    fn ledger(counts: usize, nodes: usize) -> Ledger {
+    /// Returns an allocator with so many counts that the log lacks, each with the parts of so many nodes.
+    fn allocator(counts: usize, nodes: usize) -> Allocator {
         let now = Moment::from_millis(0);
         let nodes: Vec<NodeName> = (0..nodes).map(|node| format!("n{node:062}").parse().unwrap()).collect();
-        let mut ledger = Ledger::new(BTreeSet::new(), 0, now);
+        let mut allocator = Allocator::new(BTreeSet::new(), 0, now);
         for key in (0..counts).map(key) {
-            let counter = counter(&mut ledger.counters, &key, &Catalogue::default(), now);
+            let counter = counter(&mut allocator.counters, &key, &Catalogue::default(), now);
             for node in &nodes {
                 counter.count.record(node, 1 << 40);
             }
-            ledger.backlog.add(counter, 1);
+            allocator.backlog.add(counter, 1);
         }
-        ledger
+        allocator
     }
 
-    fn poll(ledger: &mut Ledger, millis: u64) -> Option<Checkpoint> {
-        ledger.poll_checkpoint(&Catalogue::default(), 0, Moment::from_millis(millis))
+    fn poll(allocator: &mut Allocator, millis: u64) -> Option<Checkpoint> {
+        allocator.poll_checkpoint(&Catalogue::default(), 0, Moment::from_millis(millis))
     }
 
     #[test]
     fn urgent_count_overtakes_a_long_backlog_which_is_written_slowly() {
-        let mut ledger = ledger(5_000, 1);
-        ledger.backlog.hurry(&key(4_999));
-        let counts = poll(&mut ledger, 400).unwrap().counts;
+        let mut allocator = allocator(5_000, 1);
+        allocator.backlog.hurry(&key(4_999));
+        let counts = poll(&mut allocator, 400).unwrap().counts;
         assert_eq!(counts.into_iter().map(|count| count.key).collect::<Vec<_>>(), [key(4_999)]);
         let lengths = [800, 2_000, 2_400, 4_000, 6_000, 14_000, 30_000]
-            .map(|millis| poll(&mut ledger, millis).map_or(0, |checkpoint| checkpoint.counts.len()));
+            .map(|millis| poll(&mut allocator, millis).map_or(0, |checkpoint| checkpoint.counts.len()));
         assert_eq!(lengths, [0, 2_048, 0, 2_048, 0, 903, 0]);
     }
 
     #[test]
     fn checkpoint_of_a_large_fleet_fits_into_an_entry() {
         for nodes in [16, 40] {
-            let checkpoint = poll(&mut ledger(2_048, nodes), 2_000).unwrap();
+            let checkpoint = poll(&mut allocator(2_048, nodes), 2_000).unwrap();
             assert!(Entry::Counts(checkpoint).encode().len() <= Entry::BYTES_MAX);
         }
     }
