@@ -322,22 +322,13 @@ fn signed(document: api::SignedDocument) -> Result<SignedDocument, Problem> {
 }
 
 fn committed(reply: Reply) -> Result<u64, Problem> {
-    let error = match reply {
-        Reply::Submitted(index) => return Ok(index),
-        Reply::Refused(error) => error,
-        Reply::Update { .. }
-        | Reply::Identity(_)
-        | Reply::Report(_)
-        | Reply::Confirmed(_)
-        | Reply::Texts(_) => SubmitError::Unavailable("unexpected response".to_owned()),
-    };
-    Err(refusal(&error))
+    reply.into_index().map_err(|error| refusal(&error))
 }
 
 fn refusal(error: &SubmitError) -> Problem {
     let (status, kind, title) = match error {
-        SubmitError::Rejected(_) => (409, "rejected", "Rejected"),
-        _ if error.lacks_majority() => (503, "no-majority", "No majority"),
+        SubmitError::Rejected(_) | SubmitError::Conflict(_) => (409, "rejected", "Rejected"),
+        SubmitError::NoMajority(_) => (503, "no-majority", "No majority"),
         // Clients know this type as the one after which they may repeat a call.
         SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => (503, "no-majority", "Not confirmed"),
     };

@@ -125,7 +125,8 @@ pub(super) fn named_text(documents: &Documents, path: &str) -> Result<String, Fa
         );
         return Err(unpublishable(&name, &problem));
     }
-    let contents = reader.read(path, FILE_BYTES_MAX).map_err(|problem| unpublishable(&name, &problem))?;
+    let contents =
+        reader.read(path, FILE_BYTES_MAX).map_err(|problem| unpublishable(&name, &problem.to_string()))?;
     let decoded = decode(&contents).map(Cow::into_owned).ok();
     Ok(Contents(decoded.map_or(contents, Into::into)).to_text())
 }

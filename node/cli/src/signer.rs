@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_control::history::signing_key::{KeyError, SigningKey};
 
 use super::output::{print, print_error};
 use super::{Failure, display_path};
@@ -37,9 +37,10 @@ enum SignerCommand {
 }
 
 pub(super) fn run(options: &SignerOptions) -> Result<(), Failure> {
+    let failed = |error: KeyError| Failure::Failed(error.to_string());
     match &options.command {
         SignerCommand::New { file } => {
-            let key = SigningKey::create(file).map_err(Failure::Failed)?;
+            let key = SigningKey::create(file).map_err(failed)?;
             print_error(format_args!(
                 "wrote the private key to {}; keep it off the nodes, unless it is their `admin.signing_key` for \
                  the tenant API, which you should limit with `plans`. Its public part belongs into `root` of \
@@ -50,9 +51,9 @@ pub(super) fn run(options: &SignerOptions) -> Result<(), Failure> {
         }
         SignerCommand::Convert { file, new_file } => {
             let key = SigningKey::read(file).and_then(|key| key.write(new_file));
-            print(key.map_err(Failure::Failed)?.public());
+            print(key.map_err(failed)?.public());
         }
-        SignerCommand::Show { file } => print(SigningKey::read(file).map_err(Failure::Failed)?.public()),
+        SignerCommand::Show { file } => print(SigningKey::read(file).map_err(failed)?.public()),
     }
     Ok(())
 }

@@ -39,7 +39,7 @@ impl PublishOptions {
 impl KeyOption {
     /// Reads the key.
     pub(super) fn read(&self) -> Result<SigningKey, Failure> {
-        SigningKey::read(&self.key).map_err(Failure::Failed)
+        SigningKey::read(&self.key).map_err(|error| Failure::Failed(error.to_string()))
     }
 }
 
@@ -58,7 +58,10 @@ impl DocumentSigner<'_> {
         text: Option<String>,
     ) -> Result<SignedDocument, Failure> {
         let contents = text.clone().map(Contents::from_text);
-        let signed = self.key.sign(self.mesh, path.clone(), version, contents).map_err(Failure::Failed)?;
+        let signed = self
+            .key
+            .sign(self.mesh, path.clone(), version, contents)
+            .map_err(|error| Failure::Failed(error.to_string()))?;
         let key = signed.key.to_string();
         let signature = signed.signature.to_string();
         Ok(SignedDocument { path: path.to_string(), version, text, key, signature })

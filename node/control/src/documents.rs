@@ -18,6 +18,8 @@ use graticule_node_tls::identity::{inspection, read_roots};
 mod export;
 mod file_reader;
 
+pub use export::ExportError;
+
 /// A directory of documents.
 #[derive(Debug, Clone)]
 pub struct Documents {

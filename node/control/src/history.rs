@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_gossip_core::{MeshName, NodeName};
 use graticule_node_api::history::HistoryConflict;
+use graticule_node_base::BodyError;
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
     Catalogue, ChangeReport, DocumentPath, DocumentsInForce, Entry, KeptText, MoveCheck, Notice, Pages,
@@ -25,6 +26,7 @@ pub mod documents_disk;
 pub mod file;
 mod frames;
 mod journal;
+mod offline_error;
 mod peek;
 mod prepared;
 pub(crate) mod saved;
@@ -34,8 +36,10 @@ pub(crate) mod texts;
 pub use backup_error::BackupError;
 pub use frames::Frames;
 pub(crate) use journal::{Journal, JournalState};
+pub use offline_error::OfflineError;
 pub use peek::saved_policy;
 pub use prepared::{PreparedNode, prepare};
+pub use saved::Damage;
 pub use texts::TextsError;
 use texts::{FileJob, FileReader};
 
@@ -143,7 +147,7 @@ pub(crate) enum HistoryCall {
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub(crate) transfer: Transfer,
-    pub(crate) response: Result<Vec<Bytes>, String>,
+    pub(crate) response: Result<Vec<Bytes>, BodyError>,
 }
 
 /// The identity of this node and the keys that it trusts.
@@ -175,22 +179,26 @@ impl HistoryStatus {
         }
     }
 
-    /// Returns why no leader has decided a request.
-    fn why_unanswered(&self) -> String {
-        match (&self.leader, &self.unreachable_leader) {
+    /// Returns why no leader has decided a request. `doubt` ends the message.
+    fn why_unanswered(&self, doubt: &str) -> SubmitError {
+        SubmitError::Unavailable(match (&self.leader, &self.unreachable_leader) {
             _ if !self.has_started => {
-                "this node is still starting; try again, or call another node".to_owned()
+                format!("this node is still starting; try again, or call another node{doubt}")
             }
-            (Some(leader), _) => {
+            (Some(leader), _) => format!(
+                "the leader `{leader}` is starting or busy, or this node cannot reach the leader; try again{doubt}"
+            ),
+            (None, Some(leader)) => {
                 format!(
-                    "the leader `{leader}` is starting or busy, or this node cannot reach the leader; try again"
+                    "this node cannot reach the leader `{leader}`, which others follow; call one of them{doubt}"
                 )
             }
-            (None, Some(leader)) => {
-                format!("this node cannot reach the leader `{leader}`, which others follow; call one of them")
+            (None, None) => {
+                return SubmitError::NoMajority(format!(
+                    "of the voters can be reached, or they have no leader{doubt}"
+                ));
             }
-            (None, None) => "no majority of the voters can be reached, or they have no leader".to_owned(),
-        }
+        })
     }
 }
 
@@ -353,7 +361,8 @@ impl HistoryHandle {
             matches!(request, Request::Submit(Entry::Change(_) | Entry::Placements(_)) | Request::Confirm);
         // A leader without a majority may have been replaced, or its followers may only be restarting.
         let may_retry = |error: &SubmitError| {
-            matches!(error, SubmitError::NotLeader { .. }) || is_repeatable && error.lacks_majority()
+            matches!(error, SubmitError::NotLeader { .. })
+                || is_repeatable && matches!(error, SubmitError::NoMajority(_))
         };
         let attempts = async {
             let mut started_at = Instant::now();
@@ -373,7 +382,7 @@ impl HistoryHandle {
         timeout(REQUEST_TIME_MAX, attempts).await.ok().flatten().unwrap_or_else(|| {
             let doubt = "; if a leader has received the change, it may still take effect, see `graticule history show`";
             let doubt = if request == Request::Confirm { "" } else { doubt };
-            Response::unavailable(&format!("{}{doubt}", self.state().status.why_unanswered()))
+            Response::Refused(self.state().status.why_unanswered(doubt))
         })
     }
 
@@ -432,7 +441,7 @@ impl HistoryHandle {
     async fn call(&self, call: impl FnOnce(oneshot::Sender<Response>) -> HistoryCall) -> Response {
         let (reply, response) = oneshot::channel();
         let sent = self.calls.send(call(reply)).await.is_ok();
-        let stopped = || Response::Refused(SubmitError::Unavailable("this node is stopping".to_owned()));
+        let stopped = || Response::unavailable("this node is stopping");
         if sent { response.await.unwrap_or_else(|_| stopped()) } else { stopped() }
     }
 }

@@ -35,6 +35,7 @@ mod requests;
 mod rollouts;
 mod seeds;
 mod start;
+mod start_error;
 mod succession;
 
 use consensus::{SaveQueue, SharedConsensus};
@@ -42,6 +43,7 @@ use context::Context;
 use documents::Documents;
 use driver::Driver;
 pub use start::open;
+pub use start_error::HistoryStartError;
 
 /// The state of the history when the node starts.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use std::{fmt, io};
 use graticule_gossip::GossipError;
 use graticule_node_archive::OpenError;
 use graticule_node_config::config::NodeConfig;
+use graticule_node_control::replication::HistoryStartError;
 use graticule_node_link::tunnel::EndpointError;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_telemetry::CredentialsError;
@@ -59,7 +60,7 @@ pub enum StartError {
     Archive(#[from] OpenError),
     /// The history of documents cannot be opened.
     #[error("cannot open the history of the fleet's documents: {0}")]
-    History(String),
+    History(HistoryStartError),
     /// Gossip cannot be started.
     #[error("cannot start gossip: {0}")]
     Gossip(GossipError),

@@ -75,7 +75,7 @@ pub use password_checks::{PasswordChecks, PasswordResults};
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
 pub use placement_lease::PlacementLease;
 pub use portal_queue::{PortalQueue, PortalRequest, PortalResponder, PortalResponse};
-pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
+pub use quota_control::{InquiryError, QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use recent_writers::RecentWriters;
 pub use redirect_loops::RedirectLoops;
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};

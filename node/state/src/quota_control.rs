@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use graticule_gossip_core::NodeName;
 use graticule_node_consensus::quota::{Call, Contact};
 use graticule_node_routing::quota::Tally;
 use parking_lot::Mutex;
@@ -37,11 +38,27 @@ pub struct QuotaInbox {
     pub inquiries: mpsc::Receiver<QuotaInquiry>,
 }
 
-/// A call of the admin API that reads or resets counts. An error says why that is impossible now.
+/// A call of the admin API that reads or resets counts.
 #[derive(Debug)]
 pub struct QuotaInquiry {
     pub call: Call,
-    pub reply: oneshot::Sender<Result<UsedAmounts, String>>,
+    pub reply: oneshot::Sender<Result<UsedAmounts, InquiryError>>,
+}
+
+/// Why counts cannot be read or reset now.
+#[derive(Debug, thiserror::Error)]
+pub enum InquiryError {
+    #[error("too many calls about quotas are waiting")]
+    QueueFull,
+    #[error("this node is stopping")]
+    Stopping,
+    #[error(
+        "the leader has not confirmed the reset, which may still take effect; `graticule voter list` shows whether \
+         there is one"
+    )]
+    ResetUnconfirmed,
+    #[error("`{0}` has not reset its share; try again")]
+    ShareNotReset(NodeName),
 }
 
 /// What is used of each count of a call.
@@ -88,12 +105,10 @@ impl QuotaControl {
     }
 
     /// Reads or resets counts in the whole fleet.
-    pub async fn inquire(&self, call: Call) -> Result<UsedAmounts, String> {
+    pub async fn inquire(&self, call: Call) -> Result<UsedAmounts, InquiryError> {
         let (reply, answer) = oneshot::channel();
-        self.inquiries
-            .try_send(QuotaInquiry { call, reply })
-            .map_err(|_| "too many calls about quotas are waiting")?;
-        answer.await.map_err(|_| "this node is stopping")?
+        self.inquiries.try_send(QuotaInquiry { call, reply }).map_err(|_| InquiryError::QueueFull)?;
+        answer.await.map_err(|_| InquiryError::Stopping)?
     }
 
     pub fn contact(&self) -> Contact {

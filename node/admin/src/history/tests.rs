@@ -80,9 +80,10 @@ fn refused_change_is_a_conflict_and_missing_majority_is_unavailability() {
     assert_eq!((rejected.status, rejected.detail.as_str()), (409, "two tenants claim a host"));
     assert_eq!(problem(SubmitError::NotLeader { leader: None }).status, 503);
     assert_eq!(problem(SubmitError::Unavailable(String::new())).status, 503);
-    let title = |reason: &str| problem(SubmitError::Unavailable(reason.to_owned())).title;
-    assert_eq!(title("no majority of the voters has responded"), "No majority");
-    assert_eq!(title("this node lacks changes that the leader has"), "Not confirmed");
+    let conflict = problem(SubmitError::Conflict("two tenants claim a host".to_owned()));
+    assert_eq!((conflict.status, conflict.detail.as_str()), (409, "conflict: two tenants claim a host"));
+    assert_eq!(problem(SubmitError::NoMajority(String::new())).title, "No majority");
+    assert_eq!(problem(SubmitError::Unavailable(String::new())).title, "Not confirmed");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use graticule_node_consensus::history::{Change, Entry, Request, Response, SubmitError};
+use graticule_node_consensus::history::{Change, Entry, Request, SubmitError};
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_runtime::task;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
@@ -81,7 +81,7 @@ async fn send(history: &HistoryHandle, batch: Vec<Submission>) {
         batch.iter().flat_map(|submission| submission.change.memos.iter().flatten()).cloned().collect();
     let memos = (!memos.is_empty()).then_some(memos);
     let result = submit(history, Change { revisions, memos, ..first.change.clone() }).await;
-    let is_undecided = batch.len() > 1 && matches!(result, Err(SubmitError::Rejected(_)));
+    let is_undecided = batch.len() > 1 && result.as_ref().is_err_and(SubmitError::is_rejection);
     let answers = batch.into_iter().map(async |Submission { change, reply }| {
         let result = if is_undecided { submit(history, change).await } else { result.clone() };
         // The caller may have stopped waiting.
@@ -91,11 +91,7 @@ async fn send(history: &HistoryHandle, batch: Vec<Submission>) {
 }
 
 async fn submit(history: &HistoryHandle, change: Change) -> Result<u64, SubmitError> {
-    match history.request(Request::Submit(Entry::Change(change))).await {
-        Response::Submitted(index) => Ok(index),
-        Response::Refused(error) => Err(error),
-        _ => Err(SubmitError::Unavailable("unexpected response".to_owned())),
-    }
+    history.request(Request::Submit(Entry::Change(change))).await.into_index()
 }
 
 impl Submission {

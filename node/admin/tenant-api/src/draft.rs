@@ -452,7 +452,7 @@ impl Proposal<'_> {
         let root = RootSigners { mesh: self.mesh(), keys: &self.signer.root };
         let mut claims = self.signer.claims.lock();
         match check_change_with(&mut claims, &self.history.catalogue, root, &change) {
-            Err(ChangeRefusal::Conflict(problem)) => Some(conflict(self.call, &problem)),
+            Err(ChangeRefusal::Conflict(problem)) => Some(conflict(self.call, &problem.to_string())),
             _ => None,
         }
     }
@@ -467,11 +467,13 @@ impl Proposal<'_> {
     fn examine(&self, change: &mut Change) -> Result<(), Refusal> {
         let checked = self.signer.examine(&self.history.catalogue, self.mesh(), change);
         checked.map_err(|refusal| match refusal {
-            ChangeRefusal::Signature(problem) => signer_refusal(&problem),
-            ChangeRefusal::Conflict(problem) => conflict(self.call, &problem),
-            ChangeRefusal::Invalid(detail) => {
-                Refusal::invalid(vec![FieldError { pointer: String::new(), detail, help: None }])
-            }
+            ChangeRefusal::Signature(problem) => signer_refusal(&problem.to_string()),
+            ChangeRefusal::Conflict(problem) => conflict(self.call, &problem.to_string()),
+            ChangeRefusal::Invalid(problem) => Refusal::invalid(vec![FieldError {
+                pointer: String::new(),
+                detail: problem.to_string(),
+                help: None,
+            }]),
         })
     }
 

@@ -129,7 +129,8 @@ async fn inquire(
     for part in tallies.chunks(Call::KEYS_MAX) {
         let keys = part.iter().map(|(.., tally)| CountKey::of(tally, now_s)).collect();
         let used = state.shared.quotas.inquire(call(keys)).await;
-        let used = used.map_err(|detail| problem(503, "quotas-unavailable", "Quotas unavailable", detail))?;
+        let used = used
+            .map_err(|error| problem(503, "quotas-unavailable", "Quotas unavailable", error.to_string()))?;
         let known = state.history.as_ref().map(HistoryHandle::state);
         for (at, (budget, unit, tally)) in part.iter().enumerate() {
             let window = tally.window(now_s);

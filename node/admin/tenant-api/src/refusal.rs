@@ -109,8 +109,10 @@ impl From<Problem> for Refusal {
 impl From<SubmitError> for Refusal {
     fn from(error: SubmitError) -> Self {
         match error {
-            SubmitError::Rejected(reason) => Self::new(409, "rejected", "Rejected", reason),
-            _ if error.lacks_majority() => {
+            SubmitError::Rejected(_) | SubmitError::Conflict(_) => {
+                Self::new(409, "rejected", "Rejected", error)
+            }
+            SubmitError::NoMajority(_) => {
                 Self::new(503, "no-majority", "No majority", format!("{error}; repeat the call"))
             }
             SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => Self::unavailable(error),

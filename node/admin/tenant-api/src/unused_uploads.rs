@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_consensus::history::SubmitError;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_policy::policy::TenantId;
 use tokio::time::sleep;
@@ -49,7 +48,7 @@ async fn remove(state: &TenantApiState, history: &HistoryHandle, tenant: Option<
             rollouts::until_applied(history, index).await;
             true
         }
-        Err(error) => matches!(error, SubmitError::Rejected(_)),
+        Err(error) => error.is_rejection(),
     }
 }
 

@@ -141,12 +141,6 @@ struct Failed {
     error: SubmitError,
 }
 
-impl Failed {
-    fn is_rejected(&self) -> bool {
-        matches!(self.error, SubmitError::Rejected(_))
-    }
-}
-
 impl<'w> Write<'w> {
     fn new(
         state: &'w TenantApiState,
@@ -346,8 +340,9 @@ impl<'w> Write<'w> {
         let mut failed: Option<Failed> = None;
         loop {
             // This node looks for the reason of a rejection, unless another version has come first.
-            let rejected =
-                failed.filter(|failed| failed.is_rejected() && known.catalogue.check(&failed.change).is_ok());
+            let rejected = failed.filter(|failed| {
+                failed.error.is_rejection() && known.catalogue.check(&failed.change).is_ok()
+            });
             failed = match self.draft(known, dry_run || rejected.is_some()).await {
                 Err(refusal) if is_confirmed => return Err(refusal),
                 Err(_) => None,
@@ -386,11 +381,8 @@ impl<'w> Write<'w> {
         let submitted = self.publisher.batches.submit(change.clone()).await;
         match &submitted {
             Ok(index) => rollouts::until_applied(self.history, *index).await,
-            Err(error) => {
-                if let Some(problem) = error.conflict() {
-                    return Err(conflict(&self.call, problem));
-                }
-            }
+            Err(SubmitError::Conflict(problem)) => return Err(conflict(&self.call, problem)),
+            Err(_) => {}
         }
         Ok(submitted)
     }

@@ -2,17 +2,30 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_policy::document::DocumentCache;
+use graticule_node_policy::document::{DocumentCache, FileError};
 use graticule_node_policy::policy::Digest;
 
 use super::Documents;
 
+/// Why the documents in use cannot be copied.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    #[error(
+        "the documents on this node's disk are not those that it uses; try again if they have just changed, or correct \
+         the errors that `graticule status` shows"
+    )]
+    NotInUse,
+    #[error("cannot copy {0}: {1}")]
+    File(String, FileError),
+}
+
 impl Documents {
     /// Returns relative paths and contents. Fails unless the files have the digest of those `in_use`, so that an
     /// invalid document cannot make the node reveal other files.
-    pub fn export(&self, in_use: Digest) -> Result<Vec<(String, Vec<u8>)>, String> {
+    pub fn export(&self, in_use: Digest) -> Result<Vec<(String, Vec<u8>)>, ExportError> {
         let loaded = self.load_cached(&mut DocumentCache::default()).ok();
-        let documents = loaded.filter(|loaded| loaded.policy.digest == in_use).ok_or(NOT_IN_USE)?.documents;
+        let documents =
+            loaded.filter(|loaded| loaded.policy.digest == in_use).ok_or(ExportError::NotInUse)?.documents;
         let mut paths = BTreeSet::from(["fleet.toml".to_owned()]);
         paths.extend(documents.authority_files().map(|file| String::from(file.path)));
         for plan in &documents.plans {
@@ -29,7 +42,7 @@ impl Documents {
         let mut bytes_left = EXPORT_BYTES_MAX;
         let read = |path: String| {
             let contents =
-                reader.read(&path, bytes_left).map_err(|problem| format!("cannot copy {path}: {problem}"))?;
+                reader.read(&path, bytes_left).map_err(|problem| ExportError::File(path.clone(), problem))?;
             bytes_left = bytes_left.saturating_sub(contents.len());
             Ok((path, contents.to_vec()))
         };
@@ -37,7 +50,5 @@ impl Documents {
     }
 }
 
-const NOT_IN_USE: &str = "the documents on this node's disk are not those that it uses; try again if they have just \
-                          changed, or correct the errors that `graticule status` shows";
 /// The limit for all files together.
 const EXPORT_BYTES_MAX: usize = 256 << 20;

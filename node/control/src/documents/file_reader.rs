@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_node_policy::document::FileReader;
+use graticule_node_policy::document::{FileError, FileReader};
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::parse_listed;
 
@@ -17,14 +17,13 @@ pub(super) struct DirectoryFiles {
 }
 
 impl FileReader for DirectoryFiles {
-    fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, String> {
-        let contents =
-            self.disk.read(&self.directory.join(path), bytes_max).map_err(|error| error.to_string())?;
+    fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, FileError> {
+        let contents = self.disk.read(&self.directory.join(path), bytes_max)?;
         // Keys of the node can be next to the documents. Errors quote lines, and the history copies files.
         // Without its NUL bytes, UTF-16 reads as ASCII.
         let text = String::from_utf8_lossy(&contents).replace('\0', "");
         if text.contains(PRIVATE_KEY_LABEL) && !is_description(&text) {
-            return Err("it contains a private key, and documents must not refer to such files".to_owned());
+            return Err(FileError::PrivateKey);
         }
         Ok(contents.into())
     }
@@ -45,8 +44,8 @@ impl FileReader for DirectoryFiles {
         self.directory.join(path).display().to_string()
     }
 
-    fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-        parse_listed(contents)
+    fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, FileError> {
+        parse_listed(contents).map_err(FileError::Certificates)
     }
 }
 
@@ -65,7 +64,7 @@ mod tests {
 
     use super::*;
 
-    fn read(contents: &[u8]) -> Result<Bytes, String> {
+    fn read(contents: &[u8]) -> Result<Bytes, FileError> {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("file"), contents).unwrap();
         DirectoryFiles { directory: directory.path().to_owned(), disk: World::system().disk }
@@ -80,7 +79,7 @@ mod tests {
                 "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(bytes).collect()
             };
             for contents in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-                let error = read(&contents).unwrap_err();
+                let error = read(&contents).unwrap_err().to_string();
                 assert!(error.contains("private key") && !error.contains("c2VjcmV0"), "{error}");
             }
         }

@@ -11,7 +11,7 @@ use graticule_node_consensus::raft::SavedLog;
 use graticule_node_data as data;
 use graticule_node_runtime::world::Disk;
 
-use super::saved::SavedHistory;
+use super::saved::{Damage, SavedHistory};
 
 /// The file of the history. Its calls block until the disk responds.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct HistoryFile {
 
 impl HistoryFile {
     /// Opens the file, and returns what `node` may use of it.
-    pub(crate) fn open(place: data::Store, node: &NodeName) -> Result<(Self, SavedHistory), String> {
+    pub(crate) fn open(place: data::Store, node: &NodeName) -> Result<(Self, SavedHistory), StoreError> {
         // Reading no bytes succeeds only if the file is absent or empty.
         let is_missing = place.read("", 0).is_ok();
         let mut file =
@@ -41,7 +41,7 @@ impl HistoryFile {
             {
                 SavedHistory::default()
             }
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error),
         };
         Ok((file, owned_by(saved, node)))
     }
@@ -49,7 +49,7 @@ impl HistoryFile {
     fn read(&mut self) -> Result<SavedHistory, StoreError> {
         let (store, mut saved) = self.open_store(|disk, path| {
             Store::open_with(disk, path, |contents, records| {
-                SavedHistory::read_with(&contents, records.map(|(_, record)| record)).and_then(check_whole)
+                Ok(check_whole(SavedHistory::read_with(&contents, records.map(|(_, record)| record))?)?)
             })
         })?;
         self.store = Some(store);
@@ -164,10 +164,10 @@ pub(crate) fn merge_copied(record: Vec<u8>, stored: Option<&[u8]>) -> Vec<u8> {
 }
 
 /// Refuses what release 0.2.0 has left behind if the file was deleted while it ran: only the later changes.
-fn check_whole(saved: SavedHistory) -> Result<SavedHistory, String> {
+fn check_whole(saved: SavedHistory) -> Result<SavedHistory, Damage> {
     let is_whole = saved.id.is_some() && saved.catalogue.latest_version(&DocumentPath::fleet()) > 0;
     if saved.catalogue.index() > 0 && !is_whole {
-        return Err("it contains only a part of the history".to_owned());
+        return Err(Damage::Partial);
     }
     Ok(saved)
 }

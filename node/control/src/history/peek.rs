@@ -9,16 +9,17 @@ use graticule_node_policy::document::load;
 use graticule_node_policy::policy::Policy;
 use graticule_node_runtime::world::Disk;
 
+use super::offline_error::OfflineError;
 use super::saved::{self, SavedHistory};
 
 /// Returns the policy of the active documents in the data directory; `None` if it has no history yet. Signatures and
 /// named files are not checked, so the policy is not fit to serve requests.
-pub fn saved_policy(disk: &dyn Disk, data: &Path) -> Result<Option<Policy>, String> {
+pub fn saved_policy(disk: &dyn Disk, data: &Path) -> Result<Option<Policy>, OfflineError> {
     let contents = match peek(disk, &data.join(saved::FILE)) {
         Err(StoreError { problem: StoreProblem::Io(error), .. }) if error.kind() == ErrorKind::NotFound => {
             return Ok(None);
         }
-        peeked => peeked.map_err(|error| error.to_string())?,
+        peeked => peeked?,
     };
     let catalogue = SavedHistory::read(&contents)?.catalogue;
     let Some(fleet) = catalogue.active(&DocumentPath::fleet()).and_then(SignedDocument::source) else {
@@ -26,7 +27,7 @@ pub fn saved_policy(disk: &dyn Disk, data: &Path) -> Result<Option<Policy>, Stri
     };
     let others = catalogue.all_active().filter(|active| active.path.is_tenant() || active.path.is_plan());
     let loaded = load(&fleet, &others.filter_map(SignedDocument::source).collect::<Vec<_>>());
-    Ok(Some(loaded.map_err(|_| "the history has invalid documents")?.policy))
+    Ok(Some(loaded.map_err(|_| OfflineError::InvalidDocuments)?.policy))
 }
 
 /// Tries again if the node has written to the file while it was read.

@@ -11,6 +11,7 @@ use graticule_node_consensus::raft::{Ballot, Position, SavedLog, SnapshotMeta, V
 use graticule_node_runtime::world::{Disk, World};
 use rand::Rng;
 
+use super::offline_error::OfflineError;
 use super::saved;
 
 /// A node that is to start with a history.
@@ -24,7 +25,11 @@ pub struct PreparedNode {
 
 /// Writes a history that begins with `documents` to the disks of `nodes`. They have the documents when they
 /// start, and do not look for a history at their seeds.
-pub fn prepare(world: &World, nodes: &[PreparedNode], documents: Vec<SignedDocument>) -> Result<(), String> {
+pub fn prepare(
+    world: &World,
+    nodes: &[PreparedNode],
+    documents: Vec<SignedDocument>,
+) -> Result<(), OfflineError> {
     let mut random = world.random.generator();
     let nodes: Vec<_> = nodes.iter().map(|node| (node, VoterId(random.next_u64()))).collect();
     let voters = || nodes.iter().filter(|(node, _)| node.is_voter);
@@ -33,8 +38,7 @@ pub fn prepare(world: &World, nodes: &[PreparedNode], documents: Vec<SignedDocum
         Catalogue::found(random.next_u64(), documents, BEGINNING.index, accepted.as_millis() as u64);
     for (node, id) in voters() {
         let voter = VoterChange { id: id.0, node: node.name.clone(), is_voter: true, wanted: None };
-        let added = catalogue.apply(BEGINNING.index, &Entry::Voter(voter));
-        added.map_err(|rejection| rejection.to_string())?;
+        catalogue.apply(BEGINNING.index, &Entry::Voter(voter))?;
     }
     let voters = SnapshotMeta { position: BEGINNING, voters: voters().map(|(_, id)| *id).collect() };
     let stores = nodes.iter().map(|(node, id)| (&*node.data, contents(node, *id, &catalogue, &voters)));
@@ -57,20 +61,19 @@ fn contents(
 fn create_stores<'s>(
     disk: &dyn Disk,
     stores: impl Iterator<Item = (&'s Path, Transaction)>,
-) -> Result<(), String> {
+) -> Result<(), OfflineError> {
     thread::scope(|scope| {
         let threads = stores.map(|(data, contents)| scope.spawn(move || create_store(disk, data, contents)));
         let threads: Vec<_> = threads.collect();
         let mut created = threads.into_iter().map(ScopedJoinHandle::join);
-        created.try_for_each(|created| created.unwrap_or_else(|_| Err("a thread panicked".to_owned())))
+        created.try_for_each(|created| created.unwrap_or(Err(OfflineError::Panicked)))
     })
 }
 
-fn create_store(disk: &dyn Disk, data: &Path, contents: Transaction) -> Result<(), String> {
-    let created = disk.create_directory(data);
-    created.map_err(|error| format!("cannot create {}: {error}", data.display()))?;
-    let opened = Store::open(disk, &data.join(saved::FILE));
-    opened.and_then(|(mut store, _)| store.write(contents)).map_err(|error| error.to_string())
+fn create_store(disk: &dyn Disk, data: &Path, contents: Transaction) -> Result<(), OfflineError> {
+    disk.create_directory(data).map_err(|error| OfflineError::Directory { path: data.to_owned(), error })?;
+    let (mut store, _) = Store::open(disk, &data.join(saved::FILE))?;
+    Ok(store.write(contents)?)
 }
 
 /// The position in the log at which the history begins.

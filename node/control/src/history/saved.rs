@@ -4,9 +4,11 @@ use crate::storage::history::{Contents, Transaction};
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::NodeName;
 use graticule_node_atomics::Moment;
+use graticule_node_consensus::CodecError;
 use graticule_node_consensus::history::{Catalogue, TextArchive};
 use graticule_node_consensus::raft::{
-    Ballot, LogEntry, Position, Replica, Save, SavedLog, SnapshotMeta, VoterId, VoterSet,
+    Ballot, DecodeError, LogEntry, Position, Replica, ReplicaError, Save, SavedLog, SnapshotMeta, VoterId,
+    VoterSet,
 };
 
 /// The history as it was saved.
@@ -21,9 +23,26 @@ pub(crate) struct SavedHistory {
     pub(crate) archive: TextArchive,
 }
 
+/// What is wrong with the contents of a store.
+#[derive(Debug, thiserror::Error)]
+pub enum Damage {
+    #[error("the vote is damaged")]
+    Vote,
+    #[error("the beginning of the log is damaged")]
+    LogStart,
+    #[error("an entry of the log is damaged: {0}")]
+    Entry(#[from] DecodeError),
+    #[error(transparent)]
+    Log(#[from] ReplicaError),
+    #[error(transparent)]
+    Record(#[from] CodecError),
+    #[error("it contains only a part of the history")]
+    Partial,
+}
+
 impl SavedHistory {
     /// Decodes the contents of a store.
-    pub(crate) fn read(contents: &Contents) -> Result<Self, String> {
+    pub(crate) fn read(contents: &Contents) -> Result<Self, Damage> {
         Self::read_with(contents, contents.records.iter().map(|(_, record)| record))
     }
 
@@ -31,18 +50,17 @@ impl SavedHistory {
     pub(crate) fn read_with(
         contents: &Contents,
         records: impl Iterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Damage> {
         let number = |key: &str| contents.meta.get(key).and_then(|value| value.as_slice().try_into().ok());
         let number = |key: &str| number(key).map(u64::from_be_bytes);
         let meta = |key: &str| contents.meta.get(key).map(Vec::as_slice);
         let entry = |(_, entry): &(u64, Vec<u8>)| LogEntry::decode(Bytes::copy_from_slice(entry));
-        let entries: Result<_, _> = contents.log.iter().map(entry).collect();
         let log = SavedLog {
             ballot: meta(BALLOT).map_or(Ok(Ballot::default()), decode_ballot)?,
             snapshot: meta(SNAPSHOT).map_or(Ok(SnapshotMeta::default()), decode_snapshot)?,
-            entries: entries.map_err(|error| format!("an entry of the log is damaged: {error}"))?,
+            entries: contents.log.iter().map(entry).collect::<Result<_, _>>()?,
         };
-        Replica::new(VoterId(0), &log, 0, Moment::default()).map_err(|error| error.to_string())?;
+        Replica::new(VoterId(0), &log, 0, Moment::default())?;
         let applied = number(APPLIED).unwrap_or_default();
         let mut archive = TextArchive::default();
         let catalogue = archive.restore(
@@ -113,14 +131,14 @@ fn encode_ballot(ballot: Ballot) -> Vec<u8> {
     out
 }
 
-fn decode_ballot(bytes: &[u8]) -> Result<Ballot, String> {
+fn decode_ballot(bytes: &[u8]) -> Result<Ballot, Damage> {
     let (numbers, rest) = bytes.as_chunks();
     match (numbers, rest) {
         ([term], []) => Ok(Ballot { term: u64::from_be_bytes(*term), vote: None }),
         ([term, vote], []) => {
             Ok(Ballot { term: u64::from_be_bytes(*term), vote: Some(VoterId(u64::from_be_bytes(*vote))) })
         }
-        _ => Err("the vote is damaged".to_owned()),
+        _ => Err(Damage::Vote),
     }
 }
 
@@ -134,11 +152,10 @@ pub(crate) fn encode_snapshot(snapshot: &SnapshotMeta) -> Vec<u8> {
 }
 
 /// Decodes what [`encode_snapshot`] has written.
-pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotMeta, String> {
-    let damaged = || "the beginning of the log is damaged".to_owned();
-    let (term, rest) = bytes.split_first_chunk().ok_or_else(damaged)?;
-    let (index, voters) = rest.split_first_chunk().ok_or_else(damaged)?;
-    let voters = VoterSet::decode(Bytes::copy_from_slice(voters)).map_err(|_| damaged())?;
+pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotMeta, Damage> {
+    let (term, rest) = bytes.split_first_chunk().ok_or(Damage::LogStart)?;
+    let (index, voters) = rest.split_first_chunk().ok_or(Damage::LogStart)?;
+    let voters = VoterSet::decode(Bytes::copy_from_slice(voters)).map_err(|_| Damage::LogStart)?;
     let position = Position { term: u64::from_be_bytes(*term), index: u64::from_be_bytes(*index) };
     Ok(SnapshotMeta { position, voters })
 }

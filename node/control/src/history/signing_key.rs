@@ -1,9 +1,9 @@
 //! The private key of a signer, in a file that only its owner can read.
 
 use std::fs::{self, OpenOptions};
-use std::io::Write;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use aws_lc_rs::signature::Ed25519KeyPair;
 use graticule_gossip_core::MeshName;
@@ -15,21 +15,40 @@ use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey as _};
 #[derive(Debug)]
 pub struct SigningKey(KeyPair);
 
+/// Why a signer's key cannot be created, read or used.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    #[error("cannot create a key: {0}")]
+    Create(rcgen::Error),
+    #[error("cannot encode the key")]
+    Encode,
+    #[error("{0} exists; choose another file, because a lost key cannot be restored")]
+    Exists(PathBuf),
+    #[error("cannot write {0}: {1}")]
+    Write(PathBuf, io::Error),
+    #[error("cannot read {0}: {1}")]
+    Read(PathBuf, io::Error),
+    #[error("{0}: {1}; {EXPECTED}")]
+    Malformed(PathBuf, rcgen::Error),
+    #[error("{0} contains a key of another kind; {EXPECTED}")]
+    OtherKind(PathBuf),
+    #[error("cannot sign {0}: {1}")]
+    Sign(DocumentPath, rcgen::Error),
+    #[error("cannot sign {0}: odd signature")]
+    OddSignature(DocumentPath),
+}
+
 impl SigningKey {
     /// Creates a key and writes it to a new file, as PEM.
-    pub fn create(path: &Path) -> Result<Self, String> {
-        let pair =
-            KeyPair::generate_for(&PKCS_ED25519).map_err(|error| format!("cannot create a key: {error}"))?;
-        Self(pair).write(path)
+    pub fn create(path: &Path) -> Result<Self, KeyError> {
+        Self(KeyPair::generate_for(&PKCS_ED25519).map_err(KeyError::Create)?).write(path)
     }
 
     /// Writes the key to a new file in version 1 of PKCS #8. OpenSSL 3.0, Python and Node.js do not read version 2.
-    pub fn write(&self, path: &Path) -> Result<Self, String> {
-        let shown = path.display();
+    pub fn write(&self, path: &Path) -> Result<Self, KeyError> {
         let pair =
             Ed25519KeyPair::from_pkcs8(self.0.serialized_der()).ok().and_then(|pair| pair.to_pkcs8v1().ok());
-        let pair =
-            pair.and_then(|der| KeyPair::try_from(der.as_ref()).ok()).ok_or("cannot encode the key")?;
+        let pair = pair.and_then(|der| KeyPair::try_from(der.as_ref()).ok()).ok_or(KeyError::Encode)?;
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let written = file.and_then(|mut file| {
             file.write_all(pair.serialize_pem().as_bytes())?;
@@ -37,23 +56,16 @@ impl SigningKey {
         });
         match written {
             Ok(()) => Ok(Self(pair)),
-            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-                Err(format!("{shown} exists; choose another file, because a lost key cannot be restored"))
-            }
-            Err(error) => Err(format!("cannot write {shown}: {error}")),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(KeyError::Exists(path.into())),
+            Err(error) => Err(KeyError::Write(path.into(), error)),
         }
     }
 
     /// Reads a key from a file.
-    pub fn read(path: &Path) -> Result<Self, String> {
-        let shown = path.display();
-        let text = fs::read_to_string(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
-        let advice = "expected the private key of a signer, as `graticule signer new FILE` creates it";
-        let pair = KeyPair::from_pem(&text).map_err(|error| format!("{shown}: {error}; {advice}"))?;
-        if pair.algorithm() == &PKCS_ED25519 {
-            return Ok(Self(pair));
-        }
-        Err(format!("{shown} contains a key of another kind; {advice}"))
+    pub fn read(path: &Path) -> Result<Self, KeyError> {
+        let text = fs::read_to_string(path).map_err(|error| KeyError::Read(path.into(), error))?;
+        let pair = KeyPair::from_pem(&text).map_err(|error| KeyError::Malformed(path.into(), error))?;
+        if pair.algorithm() == &PKCS_ED25519 { Ok(Self(pair)) } else { Err(KeyError::OtherKind(path.into())) }
     }
 
     /// Returns the public key.
@@ -69,15 +81,17 @@ impl SigningKey {
         path: DocumentPath,
         version: u64,
         contents: Option<Contents>,
-    ) -> Result<SignedDocument, String> {
+    ) -> Result<SignedDocument, KeyError> {
         let signed = SignedDocument::signed_bytes(mesh, &path, version, contents.as_deref());
-        let signature = self.0.sign(&signed).map_err(|error| format!("cannot sign {path}: {error}"))?;
-        let signature = signature.try_into().map_err(|_| format!("cannot sign {path}: odd signature"))?;
+        let signature = self.0.sign(&signed).map_err(|error| KeyError::Sign(path.clone(), error))?;
+        let signature = signature.try_into().map_err(|_| KeyError::OddSignature(path.clone()))?;
         let key = self.public();
         let signature = Signature::new(signature);
         Ok(SignedDocument { path, version, contents, key, signature })
     }
 }
+
+const EXPECTED: &str = "expected the private key of a signer, as `graticule signer new FILE` creates it";
 
 #[cfg(test)]
 mod tests {
@@ -90,7 +104,7 @@ mod tests {
         let created = SigningKey::create(&file).unwrap();
         let key = SigningKey::read(&file).unwrap();
         assert_eq!(key.public(), created.public());
-        assert!(SigningKey::create(&file).unwrap_err().contains("exists"));
+        assert!(matches!(SigningKey::create(&file), Err(KeyError::Exists(_))));
 
         let (mesh, other): (MeshName, MeshName) = ("atlas".parse().unwrap(), "other".parse().unwrap());
         let contents = Contents("version = 3\n".into());
@@ -128,8 +142,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("other.key");
         fs::write(&file, KeyPair::generate().unwrap().serialize_pem()).unwrap();
-        assert!(SigningKey::read(&file).unwrap_err().contains("another kind"));
+        assert!(SigningKey::read(&file).unwrap_err().to_string().contains("another kind"));
         fs::write(&file, "secret").unwrap();
-        assert!(SigningKey::read(&file).unwrap_err().contains("graticule signer new"));
+        assert!(SigningKey::read(&file).unwrap_err().to_string().contains("graticule signer new"));
     }
 }

@@ -17,7 +17,7 @@ fn confirmed() -> Response {
 }
 
 fn silent_voters() -> Response {
-    Response::unavailable("no majority of the voters has responded")
+    Response::Refused(SubmitError::NoMajority("of the voters has responded".to_owned()))
 }
 
 /// Asks for a confirmation. Both functions get the seconds since then; a call without an `answer` stays open.
@@ -83,7 +83,7 @@ async fn majority_is_blamed_only_if_no_node_names_a_leader() {
         for answer in [Some(Response::ask_again()), Some(silent_voters()), None] {
             let response = confirm(status, |_| answer.clone()).await;
             assert!(
-                matches!(&response, Response::Refused(error) if error.lacks_majority() == expected),
+                matches!(&response, Response::Refused(error) if matches!(error, SubmitError::NoMajority(_)) == expected),
                 "{response:?}"
             );
         }

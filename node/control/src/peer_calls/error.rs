@@ -41,6 +41,10 @@ pub enum TransportError {
     TimedOut { node: NodeName, time: Duration },
     #[error("the call to `{node}` failed: {source}")]
     Failed { node: NodeName, source: Cause },
+    #[error("`{0}` takes no part in the history; add `[history]` to its configuration")]
+    NoHistory(NodeName),
+    #[error("encoding the request has panicked")]
+    Panicked,
 }
 
 /// What a node answers in place of a reply.

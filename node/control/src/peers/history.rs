@@ -23,7 +23,7 @@ use super::long_messages::{
 };
 use super::streams::CALL_TIMEOUT;
 use super::{Link, Mesh};
-use crate::peer_calls::{CallError, PeerCall, Reply, encode_call};
+use crate::peer_calls::{CallError, PeerCall, Reply, TransportError, encode_call};
 
 /// What this node has told all peers about its history.
 #[derive(Debug, Default)]
@@ -164,33 +164,33 @@ impl Mesh {
     }
 
     /// Sends a request with a small response to a node, and returns that response.
-    pub(crate) async fn call_history(&self, node: &NodeName, request: &Request) -> Result<Response, String> {
-        let link = self.links.to(node).ok_or_else(|| format!("there is no tunnel to `{node}`"))?;
+    pub(crate) async fn call_history(
+        &self,
+        node: &NodeName,
+        request: &Request,
+    ) -> Result<Response, TransportError> {
+        let link = self.links.to(node).ok_or_else(|| TransportError::NoTunnel(node.clone()))?;
         let bytes = if let Request::Submit(Entry::Change(change)) = request { change.bytes() } else { 0 };
         let request = request.clone();
         let encode = move || Bytes::from(request.encode());
         let encoded = match &self.history {
-            Some(history) => {
-                history.copying(bytes, encode).await.ok_or("encoding the request has panicked")?
-            }
+            Some(history) => history.copying(bytes, encode).await.ok_or(TransportError::Panicked)?,
             None => encode(),
         };
         let time = CALL_TIMEOUT + TIME_PER_MIB * (bytes >> 20) as u32;
         let called = timeout(time, call_encoded(&link.connection, encoded)).await;
-        let called = called.map_err(|_| format!("`{node}` did not answer within {} s", time.as_secs()))?;
+        let called = called.map_err(|_| TransportError::TimedOut { node: node.clone(), time })?;
         if called.as_ref().is_ok_and(Bytes::is_empty) {
-            return Err(format!(
-                "`{node}` takes no part in the history; add `[history]` to its configuration"
-            ));
+            return Err(TransportError::NoHistory(node.clone()));
         }
         let response = called.and_then(|response| Ok(Response::decode(&response)?));
-        response.map_err(|error| format!("the call to `{node}` failed: {error}"))
+        response.map_err(|source| TransportError::Failed { node: node.clone(), source })
     }
 
     /// Gets the records that were modified after the entry at `index`, as a stream of pages.
-    pub(crate) async fn copy_history(&self, node: &NodeName, index: u64) -> Result<Vec<Bytes>, String> {
-        let link = self.links.to(node).ok_or_else(|| format!("there is no tunnel to `{node}`"))?;
-        copy_records(&link.connection, index).await.map_err(|error| error.to_string())
+    pub(crate) async fn copy_history(&self, node: &NodeName, index: u64) -> Result<Vec<Bytes>, BodyError> {
+        let link = self.links.to(node).ok_or_else(|| TransportError::NoTunnel(node.clone()))?;
+        copy_records(&link.connection, index).await
     }
 
     /// Gets one page of earlier texts, as an encoded response.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_consensus::history::{Entry, PlacementStep, Request, Response, SubmitError};
+use graticule_node_consensus::history::{Entry, PlacementStep, Request, SubmitError};
 use graticule_node_routing::placement::PlacementOrder;
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::world::World;
@@ -19,11 +19,7 @@ use crate::service::supervise;
 
 /// Has the voters take all steps or none, and returns the index of the entry. It is rejected if another has come first.
 pub async fn record(history: &HistoryHandle, steps: Vec<PlacementStep>) -> Result<u64, SubmitError> {
-    match Box::pin(history.request(Request::Submit(Entry::Placements(steps)))).await {
-        Response::Submitted(index) => Ok(index),
-        Response::Refused(error) => Err(error),
-        _ => Err(SubmitError::Unavailable("unexpected response".to_owned())),
-    }
+    Box::pin(history.request(Request::Submit(Entry::Placements(steps)))).await.into_index()
 }
 
 impl PlacementStore {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use graticule_node_consensus::quota::{Answer, Call};
-use graticule_node_state::{QuotaInquiry, UsedAmounts};
+use graticule_node_state::{InquiryError, QuotaInquiry, UsedAmounts};
 use tokio::time::{sleep, timeout};
 
 use crate::peers::Mesh;
@@ -19,7 +19,7 @@ pub(super) async fn answer(mesh: Rc<Mesh>, QuotaInquiry { call, reply }: QuotaIn
 }
 
 /// Without a leader, a read returns what this node knows.
-async fn ask_leader(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, String> {
+async fn ask_leader(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, InquiryError> {
     let attempts = async {
         loop {
             if let Some(leader) = mesh.leader()
@@ -31,11 +31,7 @@ async fn ask_leader(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, String>
         }
     };
     timeout(TIMEOUT, attempts).await.or_else(|_| {
-        let Call::Read(keys) = call else {
-            return Err("the leader has not confirmed the reset, which may still take effect; `graticule voter list` \
-                        shows whether there is one"
-                .to_owned());
-        };
+        let Call::Read(keys) = call else { return Err(InquiryError::ResetUnconfirmed) };
         let amounts = mesh.with_bookkeeper(|bookkeeper, surroundings| {
             keys.iter().map(|key| bookkeeper.used(key, surroundings)).collect()
         });
@@ -43,7 +39,7 @@ async fn ask_leader(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, String>
     })
 }
 
-async fn ask_all(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, String> {
+async fn ask_all(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, InquiryError> {
     let nodes = mesh.live_nodes();
     let answers =
         join_all(nodes.iter().map(|node| timeout(TIMEOUT, mesh.call_about_quotas(node, call)))).await;
@@ -56,7 +52,7 @@ async fn ask_all(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, String> {
                     *sum = sum.saturating_add(amount);
                 }
             }
-            (_, Call::Reset(_)) => return Err(format!("`{node}` has not reset its share; try again")),
+            (_, Call::Reset(_)) => return Err(InquiryError::ShareNotReset(node.clone())),
             _ => sum.is_complete = false,
         }
     }

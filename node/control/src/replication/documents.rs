@@ -184,7 +184,11 @@ pub(super) fn apply_entry(catalogue: &mut Catalogue, index: u64, payload: &[u8])
     match Entry::decode(payload) {
         Ok(entry) => catalogue.apply(index, &entry),
         Err(error) => {
-            tracing::error!(index, error, "cannot read an entry of the history; upgrade this node");
+            tracing::error!(
+                index,
+                error = error.to_string(),
+                "cannot read an entry of the history; upgrade this node"
+            );
             catalogue.skip_to(index);
             Ok(())
         }

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::context::Context;
 use super::documents::{Documents, Updated};
 use super::fetcher::{Fetcher, Verified};
-use super::founding::{self, NewLog};
+use super::founding::{self, FoundingError, NewLog};
 use super::publisher::Publisher;
 use super::requests::Requests;
 use super::rollouts::{REPORT_INTERVAL, RolloutConductor};
@@ -159,7 +159,7 @@ impl Driver {
     }
 
     /// Replaces the catalogue and the log. Responds when both are on disk, and this node leads.
-    async fn begin_log(&mut self, log: Result<NewLog, String>) -> Response {
+    async fn begin_log(&mut self, log: Result<NewLog, FoundingError>) -> Response {
         let NewLog { updated, replica } = match log {
             Ok(log) => log,
             Err(problem) => return Response::rejected(&problem),

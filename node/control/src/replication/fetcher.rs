@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_atomics::Moment;
+use graticule_node_base::BodyError;
 use graticule_node_consensus::history::{
     Adoption, Catalogue, ChangeRecord, Conflict, PageError, Pages, Progress, Reconciled, RejectedDocument,
 };
@@ -77,22 +78,23 @@ impl Fetcher {
     pub(super) async fn verify(
         &mut self,
         transfer: &Transfer,
-        response: Result<Vec<Bytes>, String>,
+        response: Result<Vec<Bytes>, BodyError>,
         documents: &Documents,
     ) -> Option<Verified> {
         self.catch_up.end_transfer(transfer);
         let from = &transfer.from;
         let since = transfer.since;
-        let response =
-            response.inspect_err(|error| tracing::debug!(%from, error, "cannot copy the history")).ok()?;
+        let response = response
+            .inspect_err(|error| tracing::debug!(%from, error = error.to_string(), "cannot copy the history"))
+            .ok()?;
         let catalogue = Arc::clone(documents.catalogue());
         let keys = Arc::clone(&self.context.keys);
         let in_force = Arc::clone(documents.in_force());
         let is_leader = self.context.is_leader();
-        let verifying = self.context.background.run(move || -> Result<Option<Verified>, String> {
+        let verifying = self.context.background.run(move || -> Result<Option<Verified>, BodyError> {
             let (update, snapshot) = match Pages::decode(response) {
                 Err(PageError::Interrupted) => return Ok(None),
-                decoded => decoded.map_err(|error| error.to_string())?,
+                decoded => decoded?,
             };
             let snapshot = snapshot.map(|snapshot| saved::decode_snapshot(&snapshot)).transpose()?;
             let (catalogue, reconciled) =
@@ -103,14 +105,14 @@ impl Fetcher {
             Ok(Some(verified)) => return Some(verified),
             Ok(None) => tracing::debug!(%from, "a transfer of the history was interrupted"),
             Err(problem) if since > 0 => {
-                tracing::debug!(%from, problem, "cannot continue the history with the records of another node");
+                tracing::debug!(%from, problem = problem.to_string(), "cannot continue the history with the records of another node");
                 if let Some(comparison) = self.catch_up.compare_instead(transfer) {
                     self.spawn(comparison);
                 }
             }
             Err(problem) => {
                 self.context.count_rejected(1);
-                tracing::error!(%from, problem, "refused records of the history from another node");
+                tracing::error!(%from, problem = problem.to_string(), "refused records of the history from another node");
             }
         }
         None

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use graticule_node_consensus::history::{
-    Catalogue, Entry, RecoveryProof, RejectedDocument, SignedDocument, SignerRights, Snapshot, VoterChange,
-    check_founding, check_readable,
+    Catalogue, Entry, InvalidChange, RecoveryError, RecoveryProof, RejectedDocument, SignedDocument,
+    SignerRights, Snapshot, VoterChange, check_founding, check_readable,
 };
 use graticule_node_consensus::raft::{Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_consensus::replication::CatchUp;
@@ -19,6 +20,37 @@ pub(super) struct NewLog {
     pub(super) replica: Replica,
 }
 
+/// Why this node cannot found, recover or restore a history.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FoundingError {
+    #[error("the fleet has a history; publish changes with `graticule apply`")]
+    Exists,
+    #[error("another node has just begun a history, which this one is copying")]
+    BegunElsewhere,
+    #[error(transparent)]
+    Documents(#[from] InvalidChange),
+    #[error("this node has no history to continue")]
+    NoHistory,
+    #[error("the history has a leader, `{0}`, so its voters are not lost")]
+    HasLeader(NodeName),
+    #[error("this node is copying newer changes from another one; try again")]
+    Behind,
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
+    #[error("the fleet has a history; if its voters are lost, run `graticule history recover`")]
+    ExistsBesideSnapshot,
+    #[error("the snapshot is of mesh `{saved}`, this node of `{own}`")]
+    OtherMesh { saved: MeshName, own: MeshName },
+    #[error("the snapshot has no region `{0}`; call a node of one of its regions")]
+    OtherRegion(RegionName),
+    #[error("{} of the snapshot: {}; `history.root` needs the keys of the lost fleet", .0.path, .0.problem)]
+    Signature(RejectedDocument),
+    #[error("this release cannot read fleet.toml of the snapshot")]
+    UnreadableFleet,
+    #[error("cannot begin a log")]
+    NoLog,
+}
+
 /// Prepares a history that begins with the documents `signed`.
 pub(super) async fn found(
     context: &Context,
@@ -26,12 +58,12 @@ pub(super) async fn found(
     catch_up: &CatchUp,
     signed: Vec<SignedDocument>,
     is_rebuild: bool,
-) -> Result<NewLog, String> {
+) -> Result<NewLog, FoundingError> {
     if documents.catalogue().index() > 0 {
-        return Err("the fleet has a history; publish changes with `graticule apply`".to_owned());
+        return Err(FoundingError::Exists);
     }
     if !catch_up.peers().is_empty() {
-        return Err("another node has just begun a history, which this one is copying".to_owned());
+        return Err(FoundingError::BegunElsewhere);
     }
     let keys = Arc::clone(&context.keys);
     let oldest = context.mesh.oldest_node();
@@ -44,7 +76,7 @@ pub(super) async fn found(
         check_founding(&signed, keys.root_signers())?;
         oldest.map_or(Ok(()), |(node, format)| check_readable(&signed, &node, format))?;
         *catalogue = Catalogue::found(history, signed, index, accepted_ms);
-        catalogue.apply(index, &Entry::Voter(voter)).map_err(|rejection| rejection.to_string())
+        catalogue.apply(index, &Entry::Voter(voter)).map_err(InvalidChange::Contradiction)
     };
     let (result, updated) = documents.prepare(Arc::default(), found).await;
     result?;
@@ -59,18 +91,18 @@ pub(super) async fn recover(
     catch_up: &CatchUp,
     status: &HistoryStatus,
     proof: RecoveryProof,
-) -> Result<NewLog, String> {
+) -> Result<NewLog, FoundingError> {
     if documents.catalogue().index() == 0 {
-        return Err("this node has no history to continue".to_owned());
+        return Err(FoundingError::NoHistory);
     }
     if let Some(leader) =
         context.leader(catch_up, context.now()).or_else(|| status.unreachable_leader.clone())
         && status.conflicts.is_empty()
     {
-        return Err(format!("the history has a leader, `{leader}`, so its voters are not lost"));
+        return Err(FoundingError::HasLeader(leader));
     }
     if status.is_behind {
-        return Err("this node is copying newer changes from another one; try again".to_owned());
+        return Err(FoundingError::Behind);
     }
     let rights = context.keys.rights(documents.in_force());
     let voter = new_voter(context);
@@ -92,15 +124,13 @@ pub(super) async fn restore(
     catch_up: &CatchUp,
     snapshot: Snapshot,
     proof: RecoveryProof,
-) -> Result<NewLog, String> {
+) -> Result<NewLog, FoundingError> {
     let Snapshot { mesh, catalogue, .. } = snapshot;
     if documents.catalogue().index() > 0 || !catch_up.peers().is_empty() {
-        return Err(
-            "the fleet has a history; if its voters are lost, run `graticule history recover`".to_owned()
-        );
+        return Err(FoundingError::ExistsBesideSnapshot);
     }
     if mesh != context.keys.mesh {
-        return Err(format!("the snapshot is of mesh `{mesh}`, this node of `{}`", context.keys.mesh));
+        return Err(FoundingError::OtherMesh { saved: mesh, own: context.keys.mesh.clone() });
     }
     let index = catalogue.index();
     let rights = SignerRights::new(mesh, &context.keys.root, None);
@@ -109,33 +139,31 @@ pub(super) async fn restore(
     let id = VoterId(voter.id);
     let recover = move |catalogue: &mut Catalogue| {
         oldest.map_or(Ok(()), |(node, format)| check_readable(catalogue.all_active(), &node, format))?;
-        catalogue.recover_from_snapshot(proof, voter, &rights)
+        catalogue.recover_from_snapshot(proof, voter, &rights).map_err(FoundingError::Recovery)
     };
     // This also checks the signatures of the documents, as after a start.
     let (result, updated) = documents.prepare(Arc::new(catalogue), recover).await;
     result?;
-    if let Some(RejectedDocument { path, problem, .. }) = updated.in_force.rejected.first() {
-        return Err(format!(
-            "{path} of the snapshot: {problem}; `history.root` needs the keys of the lost fleet"
-        ));
+    if let Some(rejected) = updated.in_force.rejected.first() {
+        return Err(FoundingError::Signature(rejected.clone()));
     }
-    let fleet = updated.in_force.fleet().ok_or("this release cannot read fleet.toml of the snapshot")?;
+    let fleet = updated.in_force.fleet().ok_or(FoundingError::UnreadableFleet)?;
     let present = context.mesh.shared().snapshot();
     if let Some(own) = present.policy.fleet.region(present.here.region)
         && fleet.region_by_name(&own.name).is_none()
     {
-        return Err(format!("the snapshot has no region `{}`; call a node of one of its regions", own.name));
+        return Err(FoundingError::OtherRegion(own.name.clone()));
     }
     tracing::warn!(index, "restoring a snapshot of the history");
     new_log(context, id, updated)
 }
 
-fn new_log(context: &Context, id: VoterId, updated: Updated) -> Result<NewLog, String> {
+fn new_log(context: &Context, id: VoterId, updated: Updated) -> Result<NewLog, FoundingError> {
     let index = updated.catalogue.index();
     let term = context.consensus.read(|consensus| consensus.replica().term()) + 1;
     let snapshot = SnapshotMeta { position: Position { term, index }, voters: [id].into_iter().collect() };
     let log = SavedLog { ballot: Ballot { term, vote: None }, snapshot, entries: Vec::new() };
-    let mut replica = context.new_replica(id, &log).ok_or("cannot begin a log")?;
+    let mut replica = context.new_replica(id, &log).ok_or(FoundingError::NoLog)?;
     // The only voter needs no other vote.
     replica.tick(replica.deadline());
     Ok(NewLog { updated, replica })

@@ -184,7 +184,7 @@ impl Requests {
             }
             entry @ (Entry::Counts(_) | Entry::Placements(_)) => Ok(Accepted::of(&entry)),
             Entry::Stage(_) | Entry::Voter(_) | Entry::Holders(_) => {
-                Err("only the leader writes such entries".to_owned())
+                Err(SubmitError::Rejected("only the leader writes such entries".to_owned()))
             }
         };
         let now = self.context.now();
@@ -208,14 +208,14 @@ impl Requests {
                     Err(error) => Response::rejected(&error),
                 }
             }
-            Err(problem) => Response::rejected(&problem),
+            Err(error) => Response::Refused(error),
         };
         send(reply, response);
     }
 
     /// Checks a change against the documents after all entries of the log, also those that are not committed yet.
     /// Two writers could otherwise claim the same host within one round trip.
-    async fn accept(&self, change: Change, catalogue: &Arc<Catalogue>) -> Result<Accepted, String> {
+    async fn accept(&self, change: Change, catalogue: &Arc<Catalogue>) -> Result<Accepted, SubmitError> {
         let change = Change { accepted_ms: self.context.wall_ms(), ..change };
         let catalogue = Arc::clone(catalogue);
         let keys = Arc::clone(&self.context.keys);
@@ -245,14 +245,15 @@ impl Requests {
         };
         let mut claims = self.claims.take();
         let checking = self.context.background.run(move || (check(&mut claims), claims));
-        let (checked, claims) = checking.await.ok_or("the check of the documents has panicked")?;
+        let panicked = || SubmitError::Rejected("the check of the documents has panicked".to_owned());
+        let (checked, claims) = checking.await.ok_or_else(panicked)?;
         self.claims.set(claims);
         checked.map_err(|refusal| {
             if matches!(refusal, ChangeRefusal::Signature(_)) {
                 self.context.count_rejected(1);
                 tracing::error!(%refusal, "rejected a change because of its signature");
             }
-            refusal.to_string()
+            refusal.into()
         })
     }
 
@@ -266,7 +267,7 @@ impl Requests {
                 Ok(_) => {
                     Err(SubmitError::Rejected(format!("`{node}` has no `[history]` in its configuration")))
                 }
-                Err(error) => Err(SubmitError::Rejected(error)),
+                Err(error) => Err(SubmitError::Rejected(error.to_string())),
             };
             if let Some(calls) = calls.upgrade() {
                 let _ = calls.send(HistoryCall::Identified { node, identity, reply }).await;
@@ -332,7 +333,9 @@ async fn call_leader(mesh: &Mesh, mut candidates: VecDeque<NodeName>, request: &
                 }
             }
             Ok(response) => return response,
-            Err(error) => tracing::debug!(%node, error, "cannot forward a request about the history"),
+            Err(error) => {
+                tracing::debug!(%node, error = error.to_string(), "cannot forward a request about the history")
+            }
         }
     }
     Response::ask_again()

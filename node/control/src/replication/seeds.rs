@@ -16,6 +16,7 @@ use quinn::{Connection, Endpoint};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::start_error::{HistoryStartError, SeedError};
 use crate::peers;
 
 /// The seeds of this node, and a temporary endpoint to dial them.
@@ -41,7 +42,11 @@ struct Listener {
 }
 
 impl<'a> Seeds<'a> {
-    pub(super) fn new(world: &World, config: &NodeConfig, identity: &'a Identity) -> Result<Self, String> {
+    pub(super) fn new(
+        world: &World,
+        config: &NodeConfig,
+        identity: &'a Identity,
+    ) -> Result<Self, HistoryStartError> {
         let listen = config.mesh.listen;
         Ok(Self {
             world: world.clone(),
@@ -56,23 +61,23 @@ impl<'a> Seeds<'a> {
     }
 
     /// Returns all records of the fastest seed that has any. Another one is asked only if that transfer fails.
-    pub(super) async fn all_records(&self) -> Result<CatalogueUpdate, String> {
-        let mut result = Err("there is no seed".to_owned());
+    pub(super) async fn all_records(&self) -> Result<CatalogueUpdate, SeedError> {
+        let mut result = Err(SeedError::NoSeed);
         let mut candidates: Vec<_> = self.names.iter().map(|seed| Box::pin(self.candidate(seed))).collect();
         while result.is_err() && !candidates.is_empty() {
             let ((seed, connection), others) = select_ok(candidates).await?;
             candidates = others;
-            result = records(&connection, 0).await.map_err(|error| format!("{seed}: {error}"));
+            result = records(&connection, 0).await.map_err(|error| SeedError::failed(seed, error));
         }
         result
     }
 
     /// Connects to a seed. If there is a choice, it also waits until that seed shows that it has a history.
-    async fn candidate<'s>(&self, seed: &'s str) -> Result<(&'s str, Connection), String> {
+    async fn candidate<'s>(&self, seed: &'s str) -> Result<(&'s str, Connection), SeedError> {
         let connected = timeout(CONNECT_TIMEOUT, self.connect(seed)).await;
-        let connection = connected.map_err(|_| format!("{seed} has not responded in time"))??;
+        let connection = connected.map_err(|_| SeedError::TimedOut(seed.to_owned()))??;
         if self.names.len() > 1 {
-            records(&connection, u64::MAX).await.map_err(|error| format!("{seed}: {error}"))?;
+            records(&connection, u64::MAX).await.map_err(|error| SeedError::failed(seed, error))?;
         }
         Ok((seed, connection))
     }
@@ -101,9 +106,10 @@ impl<'a> Seeds<'a> {
         }
     }
 
-    async fn connect(&self, seed: &str) -> Result<Connection, String> {
-        let addresses = self.world.names.resolve(seed).await.map_err(|error| format!("{seed}: {error}"))?;
-        let address = addresses.first().copied().ok_or_else(|| format!("{seed} has no address"))?;
+    async fn connect(&self, seed: &str) -> Result<Connection, SeedError> {
+        let addresses =
+            self.world.names.resolve(seed).await.map_err(|error| SeedError::failed(seed, error))?;
+        let address = addresses.first().copied().ok_or_else(|| SeedError::NoAddress(seed.to_owned()))?;
         let expect = ExpectedPeer::ANY;
         let carries = TunnelPurpose::Control;
         let dial = Dial { address, expect, expected_rtt: Duration::from_millis(100), carries };
@@ -114,7 +120,7 @@ impl<'a> Seeds<'a> {
         if dialled.is_ok() && listener.is_none() {
             self.is_endpoint_reachable.set(true);
         }
-        dialled.map(|(connection, _)| connection).map_err(|error| format!("{seed}: {error}"))
+        dialled.map(|(connection, _)| connection).map_err(|error| SeedError::failed(seed, error))
     }
 }
 
@@ -147,10 +153,9 @@ impl Listener {
     }
 }
 
-fn bind(world: &World, identity: &Identity, address: SocketAddr) -> Result<Endpoint, String> {
-    let server = identity.server_config().map_err(|error| error.to_string())?;
-    tunnel::bind(world, address, server, &identity.tunnel_secret(), TunnelPurpose::Control)
-        .map_err(|error| error.to_string())
+fn bind(world: &World, identity: &Identity, address: SocketAddr) -> Result<Endpoint, HistoryStartError> {
+    let server = identity.server_config()?;
+    Ok(tunnel::bind(world, address, server, &identity.tunnel_secret(), TunnelPurpose::Control)?)
 }
 
 /// Returns the records that were modified after the entry at `since`.

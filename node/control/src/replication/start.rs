@@ -10,7 +10,7 @@ use graticule_node_consensus::history::{
     Adoption, Catalogue, CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, Reconciled,
     RejectedDocument,
 };
-use graticule_node_consensus::raft::{Replica, SavedLog, VoterId};
+use graticule_node_consensus::raft::{Replica, ReplicaError, SavedLog, VoterId};
 use graticule_node_data::{DataDirectory, StoreKind};
 use graticule_node_reader::diagnostics::{Diagnostic, Severity};
 use graticule_node_runtime::task::Background;
@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use super::consensus::SaveQueue;
 use super::fetcher::log_discarded;
 use super::seeds::Seeds;
+use super::start_error::{HistoryStartError, SeedError};
 use super::{DriverParts, first_checks};
 use crate::history::TrustedKeys;
 use crate::history::documents_disk::DocumentsDisk;
@@ -48,7 +49,7 @@ pub async fn open<T>(
     identity: &Identity,
     data: &DataDirectory,
     read: impl AsyncFnOnce(World) -> T,
-) -> Result<HistoryStart<T>, String> {
+) -> Result<HistoryStart<T>, HistoryStartError> {
     let mut parts = Box::new(DriverParts::read(world, config, history, identity, data).await?);
     let has_files = world.disk.stamp(&config.documents.join("fleet.toml")).is_ok();
     let damaged = parts.file.damaged();
@@ -76,24 +77,23 @@ impl DriverParts {
         history: &HistoryConfig,
         identity: &Identity,
         data: &DataDirectory,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HistoryStartError> {
         let threads = data.threads();
-        let background = Background::start_urgent("history", threads).map_err(|error| error.to_string())?;
-        let disk_thread =
-            Background::start_urgent("history-disk", threads).map_err(|error| error.to_string())?;
+        let background = Background::start_urgent("history", threads)?;
+        let disk_thread = Background::start_urgent("history-disk", threads)?;
         let own = identity.own();
         let keys =
             Arc::new(TrustedKeys { mesh: own.mesh, node: own.node.clone(), root: history.root.clone() });
         let place = data.store(StoreKind::History);
         let opened = disk_thread.run(move || HistoryFile::open(place, &own.node)).await;
-        let (file, saved) = opened.ok_or("the thread of the history panicked")??;
+        let (file, saved) = opened.ok_or(HistoryStartError::DiskPanicked)??;
         let mut queue = SaveQueue::default();
         if saved.node.is_none() {
             queue.rewrite();
         }
         let random = world.random.generator().next_u64();
         let replica =
-            Replica::new(saved.id.unwrap_or(VoterId(random)), &saved.log, random, world.clock.now());
+            Replica::new(saved.id.unwrap_or(VoterId(random)), &saved.log, random, world.clock.now())?;
         let disk = Arc::new(DocumentsDisk::new(Arc::clone(&world.disk), &config.documents));
         Ok(Self {
             world: World { disk: Arc::clone(&disk) as Arc<_>, ..world.clone() },
@@ -102,7 +102,7 @@ impl DriverParts {
             threads,
             file,
             saves: queue,
-            replica: replica.map_err(|error| error.to_string())?,
+            replica,
             catalogue: Arc::new(saved.catalogue),
             keys,
             in_force: Arc::default(),
@@ -113,7 +113,7 @@ impl DriverParts {
         })
     }
 
-    async fn start<T>(mut self: Box<Self>) -> Result<HistoryStart<T>, String> {
+    async fn start<T>(mut self: Box<Self>) -> Result<HistoryStart<T>, HistoryStartError> {
         self.activate(async |_| ()).await?;
         Ok(HistoryStart { world: self.world.clone(), parts: self, read: None })
     }
@@ -138,7 +138,7 @@ impl DriverParts {
         config: &NodeConfig,
         identity: &Identity,
         damaged: Option<&Path>,
-    ) -> Result<(), String> {
+    ) -> Result<(), HistoryStartError> {
         let mut seeds = Seeds::new(&self.world, config, identity)?;
         let mut is_logged = false;
         while let Err(reason) = seeds.all_records().await.and_then(|update| self.adopt(update)) {
@@ -148,7 +148,7 @@ impl DriverParts {
                     format!("to start with the directory of documents, delete {}", path.display())
                 });
                 tracing::warn!(
-                    reason,
+                    reason = reason.to_string(),
                     advice,
                     "waiting for documents: this node has none, and gets them from other nodes once the fleet has a history"
                 );
@@ -161,25 +161,23 @@ impl DriverParts {
         Ok(())
     }
 
-    fn adopt(&mut self, update: CatalogueUpdate) -> Result<(), String> {
+    fn adopt(&mut self, update: CatalogueUpdate) -> Result<(), SeedError> {
         let mut catalogue = Catalogue::clone(&self.catalogue);
         match catalogue.reconcile(update, self.keys.root_signers())? {
-            Reconciled::Adopted(adoption) => self.replace(catalogue, &adoption),
-            Reconciled::Unchanged | Reconciled::Conflict(_) => {
-                Err("it does not continue this node's history".to_owned())
-            }
+            Reconciled::Adopted(adoption) => Ok(self.replace(catalogue, &adoption)?),
+            Reconciled::Unchanged | Reconciled::Conflict(_) => Err(SeedError::OtherHistory),
         }
     }
 
-    fn replace(&mut self, mut catalogue: Catalogue, adoption: &Adoption) -> Result<(), String> {
+    fn replace(&mut self, mut catalogue: Catalogue, adoption: &Adoption) -> Result<(), ReplicaError> {
         for RejectedDocument { path, version, problem } in &adoption.rejected {
             tracing::error!(%path, version, problem = problem.to_string(), "rejected a document of a seed");
         }
         log_discarded(&adoption.discarded);
         if adoption.is_other_branch {
             let random = self.world.random.generator().next_u64();
-            let replica = Replica::new(VoterId(random), &SavedLog::default(), random, self.world.clock.now());
-            self.replica = replica.map_err(|error| error.to_string())?;
+            self.replica =
+                Replica::new(VoterId(random), &SavedLog::default(), random, self.world.clock.now())?;
         }
         self.file.archive.add(catalogue.archive_texts());
         catalogue.forget_unsaved();
@@ -235,27 +233,29 @@ impl DriverParts {
 
     /// Puts the documents of the catalogue into force, if there are any. Calls `read` while it checks the signatures of
     /// tenants, and returns its result if these are all accepted.
-    async fn activate<T>(&mut self, read: impl AsyncFnOnce(World) -> T) -> Result<Option<T>, String> {
+    async fn activate<T>(
+        &mut self,
+        read: impl AsyncFnOnce(World) -> T,
+    ) -> Result<Option<T>, HistoryStartError> {
         if self.catalogue.index() == 0 {
             return Ok(None);
         }
         let keys = Arc::clone(&self.keys);
         let catalogue = Arc::clone(&self.catalogue);
         let presume = move || DocumentsInForce::presumed(&catalogue, &keys.node, keys.root_signers());
-        let (presumed, unchecked) = self.background.run(presume).await.ok_or(PANICKED)?;
+        let (presumed, unchecked) =
+            self.background.run(presume).await.ok_or(HistoryStartError::CheckPanicked)?;
         let fleet = presumed.rejected.iter().find(|rejected| rejected.path == DocumentPath::fleet());
-        if let Some(RejectedDocument { path, problem, .. }) = fleet
+        if let Some(rejected) = fleet
             && presumed.fleet().is_none()
         {
-            return Err(format!(
-                "{path}: {problem}; correct `root` in `[history]` of this node's configuration"
-            ));
+            return Err(HistoryStartError::FleetSignature(rejected.clone()));
         }
         let presumed = Arc::new(presumed);
         self.disk.present(Arc::clone(&presumed));
         let checking = first_checks::refused(unchecked, &self.background, self.threads);
         let (refused, read) = tokio::join!(checking, read(self.world.clone()));
-        let refused = refused.ok_or(PANICKED)?;
+        let refused = refused.ok_or(HistoryStartError::CheckPanicked)?;
         let is_confirmed = refused.is_empty();
         if is_confirmed {
             self.in_force = presumed;
@@ -263,7 +263,8 @@ impl DriverParts {
             let keys = Arc::clone(&self.keys);
             let catalogue = Arc::clone(&self.catalogue);
             let correct = move || presumed.corrected(&refused, &catalogue, &keys.node, keys.root_signers());
-            self.in_force = Arc::new(self.background.run(correct).await.ok_or(PANICKED)?);
+            self.in_force =
+                Arc::new(self.background.run(correct).await.ok_or(HistoryStartError::CheckPanicked)?);
             self.disk.present(Arc::clone(&self.in_force));
         }
         for RejectedDocument { path, version, problem } in &self.in_force.rejected {
@@ -274,7 +275,6 @@ impl DriverParts {
     }
 }
 
-const PANICKED: &str = "the check of the documents has panicked";
 /// How long a node that has documents waits for newer ones before it starts.
 const SEED_TIMEOUT: Duration = Duration::from_secs(3);
 const SEED_PAUSE: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use redb::{
 };
 
 use crate::storage::database;
+use graticule_node_base::BodyError;
 use graticule_node_runtime::world::Disk;
 
 mod copy;
@@ -138,7 +139,7 @@ impl Store {
     pub fn open_with<T>(
         disk: &dyn Disk,
         path: &Path,
-        decode: impl FnOnce(Contents, &mut Records<'_>) -> Result<T, String>,
+        decode: impl FnOnce(Contents, &mut Records<'_>) -> Result<T, BodyError>,
     ) -> Result<(Self, T), StoreError> {
         let opened = database::open(disk, path, create, |database| read(database, decode));
         let (database, contents) = opened.map_err(|problem| StoreError { path: path.to_owned(), problem })?;
@@ -190,7 +191,7 @@ fn create(writing: &WriteTransaction) -> Result<(), redb::Error> {
 
 fn read<T>(
     database: &Database,
-    decode: impl FnOnce(Contents, &mut Records<'_>) -> Result<T, String>,
+    decode: impl FnOnce(Contents, &mut Records<'_>) -> Result<T, BodyError>,
 ) -> Result<T, StoreProblem> {
     let reading = database.begin_read()?;
     let format = reading.open_table(STORE)?.get(FORMAT_KEY)?.map_or(0, |format| format.value());

@@ -5,6 +5,35 @@ use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
+/// Why bytes are not the expected value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CodecError {
+    /// Has the message of the CBOR decoder, whose error can be neither cloned nor compared.
+    #[error("{0}")]
+    Malformed(String),
+    #[error("data after the end")]
+    TrailingData,
+    /// A list of the named things exceeds its limit.
+    #[error("too many {0}")]
+    TooMany(&'static str),
+}
+
+/// Gives types the methods `encode` and `decode`, so that other crates need not know CBOR.
+macro_rules! encoded {
+    ($($message:ty),+) => {$(
+        impl $message {
+            pub fn encode(&self) -> Vec<u8> {
+                $crate::codec::encode_exactly(self)
+            }
+
+            pub fn decode(bytes: &[u8]) -> Result<Self, $crate::CodecError> {
+                $crate::codec::decode(bytes)
+            }
+        }
+    )+};
+}
+pub(crate) use encoded;
+
 pub(crate) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
     let mut out = Vec::new();
     // Writing to memory cannot fail, and no encoder of this crate returns an error of its own.
@@ -38,10 +67,10 @@ impl Write for ByteCounter {
 }
 
 /// Decodes a value from exactly `bytes`.
-pub(crate) fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, String> {
+pub(crate) fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, CodecError> {
     let mut decoder = Decoder::new(bytes);
-    let value = decoder.decode().map_err(|error| error.to_string())?;
-    if decoder.position() == bytes.len() { Ok(value) } else { Err("data after the end".to_owned()) }
+    let value = decoder.decode().map_err(|error| CodecError::Malformed(error.to_string()))?;
+    if decoder.position() == bytes.len() { Ok(value) } else { Err(CodecError::TrailingData) }
 }
 
 /// Encodes names and other values as their text.
@@ -141,9 +170,9 @@ mod tests {
     #[test]
     fn invalid_text_and_trailing_data_are_refused() {
         let sent = encode(&NamedPorts { ports: vec!["1", "65536"], name: "" });
-        assert!(decode::<Ports>(&sent).unwrap_err().contains("too large"));
+        assert!(decode::<Ports>(&sent).unwrap_err().to_string().contains("too large"));
         let mut sent = encode(&Ports { ports: vec![1] });
         sent.push(0);
-        assert_eq!(decode::<Ports>(&sent), Err("data after the end".to_owned()));
+        assert_eq!(decode::<Ports>(&sent), Err(CodecError::TrailingData));
     }
 }

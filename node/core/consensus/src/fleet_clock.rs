@@ -171,15 +171,7 @@ impl FleetClock {
     }
 }
 
-impl ClockReading {
-    pub fn encode(&self) -> Vec<u8> {
-        codec::encode(self)
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        codec::decode(bytes)
-    }
-}
+codec::encoded!(ClockReading);
 
 impl Offset {
     fn of(wall: Duration, now: Moment) -> Self {

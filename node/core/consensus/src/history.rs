@@ -7,6 +7,7 @@ mod acceptance;
 mod admission;
 mod amendment;
 mod catalogue;
+mod change_refusal;
 mod claim_index;
 mod compared_files;
 mod contents;
@@ -33,19 +34,22 @@ mod shared_hosts;
 mod signature;
 mod signer_networks;
 mod signer_rights;
+mod submit_error;
 mod summary;
 mod tenant_check;
 #[cfg(test)]
 pub(crate) mod testing;
 mod unchecked;
 
-pub use acceptance::{ChangeRefusal, check_change, check_change_with, check_founding, check_readable};
+pub use acceptance::{check_change, check_change_with, check_founding, check_readable};
 pub use catalogue::{
     Adoption, ArchivedTexts, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState,
     ChangedDocument, Completeness, Conflict, ConflictKind, DocumentVersions, Epoch, Failure, FailureOutcome,
-    FrameEncoder, KeptText, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof, Rejection,
-    Relation, Snapshot, SnapshotDecoder, SnapshotError, TextArchive, TextOrigin, TextQuery, VoterRecord,
+    FrameEncoder, KeptText, Lineage, PartialVersion, Reconciled, RecoveryError, RecoveryId, RecoveryProof,
+    Rejection, Relation, Snapshot, SnapshotDecoder, SnapshotError, TextArchive, TextOrigin, TextQuery,
+    UpdateError, VoterRecord,
 };
+pub use change_refusal::{ChangeRefusal, InvalidChange, TenantConflict};
 pub use claim_index::ClaimIndex;
 pub use contents::Contents;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
@@ -55,7 +59,7 @@ pub use file_limits::{ALL_FILES_BYTES_MAX, FILE_BYTES_MAX};
 pub use in_force::DocumentsInForce;
 pub use inventory::{Backup, BackupId, Inventory, SnapshotSchedule, Timeline};
 pub use memo::{CallRecord, Memo};
-pub use messages::{Candidacy, Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
+pub use messages::{Candidacy, Condition, ConflictReport, Notice, Progress, Request, Response};
 pub use pages::{PageError, Pages};
 pub use peer_histories::{Offer, PeerHistories};
 pub use permission::{
@@ -68,6 +72,7 @@ pub use rollout::{
 };
 pub use signature::{Signature, SignedDocument};
 pub use signer_rights::{RecordProblem, RejectedDocument, RootSigners, SignatureProblem, SignerRights};
+pub use submit_error::SubmitError;
 pub use summary::summary;
 pub use tenant_check::{check_tenant_document, check_tenant_document_with, check_tenant_fields};
 pub use unchecked::UncheckedDocuments;

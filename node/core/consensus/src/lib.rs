@@ -8,3 +8,5 @@ pub mod lease;
 pub mod quota;
 pub mod raft;
 pub mod replication;
+
+pub use codec::CodecError;

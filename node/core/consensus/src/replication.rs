@@ -22,4 +22,4 @@ pub use consensus::{Consensus, Discarding, LeadershipEvent, Output, Verdict};
 pub use pending::{Awaited, PendingRequests};
 pub use replacement::Replacement;
 pub use succession::{MemberStatus, Membership, Reach, Succession};
-pub use voter_change::PendingVoterChange;
+pub use voter_change::{PendingVoterChange, VoterRefusal};

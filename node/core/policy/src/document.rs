@@ -61,7 +61,7 @@ pub use version_text::with_version;
 
 pub use crate::digest::Canonical;
 pub use crate::rules::DescriptionUse;
-pub use crate::rules::shared::files::FileReader;
+pub use crate::rules::shared::files::{FileError, FileReader};
 
 /// All documents, each valid by itself.
 #[derive(Debug, Clone)]

@@ -95,7 +95,7 @@ pub(super) fn admin_state(
             .then(Default::default),
         metrics: MetricsPage::new(move || metrics.now().text()),
         source_reader: admin::SourceReader(Box::new(move || {
-            directory.export(node_state.snapshot().policy.digest)
+            directory.export(node_state.snapshot().policy.digest).map_err(|error| error.to_string())
         })),
         access: Arc::new(ApiAccess::new(config.admin.tokens.clone(), node_token)),
         subscribers: Arc::default(),

@@ -13,6 +13,6 @@ pub(in crate::node) fn tenant_publisher(config: &NodeConfig) -> Result<Option<Te
         let problem = "the tenant API publishes to a history; add `[history]`, or remove `admin.signing_key`";
         return Err(StartError::SigningKey(problem.to_owned()));
     };
-    let key = SigningKey::read(path).map_err(StartError::SigningKey)?;
+    let key = SigningKey::read(path).map_err(|error| StartError::SigningKey(error.to_string()))?;
     Ok(Some(TenantPublisher::new(key, history.root.clone())))
 }

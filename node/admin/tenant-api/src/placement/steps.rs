@@ -248,7 +248,7 @@ impl<'c> Coordinator<'c> {
         let steps = vec![PlacementStep { previous: previous.clone(), next: next.clone() }];
         let mut recorded = record(self.history, steps.clone()).await;
         // The response can be lost with the leader, and a step that was taken can be taken again.
-        if matches!(recorded, Err(SubmitError::Unavailable(_))) {
+        if matches!(recorded, Err(SubmitError::Unavailable(_) | SubmitError::NoMajority(_))) {
             recorded = record(self.history, steps).await;
         }
         match recorded {

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use graticule_node_base::BodyError;
+
 use super::FORMAT;
 
 /// An error about the file of the store.
@@ -25,7 +27,7 @@ pub enum StoreProblem {
     Newer(u64),
     /// The file is damaged, or another program has written it.
     #[error("damaged, or not a history of documents: {0}")]
-    Damaged(String),
+    Damaged(BodyError),
     /// The disk reported an error, for example because it is full.
     #[error(transparent)]
     Io(io::Error),
@@ -37,13 +39,13 @@ impl<E: Into<redb::Error>> From<E> for StoreProblem {
             redb::Error::Io(error) => match error.kind() {
                 io::ErrorKind::ResourceBusy => Self::InUse,
                 // Reported by redb for files that it has not written, and for truncated ones.
-                io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => Self::Damaged(error.to_string()),
+                io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => Self::Damaged(error.into()),
                 _ => Self::Io(error),
             },
             redb::Error::PreviousIo => {
                 Self::Io(io::Error::other("an earlier write failed; the file must be opened again"))
             }
-            error => Self::Damaged(error.to_string()),
+            error => Self::Damaged(error.into()),
         }
     }
 }

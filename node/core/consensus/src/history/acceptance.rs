@@ -10,42 +10,22 @@ use graticule_node_policy::document::{
     check_tenant, first_conflict, load, load_with_files, written_life,
 };
 use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
-use graticule_node_reader::source::{MANAGED_MARK, Source};
+use graticule_node_reader::source::Source;
 
 use super::admission::Admissions;
 use super::amendment::check_amendment;
 use super::catalogue::Catalogue;
+use super::change_refusal::{ChangeRefusal, InvalidChange, TenantConflict};
 use super::claim_index::ClaimIndex;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
 use super::file_limits::{check_files, check_sizes};
 use super::hazards::{PublishedHazards, diagnostics};
-use super::messages::CONFLICT_TAG;
-use super::outcome::{Outcome, first_error, valid};
-use super::permission::{needs_stages, undone_move};
+use super::outcome::{Outcome, valid};
+use super::permission::{is_managed, needs_stages, undone_move};
 use super::shared_hosts::new_shared_host_hazard;
 use super::signature::SignedDocument;
-use super::signer_rights::{RootSigners, SignerRights};
-
-/// The reason why a change is not accepted.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ChangeRefusal {
-    /// A signature is not accepted.
-    #[error("{0}")]
-    Signature(String),
-    /// The change is invalid, or comes too late.
-    #[error("{0}")]
-    Invalid(String),
-    /// A tenant claims requests of another.
-    #[error("{CONFLICT_TAG}{0}")]
-    Conflict(String),
-}
-
-impl From<String> for ChangeRefusal {
-    fn from(problem: String) -> Self {
-        Self::Invalid(problem)
-    }
-}
+use super::signer_rights::{RejectedDocument, RootSigners, SignerRights};
 
 /// Checks a change that is to be appended to the log: its versions, its signatures, each of its documents
 /// by itself, conflicts between tenants, and whether the signers of all other documents keep their rights.
@@ -68,16 +48,12 @@ pub fn check_change_with(
     let published = catalogue.active(&DocumentPath::fleet()).and_then(SignedDocument::fleet);
     index.follow(catalogue);
     let proposal = Proposal { catalogue, change, root, rights: root.rights(published.as_ref()), index };
-    catalogue.check(change).map_err(|rejection| rejection.to_string())?;
+    catalogue.check(change).map_err(InvalidChange::Contradiction)?;
     proposal.check_signatures().map_err(ChangeRefusal::Signature)?;
     check_files(catalogue, change)?;
     let fleet_document = proposal.check_documents(&Outcome::active(catalogue))?;
     let fleet = fleet_document.fleet();
-    change
-        .revisions
-        .iter()
-        .flat_map(|revision| [&revision.document, &revision.fallback])
-        .try_for_each(check_identity)?;
+    change.documents_and_fallbacks().try_for_each(check_identity)?;
     proposal.check_lives()?;
     proposal.check_fallbacks()?;
     proposal.check_fleet_change(fleet)?;
@@ -96,7 +72,7 @@ pub fn check_change_with(
             proposal
                 .check_documents(&rolled_out)
                 .and_then(|_| proposal.check_admissions(&rolled_out))
-                .map_err(|problem| format!("after the rollout in progress: {problem}"))?;
+                .map_err(|problem| InvalidChange::AfterRollout(Box::new(problem)))?;
         }
         proposal.check_conflicts(&rolled_out)?;
         proposal.check_shared_hosts(&rolled_out, &fleet_document)?;
@@ -105,22 +81,19 @@ pub fn check_change_with(
     if change.forced != Some(true)
         && let Some(tenant) = undone_move(catalogue, &change.revisions)
     {
-        return Err(ChangeRefusal::Invalid(format!(
-            "`{tenant}` is held or has moved, and the change removes its primary or its cell; keep those (see \
-             `graticule tenant placement {tenant}`), or force the change"
-        )));
+        return Err(InvalidChange::UndoesMove(tenant).into());
     }
     Ok(proposal.check_immediate()?)
 }
 
 /// Checks the documents with which a history begins.
-pub fn check_founding(documents: &[SignedDocument], root: RootSigners<'_>) -> Result<(), String> {
+pub fn check_founding(documents: &[SignedDocument], root: RootSigners<'_>) -> Result<(), InvalidChange> {
     check_sizes(&Catalogue::default(), documents.iter())?;
     let loaded = load_all(documents)?;
     let fleet = &loaded.policy.fleet;
     let mesh = root.mesh;
     if fleet.mesh != *mesh {
-        return Err(format!("the documents are of mesh `{}`, this node of `{mesh}`", fleet.mesh));
+        return Err(InvalidChange::OtherMesh { written: fleet.mesh.clone(), own: mesh.clone() });
     }
     let rights = root.rights(Some(fleet));
     documents.iter().try_for_each(|signed| check_new_signature(&rights, signed))?;
@@ -132,14 +105,10 @@ pub fn check_readable<'d>(
     documents: impl IntoIterator<Item = &'d SignedDocument>,
     node: &NodeName,
     format: DocumentFormat,
-) -> Result<(), String> {
+) -> Result<(), InvalidChange> {
     for document in documents.into_iter().filter(|document| !document.path.is_file()) {
         if let Some(key) = document.source().and_then(|source| format.unknown_key(&source)) {
-            return Err(format!(
-                "{}: `{node}` runs an earlier release that cannot read `{key}`, and would keep the document that it \
-                 has; upgrade all nodes first, or leave the key out",
-                document.path
-            ));
+            return Err(InvalidChange::UnknownKey { path: document.path.clone(), node: node.clone(), key });
         }
     }
     Ok(())
@@ -157,20 +126,19 @@ struct Proposal<'a> {
 
 impl Proposal<'_> {
     /// Checks all signatures, and that their signers may replace the active documents.
-    fn check_signatures(&self) -> Result<(), String> {
-        let revisions = self.change.revisions.iter();
-        revisions.flat_map(|revision| [&revision.document, &revision.fallback]).try_for_each(|signed| {
+    fn check_signatures(&self) -> Result<(), RejectedDocument> {
+        self.change.documents_and_fallbacks().try_for_each(|signed| {
             check_new_signature(&self.rights, signed)?;
             let Some(active) = self.catalogue.active(&signed.path) else { return Ok(()) };
             self.rights
                 .check_replacement(&signed.key, active)
-                .map_err(|problem| format!("{}: {problem}", signed.path))
+                .map_err(|problem| RejectedDocument::new(signed, &problem))
         })
     }
 
     /// Checks each document that the change replaces in `before`, and the tenants of its plans. Returns the resulting
     /// fleet document.
-    fn check_documents(&self, before: &Outcome<'_>) -> Result<Arc<FleetDocument>, String> {
+    fn check_documents(&self, before: &Outcome<'_>) -> Result<Arc<FleetDocument>, InvalidChange> {
         let after = before.clone().with(self.change.documents());
         let fleet = after.fleet()?;
         if !self.change.documents().all(|new| new.path.is_tenant()) {
@@ -183,7 +151,7 @@ impl Proposal<'_> {
         }
         let checked = |path: &DocumentPath, source: &Source| {
             let (tenant, found) = plans.check_tenant(source, Some(&fleet));
-            let tenant = tenant.ok_or_else(|| first_error(&found))?;
+            let Some(tenant) = tenant else { return Err(InvalidChange::Document(found)) };
             hazards.check(path, found).map(|()| tenant)
         };
         for signed in self.tenants() {
@@ -193,7 +161,7 @@ impl Proposal<'_> {
             self.rights
                 .check_shared_pool(&signed.key, &tenant, fleet.fleet())
                 .and_then(|()| self.rights.check_inherited_backends(&signed.key, &tenant, fleet.fleet()))
-                .map_err(|problem| format!("{}: {problem}", signed.path))?;
+                .map_err(|problem| RejectedDocument::new(signed, &problem))?;
         }
         let changed_plans = self.plans();
         if changed_plans.is_empty() {
@@ -202,14 +170,16 @@ impl Proposal<'_> {
         let others =
             self.index.tenants_of(&changed_plans).chain(before.replaced().filter(|path| path.is_tenant()));
         for (path, source) in others.filter_map(|path| Some((path, after.get(path)?.source()?))) {
-            checked(path, &source)
-                .map_err(|problem| format!("the change would make {} invalid: {problem}", source.name))?;
+            checked(path, &source).map_err(|problem| InvalidChange::BreaksTenant {
+                file: source.name.clone(),
+                problem: Box::new(problem),
+            })?;
         }
         Ok(fleet)
     }
 
     /// Checks what the new documents, and those to return to, add to the ones in force.
-    fn check_admissions(&self, before: &Outcome<'_>) -> Result<(), String> {
+    fn check_admissions(&self, before: &Outcome<'_>) -> Result<(), InvalidChange> {
         let after = before.clone().with(self.change.documents());
         let fleet = after.fleet()?;
         let plans = after.plans();
@@ -233,7 +203,7 @@ impl Proposal<'_> {
 
     /// Checks that the versions to return to claim nothing else than the active or the new ones, if their signer is
     /// limited. Only those are compared with other tenants, so a rollback could take requests from them.
-    fn check_fallbacks(&self) -> Result<(), String> {
+    fn check_fallbacks(&self) -> Result<(), InvalidChange> {
         let revisions = self.change.revisions.iter().filter(|revision| revision.fallback.contents.is_some());
         let mut limited =
             revisions.filter(|revision| self.rights.is_limited(&revision.fallback.key)).peekable();
@@ -252,35 +222,28 @@ impl Proposal<'_> {
                 (Some(_), None) | (None, Some(_)) => false,
             };
             if !self.catalogue.active(path).into_iter().chain([&revision.document]).any(has_same_claims) {
-                return Err(format!(
-                    "{path}: the version to return to has other matches or keys than the published one"
-                ));
+                return Err(InvalidChange::FallbackHasOtherClaims(path.clone()));
             }
         }
         Ok(())
     }
 
     /// Checks that no document brings an erased tenant back.
-    fn check_lives(&self) -> Result<(), ChangeRefusal> {
-        for signed in
-            self.change.revisions.iter().flat_map(|revision| [&revision.document, &revision.fallback])
-        {
+    fn check_lives(&self) -> Result<(), InvalidChange> {
+        for signed in self.change.documents_and_fallbacks() {
             let (Some(id), Some(text)) = (signed.path.tenant_id(), &signed.contents) else { continue };
             let erased = self.catalogue.erasures().lives(id);
             if !erased.is_empty()
                 && erased.contains(&written_life(&String::from_utf8_lossy(text)).unwrap_or_default())
             {
-                return Err(ChangeRefusal::Invalid(format!(
-                    "{}: this tenant was erased; delete the file, or begin it with `# life: NEW-NAME` for a new customer",
-                    signed.path
-                )));
+                return Err(InvalidChange::Erased(signed.path.clone()));
             }
         }
         Ok(())
     }
 
     /// Checks that the fleet does not get more tenants than nodes load.
-    fn check_count(&self) -> Result<(), String> {
+    fn check_count(&self) -> Result<(), InvalidChange> {
         let rolled_out =
             Outcome::rolled_out(self.catalogue).unwrap_or_else(|| Outcome::active(self.catalogue));
         let is_new = |path: &&DocumentPath| path.is_tenant() && self.catalogue.active(path).is_none();
@@ -289,32 +252,29 @@ impl Proposal<'_> {
         let removed = self.tenants().filter(|new| new.contents.is_none() && !is_new(&&new.path)).count();
         let count = self.index.len() + rolled_out.replaced().filter(is_new).count() + added - removed;
         if added > 0 && count > Documents::TENANTS_MAX {
-            return Err(format!("a fleet has at most {} tenants; remove some first", Documents::TENANTS_MAX));
+            return Err(InvalidChange::TooManyTenants);
         }
         let after = rolled_out.with(self.change.documents());
         if after.plan_sources().count() > Documents::PLANS_MAX {
-            return Err(format!("a fleet has at most {} plans; remove some first", Documents::PLANS_MAX));
+            return Err(InvalidChange::TooManyPlans);
         }
         Ok(())
     }
 
     /// Checks that no node stops working because of the fleet document.
-    fn check_fleet_change(&self, fleet: &Fleet) -> Result<(), String> {
-        let mesh = self.root.mesh;
-        let new = &fleet.mesh;
-        if new != mesh {
-            return Err(format!(
-                "the mesh `{mesh}` cannot be renamed to `{new}`: the certificates of all nodes name it"
-            ));
+    fn check_fleet_change(&self, fleet: &Fleet) -> Result<(), InvalidChange> {
+        let own = self.root.mesh;
+        if fleet.mesh != *own {
+            return Err(InvalidChange::MeshRenamed { written: fleet.mesh.clone(), own: own.clone() });
         }
         let mut voters = self.catalogue.voters().filter(|voter| voter.is_voter).map(|voter| &voter.node);
         let Some(node) = voters.find(|voter| fleet.revoked.contains(voter)) else { return Ok(()) };
-        Err(format!("`{node}` is a voter; run `graticule voter remove {node}` before you revoke it"))
+        Err(InvalidChange::VoterRevoked(node.clone()))
     }
 
     /// Checks that no two tenants claim the same after the change is applied to `before`, and that none takes requests
     /// from another unless a signer of both rolls that out in stages.
-    fn check_conflicts(&self, before: &Outcome<'_>) -> Result<(), ChangeRefusal> {
+    fn check_conflicts(&self, before: &Outcome<'_>) -> Result<(), TenantConflict> {
         let after = before.clone().with(self.change.documents());
         let paths = self.contested(before, &after);
         if paths.is_empty() {
@@ -333,7 +293,7 @@ impl Proposal<'_> {
         if let Some(conflict) =
             new.as_ref().and_then(|(fleet, sources)| first_conflict(fleet, sources, novelty))
         {
-            return Err(ChangeRefusal::Conflict(conflict.to_string()));
+            return Err(TenantConflict::Claim(Box::new(conflict)));
         }
         // The tenants of a changed plan are not among the documents of the change.
         let is_immediate = self.change.immediate;
@@ -345,23 +305,17 @@ impl Proposal<'_> {
         let [old, new] =
             [old, new].map(|documents| documents.and_then(|(fleet, sources)| load(&fleet, &sources).ok()));
         let loaded = old.as_ref().zip(new.as_ref());
-        let Some(pairs) = loaded.and_then(|(old, new)| takeovers(old, new)) else {
-            let problem = "it is not certain that these matches leave the requests of other tenants to them";
-            return Err(ChangeRefusal::Conflict(format!("{problem}; make them more specific")));
-        };
+        let pairs = loaded.and_then(|(old, new)| takeovers(old, new)).ok_or(TenantConflict::Uncertain)?;
         let is_permitted = |(to, from): &(TenantId, TenantId)| {
             loaded.is_some_and(|loaded| self.may_take(to, from, before, loaded))
         };
-        pairs.iter().find(|pair| !is_permitted(pair)).map_or(Ok(()), |(to, from)| {
-            Err(ChangeRefusal::Conflict(format!(
-                "tenant `{to}` would take over requests of tenant `{from}`; give it another host or path, or let an operator publish it in stages"
-            )))
-        })
+        let takeover = pairs.into_iter().find(|pair| !is_permitted(pair));
+        takeover.map_or(Ok(()), |(to, from)| Err(TenantConflict::Takeover { to, from }))
     }
 
-    fn check_shared_hosts(&self, before: &Outcome<'_>, fleet: &FleetDocument) -> Result<(), ChangeRefusal> {
+    fn check_shared_hosts(&self, before: &Outcome<'_>, fleet: &FleetDocument) -> Result<(), TenantConflict> {
         let hazard = new_shared_host_hazard(self.index, before, self.change, fleet);
-        hazard.map_or(Ok(()), |hazard| Err(ChangeRefusal::Conflict(hazard.to_string())))
+        hazard.map_or(Ok(()), |hazard| Err(TenantConflict::Claim(Box::new(hazard))))
     }
 
     /// Returns whether the change may give requests of the tenant `from` to the tenant `to`.
@@ -419,22 +373,22 @@ impl Proposal<'_> {
     }
 
     /// Checks that the signers of the documents that stay in force keep their rights under `fleet`.
-    fn check_remaining_signers(&self, fleet: &Fleet) -> Result<(), String> {
+    fn check_remaining_signers(&self, fleet: &Fleet) -> Result<(), InvalidChange> {
         if self.changed(&DocumentPath::fleet()).is_none() {
             return Ok(());
         }
         let rights = self.root.rights(Some(fleet));
         for active in self.catalogue.all_active().filter(|active| self.changed(&active.path).is_none()) {
-            rights.check_permission(active).map_err(|problem| {
-                let advice = problem.advice();
-                format!("{} would no longer be valid: {problem}; {advice}", active.path)
+            rights.check_permission(active).map_err(|problem| InvalidChange::DocumentLosesSigner {
+                path: active.path.clone(),
+                problem,
             })?;
         }
         self.check_remaining_removals(&rights)
     }
 
     /// Checks that no removal becomes invalid under the new `rights`. Nodes would return to the version before it.
-    fn check_remaining_removals(&self, rights: &SignerRights) -> Result<(), String> {
+    fn check_remaining_removals(&self, rights: &SignerRights) -> Result<(), InvalidChange> {
         let removals = self.catalogue.versions().filter_map(|versions| versions.active);
         for removal in
             removals.filter(|active| active.contents.is_none() && self.changed(&active.path).is_none())
@@ -442,22 +396,16 @@ impl Proposal<'_> {
             if let (Ok(()), Err(problem)) =
                 (self.rights.check_permission(removal), rights.check_permission(removal))
             {
-                let advice =
-                    "keep the signer with `retired = true`, or run `graticule apply` with --sign-again";
-                return Err(format!(
-                    "the removal of {} would no longer be valid: {problem}; {advice}",
-                    removal.path
-                ));
+                return Err(InvalidChange::RemovalLosesSigner { path: removal.path.clone(), problem });
             }
         }
         Ok(())
     }
 
     /// Checks that a change without a staged rollout permits nothing new, or is routine.
-    fn check_immediate(&self) -> Result<(), String> {
+    fn check_immediate(&self) -> Result<(), InvalidChange> {
         if self.change.immediate && needs_stages(self.catalogue, &self.change.revisions) {
-            let problem = "the documents permit something new, move a tenant or replace a halted change";
-            return Err(format!("{problem}, so they need a staged rollout"));
+            return Err(InvalidChange::NeedsStages);
         }
         Ok(())
     }
@@ -477,11 +425,6 @@ impl Proposal<'_> {
     }
 }
 
-/// Returns whether the tenant API has written a document.
-fn is_managed(signed: &SignedDocument) -> bool {
-    signed.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
-}
-
 /// Returns whether DNS has proven the hosts of all claims that a tenant gains.
 fn gains_only_proven_hosts(id: &TenantId, old: &LoadedDocuments, new: &LoadedDocuments) -> bool {
     let [old, new] = [old, new].map(|loaded| loaded.policy.tenant(loaded.policy.tenant_by_id(id)?));
@@ -491,13 +434,13 @@ fn gains_only_proven_hosts(id: &TenantId, old: &LoadedDocuments, new: &LoadedDoc
     })
 }
 
-fn check_new_signature(rights: &SignerRights, signed: &SignedDocument) -> Result<(), String> {
-    rights.check_new(signed).map_err(|problem| format!("{}: {problem}", signed.path))
+fn check_new_signature(rights: &SignerRights, signed: &SignedDocument) -> Result<(), RejectedDocument> {
+    rights.check_new(signed).map_err(|problem| RejectedDocument::new(signed, &problem))
 }
 
 /// Checks that the text of a document names the tenant and the version that were signed. Texts that cannot be read
 /// are left to other checks: a version to return to may be one that the fleet has outgrown.
-fn check_identity(signed: &SignedDocument) -> Result<(), String> {
+fn check_identity(signed: &SignedDocument) -> Result<(), InvalidChange> {
     let written = match signed.path.kind() {
         DocumentKind::Fleet => signed.fleet().map(|fleet| (DocumentPath::fleet(), fleet.version.0)),
         DocumentKind::Tenant(_) => {
@@ -512,24 +455,26 @@ fn check_identity(signed: &SignedDocument) -> Result<(), String> {
     };
     match written.filter(|(path, version)| *path != signed.path || *version != signed.version) {
         None => Ok(()),
-        Some((path, version)) => Err(format!(
-            "{} contains another tenant or version: it is signed as version {}, but the text is {path} in version {version}",
-            signed.path, signed.version
-        )),
+        Some((written, written_version)) => Err(InvalidChange::OtherIdentity {
+            path: signed.path.clone(),
+            version: signed.version,
+            written,
+            written_version,
+        }),
     }
 }
 
 /// Loads a complete set of documents, with the files that they name.
-fn load_all(documents: &[SignedDocument]) -> Result<LoadedDocuments, String> {
+fn load_all(documents: &[SignedDocument]) -> Result<LoadedDocuments, InvalidChange> {
     let sources = |is_selected: fn(&DocumentPath) -> bool| {
         let selected = documents.iter().filter(move |document| is_selected(&document.path));
         selected.filter_map(SignedDocument::source).collect::<Vec<Source>>()
     };
     let fleet = sources(|path| *path == DocumentPath::fleet());
-    let [fleet] = fleet.as_slice() else { return Err("expected one fleet document".to_owned()) };
+    let [fleet] = fleet.as_slice() else { return Err(InvalidChange::NoFleet) };
     let files: BTreeMap<_, _> = documents.iter().filter_map(SignedDocument::file).collect();
     load_with_files(fleet, &sources(|path| path.is_tenant() || path.is_plan()), Arc::new(files))
-        .map_err(|found| first_error(&found))
+        .map_err(InvalidChange::Document)
 }
 
 #[cfg(test)]

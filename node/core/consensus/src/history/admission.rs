@@ -9,6 +9,7 @@ use graticule_node_policy::policy::Signer;
 use graticule_node_reader::diagnostics::Diagnostic;
 
 use super::catalogue::Catalogue;
+use super::change_refusal::InvalidChange;
 use super::hazards::{PublishedHazards, diagnostics, in_force};
 use super::signature::SignedDocument;
 use super::signer_rights::SignerRights;
@@ -40,13 +41,17 @@ impl Admissions<'_> {
             .errors_of_tenant_token(tenant, &held)
     }
 
-    /// Returns the first of [`errors`](Self::errors).
-    pub(super) fn check(&self, signed: &SignedDocument, tenant: &TenantDocument) -> Result<(), String> {
-        self.errors(signed, tenant).first().map_or(Ok(()), |error| Err(error.to_string()))
+    /// Fails if there are any [`errors`](Self::errors).
+    pub(super) fn check(
+        &self,
+        signed: &SignedDocument,
+        tenant: &TenantDocument,
+    ) -> Result<(), InvalidChange> {
+        refuse(self.errors(signed, tenant))
     }
 
     /// Checks the version to return to. The signer chooses its text too, and can make a rollout fail.
-    pub(super) fn check_fallback(&self, fallback: &SignedDocument) -> Result<(), String> {
+    pub(super) fn check_fallback(&self, fallback: &SignedDocument) -> Result<(), InvalidChange> {
         let has_limits = self.rights.listed(&fallback.key).is_some() || self.plans_before.has_limits();
         if !has_limits || !fallback.path.is_tenant() {
             return Ok(());
@@ -54,25 +59,20 @@ impl Admissions<'_> {
         let Some(tenant) = self.read(fallback) else { return self.check_unreadable(fallback) };
         let errors = self.errors_with(self.plans_before, fallback, &tenant);
         let found = diagnostics(fallback, self.plans_before, None);
-        errors
-            .first()
-            .map_or(Ok(()), |error| Err(error.to_string()))
+        refuse(errors)
             .and_then(|()| PublishedHazards::of(self.catalogue).check(&fallback.path, found))
-            .map_err(|problem| format!("in the version to return to: {problem}"))
+            .map_err(|problem| InvalidChange::InFallback(Box::new(problem)))
     }
 
     /// What an invalid text names is unknown, so a limited signer can only return to one that is in force.
-    fn check_unreadable(&self, fallback: &SignedDocument) -> Result<(), String> {
+    fn check_unreadable(&self, fallback: &SignedDocument) -> Result<(), InvalidChange> {
         let signer = self.rights.listed(&fallback.key);
         let is_limited = signer.is_some_and(Signer::is_limited);
         let Some(text) = fallback.contents.as_deref() else { return Ok(()) };
         let active = self.catalogue.active(&fallback.path).and_then(SignedDocument::source);
         let restored = active.and_then(|active| with_version(&active, fallback.version).ok());
         if is_limited && restored.is_none_or(|restored| restored.as_bytes() != text) {
-            return Err(format!(
-                "{}: the version to return to is invalid, and not the published one",
-                fallback.path
-            ));
+            return Err(InvalidChange::FallbackUnreadable(fallback.path.clone()));
         }
         Ok(())
     }
@@ -97,4 +97,8 @@ impl Admissions<'_> {
         let source = signed.source()?;
         self.plans_before.check_tenant(&source, None).0.or_else(|| check_tenant(&source, None).0)
     }
+}
+
+fn refuse(errors: Vec<Diagnostic>) -> Result<(), InvalidChange> {
+    if errors.is_empty() { Ok(()) } else { Err(InvalidChange::Document(errors)) }
 }

@@ -1,10 +1,11 @@
 //! Checks an amendment: each of its versions may differ from the one that it replaces only in ways that need no stages.
 
 use super::catalogue::Catalogue;
+use super::change_refusal::InvalidChange;
 use super::entry::Change;
 use super::permission::needs_stages_after;
 use super::signature::SignedDocument;
-use super::signer_rights::SignerRights;
+use super::signer_rights::{RejectedDocument, SignerRights};
 
 /// Checks what distinguishes an amendment from other changes. Its versions keep the claims of those that they replace,
 /// which were compared with other tenants when they were published.
@@ -12,14 +13,16 @@ pub(super) fn check_amendment(
     catalogue: &Catalogue,
     rights: &SignerRights,
     change: &Change,
-) -> Result<(), String> {
+) -> Result<(), InvalidChange> {
     let plans = catalogue.plans();
     let read = |signed: &SignedDocument| plans.check_tenant(&signed.source()?, None).0;
     for (at, revision) in change.revisions.iter().enumerate() {
         let new = &revision.document;
         let old = catalogue.versions_in_force(&new.path).get(at).copied().flatten();
         if let Some(old) = old.filter(|old| old.contents.is_some()) {
-            rights.check_replacement(&new.key, old).map_err(|problem| format!("{}: {problem}", new.path))?;
+            rights
+                .check_replacement(&new.key, old)
+                .map_err(|problem| RejectedDocument::new(new, &problem))?;
         }
         if new.contents.is_none() {
             continue;
@@ -29,7 +32,7 @@ pub(super) fn check_amendment(
                 && !needs_stages_after(catalogue, old, revision)
         });
         if !is_permitted {
-            return Err(format!("{}: this change needs a staged rollout of its own", new.path));
+            return Err(InvalidChange::AmendmentNeedsStages(new.path.clone()));
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use super::document_path::DocumentPath;
 use super::entry::Revision;
 use super::erasures::Erasures;
 use super::signature::SignedDocument;
-use crate::codec;
+use crate::codec::{self, CodecError};
 
 mod amendments;
 mod archive;
@@ -48,10 +48,10 @@ pub use lineage::{ChangeId, Epoch, Lineage, RecoveryId, Relation};
 pub use reconciliation::{Adoption, Conflict, ConflictKind, Reconciled};
 pub use record::VoterRecord;
 use record::{Record, RecordKey};
-pub use recovery::RecoveryProof;
+pub use recovery::{RecoveryError, RecoveryProof};
 pub use snapshot::{FrameEncoder, Snapshot, SnapshotDecoder, SnapshotError};
-pub use update::CatalogueUpdate;
 pub(super) use update::PageCursor;
+pub use update::{CatalogueUpdate, UpdateError};
 
 /// The documents of a fleet in all versions that matter, the latest changes, and the voters.
 #[derive(Debug, Clone, Default)]
@@ -319,7 +319,7 @@ impl Catalogue {
         index: u64,
         complete_until: u64,
         stored: impl IntoIterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, CodecError> {
         Self::restore_with(history, index, complete_until, stored, |_| ())
     }
 
@@ -329,7 +329,7 @@ impl Catalogue {
         complete_until: u64,
         stored: impl IntoIterator<Item = impl AsRef<[u8]>>,
         mut prepare: impl FnMut(&mut DocumentRecord),
-    ) -> Result<Self, String> {
+    ) -> Result<Self, CodecError> {
         let rejected_after = (complete_until < index).then_some(complete_until);
         let mut catalogue = Self { history, index, rejected_after, ..Self::default() };
         for record in stored {

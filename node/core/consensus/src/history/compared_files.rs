@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use graticule_node_policy::document::{DescriptionUse, FileReader};
+use graticule_node_policy::document::{DescriptionUse, FileError, FileReader};
 use graticule_node_policy::policy::Digest;
 
 use super::document_path::DocumentPath;
@@ -37,8 +37,8 @@ impl ComparedFiles {
 }
 
 impl FileReader for ComparedFiles {
-    fn read(&self, path: &str, _bytes_max: usize) -> Result<Bytes, String> {
-        self.0.get(path).map(|file| file.contents.clone()).ok_or_else(|| "there is no such file".to_owned())
+    fn read(&self, path: &str, _bytes_max: usize) -> Result<Bytes, FileError> {
+        self.0.get(path).map(|file| file.contents.clone()).ok_or(FileError::Missing)
     }
 
     fn description_use(&self, path: &str) -> DescriptionUse {

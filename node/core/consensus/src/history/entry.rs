@@ -153,9 +153,14 @@ impl Change {
         self.revisions.iter().map(|revision| &revision.document)
     }
 
+    /// Returns the new versions, each followed by the one to return to.
+    pub(super) fn documents_and_fallbacks(&self) -> impl Iterator<Item = &SignedDocument> {
+        self.revisions.iter().flat_map(|revision| [&revision.document, &revision.fallback])
+    }
+
     /// Returns the size of all its texts.
     pub fn bytes(&self) -> usize {
-        self.revisions.iter().map(|revision| revision.document.bytes() + revision.fallback.bytes()).sum()
+        self.documents_and_fallbacks().map(SignedDocument::bytes).sum()
     }
 
     /// Returns whether it replaces each of the versions that are in force of one tenant, in the order of
@@ -175,16 +180,9 @@ impl Change {
 impl Entry {
     /// Maximum size of an encoded entry.
     pub const BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
-
-    pub fn encode(&self) -> Vec<u8> {
-        // The log keeps the buffer.
-        codec::encode_exactly(self)
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        codec::decode(bytes)
-    }
 }
+
+codec::encoded!(Entry);
 
 #[cfg(test)]
 mod tests {
@@ -232,7 +230,7 @@ mod tests {
         let mut bytes = published(vec![Author::new(1).rewrite("xx/ca.pem", 1, |_| String::new())]).encode();
         let at = memchr::memmem::find(&bytes, b"xx/").unwrap();
         bytes[at..at + 2].copy_from_slice(b"..");
-        assert!(Entry::decode(&bytes).unwrap_err().contains("not the path of a document"));
+        assert!(Entry::decode(&bytes).unwrap_err().to_string().contains("not the path of a document"));
     }
 
     #[test]

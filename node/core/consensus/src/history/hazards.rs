@@ -7,6 +7,7 @@ use graticule_node_policy::document::{FleetDocument, Plans, check_fleet, check_p
 use graticule_node_reader::diagnostics::{Diagnostic, refuse_hazards};
 
 use super::catalogue::Catalogue;
+use super::change_refusal::InvalidChange;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::outcome::Outcome;
 use super::signature::SignedDocument;
@@ -38,10 +39,10 @@ impl<'a> PublishedHazards<'a> {
     }
 
     /// Returns the first new hazard among the diagnostics of the document at `path`.
-    pub(super) fn check(&self, path: &DocumentPath, mut found: Vec<Diagnostic>) -> Result<(), String> {
+    pub(super) fn check(&self, path: &DocumentPath, mut found: Vec<Diagnostic>) -> Result<(), InvalidChange> {
         self.refuse_new(path, &mut found);
-        let refused = found.iter().find(|found| found.is_hazard() && found.is_error());
-        refused.map_or(Ok(()), |hazard| Err(hazard.to_string()))
+        let refused = found.into_iter().find(|found| found.is_hazard() && found.is_error());
+        refused.map_or(Ok(()), |hazard| Err(InvalidChange::Document(vec![hazard])))
     }
 }
 

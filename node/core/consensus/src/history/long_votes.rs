@@ -4,6 +4,7 @@ use bytes::Bytes;
 use minicbor::{Decoder, Encoder};
 
 use super::messages::Notice;
+use crate::CodecError;
 
 impl Notice {
     /// Returns the encoding of a vote whose message consists of `parts`, as parts that share their memory.
@@ -21,7 +22,7 @@ impl Notice {
     }
 
     /// Like [`decode`](Self::decode). The message of a vote shares the memory of `bytes`.
-    pub fn decode_shared(bytes: &Bytes) -> Result<Self, String> {
+    pub fn decode_shared(bytes: &Bytes) -> Result<Self, CodecError> {
         vote_in(bytes).map_or_else(|| Self::decode(bytes), Ok)
     }
 }

@@ -8,6 +8,7 @@ use super::catalogue::{ArchivedTexts, Catalogue, CatalogueUpdate, ConflictKind, 
 use super::contents::Contents;
 use super::entry::Entry;
 use super::rollout::ChangeReport;
+use super::submit_error::SubmitError;
 use crate::codec;
 
 /// A message without a response.
@@ -209,62 +210,18 @@ impl Response {
     pub fn ask_again() -> Self {
         Self::Refused(SubmitError::NotLeader { leader: None })
     }
-}
 
-/// The reason why a request was refused.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
-pub enum SubmitError {
-    /// Another node has to decide.
-    #[n(0)]
-    #[error("this node does not lead the history")]
-    NotLeader {
-        /// The name of the leader, if the node knows it.
-        #[n(0)]
-        leader: Option<String>,
-    },
-    /// The request is invalid or comes too late.
-    #[n(1)]
-    #[error("{0}")]
-    Rejected(#[n(0)] String),
-    /// There is no majority of voters, or no answer in time. The entry may still take effect.
-    #[n(2)]
-    #[error("{0}")]
-    Unavailable(#[n(0)] String),
-}
-
-impl SubmitError {
-    /// Returns the description of a conflict between tenants, if the leader has rejected a change for one.
-    pub fn conflict(&self) -> Option<&str> {
-        let Self::Rejected(reason) = self else { return None };
-        reason.strip_prefix(CONFLICT_TAG)
-    }
-
-    /// Returns whether most voters seem to be gone, rather than that one node is slow, behind or cut off.
-    pub fn lacks_majority(&self) -> bool {
-        // Every release begins such a reason with these words, and nodes of 0.5.0 cannot decode another variant.
-        matches!(self, Self::Unavailable(reason) if reason.starts_with("no majority"))
-    }
-}
-
-/// Marks a rejection as a conflict between tenants. It is part of the wire format, because nodes of release 0.5.0
-/// cannot decode another variant of [`SubmitError`].
-pub(super) const CONFLICT_TAG: &str = "conflict: ";
-
-macro_rules! encoded {
-    ($($message:ty),+) => {$(
-        impl $message {
-            pub fn encode(&self) -> Vec<u8> {
-                codec::encode_exactly(self)
-            }
-
-            pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-                codec::decode(bytes)
-            }
+    /// Returns the index of the entry that was submitted.
+    pub fn into_index(self) -> Result<u64, SubmitError> {
+        match self {
+            Self::Submitted(index) => Ok(index),
+            Self::Refused(error) => Err(error),
+            _ => Err(SubmitError::Unavailable("unexpected response".to_owned())),
         }
-    )+};
+    }
 }
 
-encoded!(Notice, Request, Response);
+codec::encoded!(Notice, Request, Response);
 
 #[cfg(test)]
 mod tests {
@@ -312,18 +269,6 @@ mod tests {
             assert_eq!(response.encode(), sent, "{response:?}");
             assert_eq!(Response::decode(sent), Ok(response));
         }
-    }
-
-    #[test]
-    fn conflict_keeps_its_wire_form() {
-        let sent = b"\x82\x03\x81\x82\x01\x81\x6bconflict: a";
-        assert_eq!(
-            Response::rejected(&crate::history::ChangeRefusal::Conflict("a".to_owned())).encode(),
-            sent
-        );
-        let Ok(Response::Refused(error)) = Response::decode(sent) else { panic!("no refusal") };
-        assert_eq!(error.conflict(), Some("a"));
-        assert_eq!(SubmitError::Rejected("a".to_owned()).conflict(), None);
     }
 
     #[test]

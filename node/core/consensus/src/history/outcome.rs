@@ -8,6 +8,7 @@ use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 
 use super::catalogue::Catalogue;
+use super::change_refusal::InvalidChange;
 use super::document_path::DocumentPath;
 use super::signature::SignedDocument;
 
@@ -70,14 +71,14 @@ impl<'a> Outcome<'a> {
         Plans::read(self.plan_sources())
     }
 
-    /// Returns the fleet document, or its first error.
-    pub(super) fn fleet(&self) -> Result<Arc<FleetDocument>, String> {
+    /// Returns the fleet document, or its errors.
+    pub(super) fn fleet(&self) -> Result<Arc<FleetDocument>, InvalidChange> {
         let source = self.get(&DocumentPath::fleet()).and_then(SignedDocument::source);
-        valid(check_fleet(&source.ok_or("the fleet document cannot be removed")?))
+        valid(check_fleet(&source.ok_or(InvalidChange::FleetRemoved)?))
     }
 
     /// Checks all plans, and that the history has the files that they and the shared pools name.
-    pub(super) fn check_shared(&self, fleet: &FleetDocument) -> Result<(), String> {
+    pub(super) fn check_shared(&self, fleet: &FleetDocument) -> Result<(), InvalidChange> {
         for file in fleet.authority_files() {
             self.check_file(DocumentPath::fleet().as_str(), "`tls.ca`", &file.path)?;
         }
@@ -88,7 +89,7 @@ impl<'a> Outcome<'a> {
     }
 
     /// Checks that the history has the files that a tenant names. Nodes do not start without them.
-    pub(super) fn check_files(&self, tenant: &TenantDocument) -> Result<(), String> {
+    pub(super) fn check_files(&self, tenant: &TenantDocument) -> Result<(), InvalidChange> {
         tenant
             .authority_files()
             .into_iter()
@@ -99,19 +100,17 @@ impl<'a> Outcome<'a> {
             .try_for_each(|path| self.check_file(tenant.file(), "a request policy", path))
     }
 
-    fn check_file(&self, document: &str, key: &str, path: &str) -> Result<(), String> {
-        let path: DocumentPath = path.parse().map_err(|error| format!("{error}"))?;
-        self.get(&path)
-            .map(drop)
-            .ok_or_else(|| format!("{document}: {key} names {path}, which is not published"))
+    fn check_file(&self, document: &str, key: &'static str, path: &str) -> Result<(), InvalidChange> {
+        let path: DocumentPath = path.parse()?;
+        self.get(&path).map(drop).ok_or_else(|| InvalidChange::FileMissing {
+            document: document.to_owned(),
+            key,
+            path,
+        })
     }
 }
 
-/// Returns a checked document, or its first error.
-pub(super) fn valid<T>((document, found): (Option<T>, Vec<Diagnostic>)) -> Result<T, String> {
-    document.ok_or_else(|| first_error(&found))
-}
-
-pub(super) fn first_error(found: &[Diagnostic]) -> String {
-    found.iter().find(|diagnostic| diagnostic.is_error()).map_or_else(String::new, ToString::to_string)
+/// Returns a checked document, or its errors.
+pub(super) fn valid<T>((document, found): (Option<T>, Vec<Diagnostic>)) -> Result<T, InvalidChange> {
+    document.ok_or(InvalidChange::Document(found))
 }

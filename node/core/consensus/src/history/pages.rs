@@ -10,6 +10,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::catalogue::{Catalogue, CatalogueUpdate, PageCursor};
 use super::contents::Contents;
 use super::messages::Response;
+use crate::CodecError;
 
 /// Yields the encoded pages. Each takes milliseconds to encode.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub enum PageError {
     #[error("the records end before their last page")]
     Interrupted,
     #[error("a page of records is malformed: {0}")]
-    Malformed(String),
+    Malformed(#[from] CodecError),
     #[error("expected pages of records from one state of the history")]
     Unexpected,
 }
@@ -89,7 +90,7 @@ impl<I: Iterator<Item = Bytes>> Reader<I> {
 }
 
 fn decode_page(page: &[u8]) -> Result<(CatalogueUpdate, Option<Contents>), PageError> {
-    match Response::decode(page).map_err(PageError::Malformed)? {
+    match Response::decode(page)? {
         Response::Update { update, snapshot } => Ok((update, snapshot)),
         _ => Err(PageError::Unexpected),
     }

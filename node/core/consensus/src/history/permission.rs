@@ -101,7 +101,8 @@ pub(super) fn undone_move(catalogue: &Catalogue, revisions: &[Revision]) -> Opti
     })
 }
 
-fn is_managed(document: &SignedDocument) -> bool {
+/// Returns whether the tenant API has written a document.
+pub(super) fn is_managed(document: &SignedDocument) -> bool {
     document.path.is_tenant()
         && document.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
 }

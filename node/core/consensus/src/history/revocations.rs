@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use graticule_node_policy::document::{ListedCredential, is_from_controller, listed_credentials};
 
 use super::catalogue::Catalogue;
+use super::change_refusal::InvalidChange;
 use super::document_path::DocumentPath;
 use super::entry::Change;
 use super::memo::Memo;
@@ -16,7 +17,10 @@ use super::signature::SignedDocument;
 /// files. Fails if it adds one that was removed before.
 ///
 /// A document that is removed as a whole keeps its credentials, so that its removal can be undone.
-pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<Option<Vec<Memo>>, String> {
+pub fn memos_with_revocations(
+    catalogue: &Catalogue,
+    change: &Change,
+) -> Result<Option<Vec<Memo>>, InvalidChange> {
     // Only the tenant API makes amendments, and it compares each version in force itself.
     if change.is_amendment() {
         return Ok(change.memos.clone());
@@ -33,7 +37,7 @@ pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<
         let [old, new] = [&before, &after].map(|outcome| credentials_of(outcome, path));
         let mut known: BTreeSet<_> = earlier.iter().copied().collect();
         if let Some(revived) = new.difference(&old).find(|added| known.contains(&added.fingerprint())) {
-            return Err(format!("{path}: {revived} was revoked; remove it, and issue a new one"));
+            return Err(InvalidChange::Revoked { path: path.clone(), credential: revived.clone() });
         }
         known.extend(memos.iter().filter(|memo| memo.path == *path).flat_map(|memo| &memo.revoked));
         let mut removed: Vec<_> = old.difference(&new).collect();
@@ -125,7 +129,7 @@ mod tests {
     fn publish(
         catalogue: &mut Catalogue,
         revise: impl Fn(&Catalogue) -> Vec<Revision>,
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidChange> {
         let change = change(revise(catalogue), true);
         let memos = memos_with_revocations(catalogue, &change)?;
         append(catalogue, [Entry::Change(Change { memos, ..change })]);
@@ -138,7 +142,10 @@ mod tests {
         publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[LEAKED, GOOD])]).unwrap();
         publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[GOOD])]).unwrap();
         let refusal = publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[LEAKED])]).unwrap_err();
-        assert!(refusal.starts_with("tenants/acme.toml: the key with the digest abababab.."), "{refusal}");
+        assert!(
+            refusal.to_string().starts_with("tenants/acme.toml: the key with the digest abababab.."),
+            "{refusal}"
+        );
         let in_file =
             |known: &Catalogue| vec![list(known, &[LEAKED]), with_keys(known, "acme", &["file:keys.txt"])];
         assert!(publish(&mut catalogue, in_file).is_err());
@@ -188,7 +195,10 @@ mod tests {
         publish(&mut catalogue, |known| vec![with_users(known, &[ANN_CHANGED], "")]).unwrap();
         for (stale, user) in [(ANN, "ann"), (BOB, "bob")] {
             let refusal = publish(&mut catalogue, |known| vec![with_users(known, &[stale], "")]).unwrap_err();
-            assert!(refusal.contains(&format!("the password of the user `{user}` was revoked")), "{refusal}");
+            assert!(
+                refusal.to_string().contains(&format!("the password of the user `{user}` was revoked")),
+                "{refusal}"
+            );
             let in_file =
                 |known: &Catalogue| vec![list(known, &[stale]), with_users(known, &["file:keys.txt"], "")];
             assert!(publish(&mut catalogue, in_file).is_err());

@@ -89,7 +89,8 @@ pub enum SignatureProblem {
 }
 
 /// A document whose signature is not accepted.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{path}: {problem}")]
 pub struct RejectedDocument {
     pub path: DocumentPath,
     pub version: u64,

@@ -53,7 +53,7 @@ pub fn check_tenant_document_with(
     }
     if let Some(Err(problem)) = tenant.map(|tenant| active.check_files(&tenant)) {
         let diagnostics = Diagnostics::new(&source.name);
-        diagnostics.error(Location::Document, problem);
+        diagnostics.error(Location::Document, problem.to_string());
         found.extend(diagnostics.into_diagnostics());
     }
     found

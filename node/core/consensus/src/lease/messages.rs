@@ -5,7 +5,7 @@ use graticule_node_routing::budget::BudgetKey;
 use minicbor::{Decode, Encode};
 
 use super::portion::{Demand, Portion};
-use crate::codec;
+use crate::codec::{self, CodecError};
 
 /// A node's request for leases, and its report of those that it holds.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -132,9 +132,9 @@ impl Ask {
     }
 
     /// Decodes an ask, and checks its size.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let ask: Self = codec::decode(bytes)?;
-        (ask.budgets.len() <= Self::BUDGETS_MAX).then_some(ask).ok_or_else(|| "too many budgets".to_owned())
+        (ask.budgets.len() <= Self::BUDGETS_MAX).then_some(ask).ok_or(CodecError::TooMany("budgets"))
     }
 
     /// Returns the answer of a node that is not the leader.
@@ -147,15 +147,7 @@ impl Ask {
     }
 }
 
-impl Answer {
-    pub fn encode(&self) -> Vec<u8> {
-        codec::encode(self)
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        codec::decode(bytes)
-    }
-}
+codec::encoded!(Answer);
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 
 use minicbor::{Decode, Encode};
 
-use crate::codec;
+use crate::codec::{self, CodecError};
 use crate::count::CountKey;
 
 /// A request to the leader. Without a history, `Read` and `Reset` go to every node.
@@ -156,25 +156,17 @@ impl Call {
     }
 
     /// Decodes a call, and checks its size.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let call = codec::decode(bytes)?;
         let keys = match &call {
             Self::Report(report) => report.listings.len(),
             Self::Read(keys) | Self::Reset(keys) => keys.len(),
         };
-        (keys <= Self::KEYS_MAX).then_some(call).ok_or_else(|| "too many quotas".to_owned())
+        (keys <= Self::KEYS_MAX).then_some(call).ok_or(CodecError::TooMany("quotas"))
     }
 }
 
-impl Answer {
-    pub fn encode(&self) -> Vec<u8> {
-        codec::encode(self)
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        codec::decode(bytes)
-    }
-}
+codec::encoded!(Answer);
 
 #[cfg(test)]
 mod tests {

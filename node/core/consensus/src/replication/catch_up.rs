@@ -11,7 +11,7 @@ use super::consensus::{Consensus, Verdict};
 use super::startup::{Knowledge, Startup};
 use crate::history::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, Condition, Conflict, DocumentsInForce, Offer,
-    PeerHistories, Progress, Reconciled, RejectedDocument, Relation, RootSigners,
+    PeerHistories, Progress, Reconciled, RejectedDocument, Relation, RootSigners, UpdateError,
 };
 
 /// What this node knows about the histories of others, and its transfers of their records.
@@ -222,14 +222,14 @@ impl Catalogue {
         root: RootSigners<'_>,
         in_force: &DocumentsInForce,
         is_leader: bool,
-    ) -> Result<(Self, Reconciled), String> {
+    ) -> Result<(Self, Reconciled), UpdateError> {
         let mut catalogue = self.clone();
         let reconciled = if since == 0 {
             catalogue.reconcile(update, root)?
         } else if update.is_newer_than(&catalogue) {
             let rejected = catalogue.install(update, root, in_force.fleet().as_ref())?;
             if rejected.iter().any(RejectedDocument::is_contradiction) {
-                return Err("its documents contradict those of this node".to_owned());
+                return Err(UpdateError::OtherDocuments);
             }
             Reconciled::Adopted(Adoption { rejected, ..Adoption::default() })
         } else {

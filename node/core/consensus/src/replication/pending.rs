@@ -5,7 +5,7 @@ use std::time::Duration;
 use graticule_node_atomics::Moment;
 
 use super::consensus::Consensus;
-use crate::history::{Rejection, Response};
+use crate::history::{Rejection, Response, SubmitError};
 use crate::raft::{Position, ProposalStatus, Replica, Round};
 
 /// `R` is where the response to a request goes.
@@ -87,12 +87,11 @@ impl<R> PendingRequests<R> {
             // If the entry takes effect nevertheless, the next leader recognises the change.
             Awaited::Entry(position) if position.index <= catalogue.index() => Some(Response::ask_again()),
             _ if !replica.role().is_leader() => Some(Response::ask_again()),
-            _ => {
-                let has_majority = replica.active_leader(now).is_some();
-                let (timeout, reason) =
-                    if has_majority { (SAVE_TIMEOUT, UNSAVED) } else { (MAJORITY_TIMEOUT, NO_MAJORITY) };
-                (now.since(pending.since) >= timeout).then(|| Response::unavailable(reason))
+            _ if replica.active_leader(now).is_some() => {
+                (now.since(pending.since) >= SAVE_TIMEOUT).then(|| Response::unavailable(UNSAVED))
             }
+            _ => (now.since(pending.since) >= MAJORITY_TIMEOUT)
+                .then(|| Response::Refused(SubmitError::NoMajority(SILENT.to_owned()))),
         });
     }
 
@@ -110,8 +109,9 @@ impl<R> PendingRequests<R> {
     }
 }
 
-const NO_MAJORITY: &str =
-    "no majority of the voters has responded; a change may still take effect, see `graticule history show`";
+/// Continues the words "no majority".
+const SILENT: &str =
+    "of the voters has responded; a change may still take effect, see `graticule history show`";
 const UNSAVED: &str =
     "the voters respond, but are slow to save; a change may still take effect, see `graticule history show`";
 const TOO_MANY: &str =

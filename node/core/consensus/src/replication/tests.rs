@@ -9,7 +9,7 @@ use graticule_node_atomics::Moment;
 
 use super::*;
 use crate::history::testing::{Author, BOTH, GERMANY, append, founded, immediate, node, voter};
-use crate::history::{Catalogue, Entry, Notice, PeerHistories, Progress, Response, VoterChange};
+use crate::history::{Catalogue, Entry, Notice, PeerHistories, Progress, Response, SubmitError, VoterChange};
 use crate::raft::{Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -261,7 +261,7 @@ fn late_request_blames_the_majority_only_if_that_is_silent() {
         let mut responses = Vec::new();
         pending.settle(&cluster.voters[leader], cluster.now, |(), response| responses.push(response));
         let [Response::Refused(error)] = &responses[..] else { panic!("{responses:?}") };
-        error.lacks_majority()
+        matches!(error, SubmitError::NoMajority(_))
     };
     assert_eq!([false, true].map(lacks_majority), [false, true]);
 }
@@ -291,9 +291,9 @@ fn node_with_a_lost_copied_or_failing_disk_does_not_become_a_voter() {
         VoterChange::addition(&node(name), id, &catalogue(), &PeerHistories::default(), &failing_disks)
     };
     assert!(add("d", 9).is_ok());
-    assert!(add("a", 9).unwrap_err().contains("has lost its disk"));
-    assert!(add("d", 0).unwrap_err().contains("has the data directory of `a`"));
-    assert!(add("e", 9).unwrap_err().contains("cannot follow the history"));
+    assert_eq!(add("a", 9), Err(VoterRefusal::LostDisk(node("a"))));
+    assert_eq!(add("d", 0), Err(VoterRefusal::CopiedDisk { node: node("d"), original: node("a") }));
+    assert_eq!(add("e", 9), Err(VoterRefusal::CannotFollow(node("e"))));
 }
 
 #[test]

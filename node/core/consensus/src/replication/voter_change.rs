@@ -30,6 +30,21 @@ enum Step {
     Recorded(u64),
 }
 
+/// Why a change of the voters cannot begin.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum VoterRefusal {
+    #[error("`{0}` was a voter and has lost its disk; run `graticule voter remove {0}` first")]
+    LostDisk(NodeName),
+    #[error("`{node}` has the data directory of `{original}`; upgrade or restart it")]
+    CopiedDisk { node: NodeName, original: NodeName },
+    #[error("`{0}` cannot follow the history; see `graticule status`")]
+    CannotFollow(NodeName),
+    #[error("`{0}` is not a voter")]
+    NotVoter(NodeName),
+    #[error("another change of the voters is in progress")]
+    InProgress,
+}
+
 impl VoterChange {
     /// Returns the change that makes `node` a voter with the number `id`, or why it must not become one.
     /// `failing_disks` are the nodes that cannot save the history.
@@ -39,20 +54,16 @@ impl VoterChange {
         catalogue: &Catalogue,
         peers: &PeerHistories,
         failing_disks: &[String],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, VoterRefusal> {
         if catalogue.voters().any(|voter| voter.is_voter && voter.node == *node && voter.id != id) {
-            let advice = format!("run `graticule voter remove {node}` first");
-            return Err(format!("`{node}` was a voter and has lost its disk; {advice}"));
+            return Err(VoterRefusal::LostDisk(node.clone()));
         }
         if let Some(original) = catalogue.voters().find(|voter| voter.id == id && voter.node != *node) {
-            return Err(format!(
-                "`{node}` has the data directory of `{}`; upgrade or restart it",
-                original.node
-            ));
+            return Err(VoterRefusal::CopiedDisk { node: node.clone(), original: original.node.clone() });
         }
         let has_other_history = peers.conflicts().any(|conflict| conflict.node == *node);
         if has_other_history || has_failing_disk(node, failing_disks) {
-            return Err(format!("`{node}` cannot follow the history; see `graticule status`"));
+            return Err(VoterRefusal::CannotFollow(node.clone()));
         }
         Ok(Self { id, node: node.clone(), is_voter: true, wanted: None })
     }
@@ -70,12 +81,11 @@ impl<R> PendingVoterChange<R> {
     }
 
     /// Returns the change that makes a voter an ordinary node, or why it cannot begin.
-    pub fn removal(&self, node: &NodeName, catalogue: &Catalogue) -> Result<VoterChange, String> {
-        let Some(voter) = catalogue.voters().find(|voter| voter.is_voter && voter.node == *node) else {
-            return Err(format!("`{node}` is not a voter"));
-        };
+    pub fn removal(&self, node: &NodeName, catalogue: &Catalogue) -> Result<VoterChange, VoterRefusal> {
+        let voter = catalogue.voters().find(|voter| voter.is_voter && voter.node == *node);
+        let voter = voter.ok_or_else(|| VoterRefusal::NotVoter(node.clone()))?;
         if self.0.as_ref().is_some_and(|waiting| waiting.change.id != voter.id) {
-            return Err("another change of the voters is in progress".to_owned());
+            return Err(VoterRefusal::InProgress);
         }
         Ok(VoterChange { id: voter.id, node: node.clone(), is_voter: false, wanted: None })
     }

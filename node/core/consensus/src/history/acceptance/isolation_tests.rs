@@ -33,10 +33,10 @@ fn check(
     documents: &[SignedDocument],
     revision: Revision,
     immediate: bool,
-) -> Result<(), String> {
+) -> Result<(), ChangeRefusal> {
     let catalogue = Catalogue::found(7, documents.to_vec(), 2, 0);
     let root = RootSigners { mesh: &mesh(), keys: &[root.key()] };
-    check_change(&catalogue, root, &change(vec![revision], immediate)).map_err(|refusal| refusal.to_string())
+    check_change(&catalogue, root, &change(vec![revision], immediate))
 }
 
 /// Returns the tenant of each of a fixed list of requests.
@@ -117,7 +117,10 @@ fn signer_takes_requests_only_from_its_own_tenants() {
         let sign =
             |version, keys: &str| signer.sign("tenants/a.toml", version, Some(text("a", version, keys)));
         let revision = Revision { document: sign(2, &taking), fallback: sign(3, &tenants[0]) };
-        let refusal = check(&root, &documents, revision, false).err().unwrap_or_default();
+        let refusal = check(&root, &documents, revision, false)
+            .err()
+            .map(|refusal| refusal.to_string())
+            .unwrap_or_default();
         assert_eq!(refusal.contains("would take over requests of tenant `b`"), is_refused, "{refusal}");
         assert_eq!(refusal.is_empty(), !is_refused, "{refusal}");
     }
@@ -130,7 +133,7 @@ fn plan_cannot_gain_a_hazard_and_its_published_one_blocks_no_sign_up() {
         root.sign("plans/pro.toml", version, Some(format!("version = {version}\n{PLAN}{keys}")))
     };
     let revision = Revision { document: plan(2, HOLE), fallback: plan(3, "") };
-    let refusal = check(&root, &found(&root, "", PLAN, &[]), revision, false).unwrap_err();
+    let refusal = check(&root, &found(&root, "", PLAN, &[]), revision, false).unwrap_err().to_string();
     assert!(refusal.contains("error: `/` reaches the same backend path"), "{refusal}");
 
     let published = found(&root, "", &format!("{PLAN}{HOLE}"), &[]);

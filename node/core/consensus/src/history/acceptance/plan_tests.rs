@@ -1,5 +1,7 @@
 //! Tests which changes of plans and of their tenants are accepted, and from whom.
 
+use graticule_node_reader::source::MANAGED_MARK;
+
 use super::*;
 use crate::history::testing::{
     Author, BOTH, GERMANY, append, change, fleet, immediate, mesh, published, tenant,
@@ -110,7 +112,7 @@ fn signer_with_plans_reaches_nothing_else() {
 fn only_an_operator_takes_over_requests_and_only_in_stages() {
     let mut history = History::new();
     let taking = "match = [{ host = 'acme.example', path_prefix = '/pay' }]";
-    let conflict = "conflict: tenant `c` would take over requests of tenant `acme`";
+    let conflict = "tenant `c` would take over requests of tenant `acme`";
     assert_contains(&history.refusal(added(&history.signup, "c", taking), false), conflict);
     assert_contains(&history.refusal(added(&history.root, "c", taking), true), conflict);
     let managed = history.root.rewrite("tenants/c.toml", 1, |version| {

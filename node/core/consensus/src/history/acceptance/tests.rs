@@ -131,6 +131,7 @@ fn history_begins_only_with_valid_documents_of_this_mesh() {
     let check = |documents: &[_]| {
         check_founding(documents, RootSigners { mesh: &mesh(), keys: &[root.key()] })
             .err()
+            .map(|refusal| refusal.to_string())
             .unwrap_or_default()
     };
     let fleet_document = root.sign("fleet.toml", 1, Some(fleet(1, "")));
@@ -246,6 +247,7 @@ fn text_of_every_signed_version_must_name_that_version() {
     assert!(
         check_founding(&[wrong.document], RootSigners { mesh: &mesh(), keys: &[root.key()] })
             .unwrap_err()
+            .to_string()
             .contains("version 1000")
     );
 }
@@ -255,7 +257,7 @@ fn key_that_a_node_cannot_read_is_refused_with_the_node() {
     let root = Author::new(1);
     let document = root.sign("fleet.toml", 2, Some(fleet(2, "")));
     let check = |format| check_readable([&document], &"old-1".parse().unwrap(), format);
-    let refusal = check(DocumentFormat(6)).unwrap_err();
+    let refusal = check(DocumentFormat(6)).unwrap_err().to_string();
     assert!(refusal.contains("`old-1`") && refusal.contains("`mesh`"), "{refusal}");
     assert_eq!(check(DocumentFormat::CURRENT), Ok(()));
     let file = root.sign("notes.txt", 1, Some("later = 1".to_owned()));

@@ -12,7 +12,7 @@ use super::kept_text::{KeptText, Texts};
 use super::record::{Record, RecordKey};
 use super::text_index::FilePaths;
 use super::{Catalogue, CatalogueUpdate, PAGE_BYTES};
-use crate::codec;
+use crate::codec::{self, CodecError};
 use crate::history::document_path::DocumentPath;
 
 /// The earlier texts that the disk of this node should have, but does not have yet.
@@ -61,7 +61,7 @@ impl TextArchive {
         complete_until: u64,
         keys: impl Iterator<Item = &'k [u8]>,
         stored: impl IntoIterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<Catalogue, String> {
+    ) -> Result<Catalogue, CodecError> {
         let files = keys.filter_map(|key| match codec::decode(key) {
             Ok(RecordKey::Document(path)) if path.is_file() => Some(path.to_shared()),
             _ => None,

@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use super::change_record::ChangeRecord;
 use super::document_record::DocumentRecord;
 use super::record::{Record, RecordKey};
-use super::{Catalogue, CatalogueUpdate};
+use super::{Catalogue, CatalogueUpdate, UpdateError};
 use crate::history::signer_rights::{RejectedDocument, RootSigners, SignerRights};
 
 /// The result of comparing the catalogue of another node with this one.
@@ -85,9 +85,9 @@ impl Catalogue {
         &mut self,
         update: CatalogueUpdate,
         root: RootSigners<'_>,
-    ) -> Result<Reconciled, String> {
+    ) -> Result<Reconciled, UpdateError> {
         update.check_end()?;
-        let fleet = update.fleet(&root.rights(None))?.ok_or("it has no fleet document")?;
+        let fleet = update.fleet(&root.rights(None))?.ok_or(UpdateError::NoFleet)?;
         let rights = root.rights(Some(&fleet));
         let comparison = self.compare(update, &rights);
         let verdict = match comparison.other.epoch().compare(&self.epoch()) {
@@ -173,7 +173,7 @@ impl Catalogue {
 
     fn judge_later_recovery(&self, comparison: &Comparison, rights: &SignerRights) -> Verdict {
         let other = &comparison.other;
-        if other.check_recovery(rights).is_err() {
+        if !other.has_signed_recovery(rights) {
             return Verdict::Conflict { kind: ConflictKind::UnverifiedRecovery, gives_way: false };
         }
         // Any node can attach another identity to the signature of a recovery that this one follows already.
@@ -192,7 +192,7 @@ impl Catalogue {
             let order = one.recovery_order().filter(|order| order.replaces.contains(&replaced.history));
             order.map(|order| (order.time_ms, order.id))
         };
-        let theirs = replaces(other, self).filter(|_| other.check_recovery(rights).is_ok());
+        let theirs = replaces(other, self).filter(|_| other.has_signed_recovery(rights));
         let own = replaces(self, other);
         let gives_way = own.is_none() && other.seniority() > self.seniority();
         if theirs > own || gives_way && self.is_founding_of(other) && !comparison.loses_versions {

@@ -10,7 +10,7 @@ use crate::history::document_path::DocumentPath;
 use crate::history::entry::VoterChange;
 use crate::history::recovery_order::RecoveryOrder;
 use crate::history::signature::SignedDocument;
-use crate::history::signer_rights::SignerRights;
+use crate::history::signer_rights::{SignatureProblem, SignerRights};
 
 /// The operator's signatures for a recovery. Both have the path [`DocumentPath::recovery`], and the new number of
 /// recoveries as their version.
@@ -20,6 +20,23 @@ pub struct RecoveryProof {
     pub count: SignedDocument,
     /// Contains a [`RecoveryOrder`]. It is optional in the admin API, and recoveries of release 0.2.0 lack it.
     pub order: Option<SignedDocument>,
+}
+
+/// Why a history cannot be continued with a [`RecoveryProof`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RecoveryError {
+    #[error("expected a signature of a recovery")]
+    NoProof,
+    #[error("expected an order to recover this history")]
+    NoOrder,
+    #[error("the recovery of the history: {0}")]
+    Signature(#[from] SignatureProblem),
+    #[error("the history was recovered {recoveries} times; try again")]
+    Outdated { recoveries: u64 },
+    #[error("the history has no further index")]
+    LastIndex,
+    #[error("the index or the time of the snapshot is too high; use another one")]
+    SnapshotTooLate,
 }
 
 impl Catalogue {
@@ -60,14 +77,14 @@ impl Catalogue {
         proof: RecoveryProof,
         voter: &VoterChange,
         rights: &SignerRights,
-    ) -> Result<(), String> {
-        let index = self.index.checked_add(1).ok_or("the history has no further index")?;
+    ) -> Result<(), RecoveryError> {
+        let index = self.index.checked_add(1).ok_or(RecoveryError::LastIndex)?;
         let recovery =
             Recovery { modified: index, proof: proof.count, random: Some(voter.id), order: proof.order };
         recovery.check(self.history, rights)?;
         let is_earlier = recovery.order.is_some() && recovery.id() <= self.epoch().recovery;
         if Some(recovery.proof.version) != self.recoveries().checked_add(1) || is_earlier {
-            return Err(format!("the history was recovered {} times; try again", self.recoveries()));
+            return Err(RecoveryError::Outdated { recoveries: self.recoveries() });
         }
         let lost = self.voters().filter(|voter| voter.is_voter);
         let lost: Vec<_> =
@@ -86,12 +103,12 @@ impl Catalogue {
         proof: RecoveryProof,
         voter: VoterChange,
         rights: &SignerRights,
-    ) -> Result<(), String> {
+    ) -> Result<(), RecoveryError> {
         let order = proof.order.as_ref().and_then(|order| RecoveryOrder::parse(order.contents.as_ref()?));
-        let time_ms = order.ok_or("expected an order to recover this history")?.time_ms;
+        let time_ms = order.ok_or(RecoveryError::NoOrder)?.time_ms;
         self.index = self.index.max(time_ms).max(Self::REBUILT_INDEX_MIN);
         if self.index > RESTORED_INDEX_MAX {
-            return Err("the index or the time of the snapshot is too high; use another one".to_owned());
+            return Err(RecoveryError::SnapshotTooLate);
         }
         self.recover(proof, &VoterChange { wanted: Some(self.voters_wanted()), ..voter }, rights)?;
         // Clients may hold entity tags of lost versions, also from an earlier restore of the same snapshot.
@@ -106,9 +123,9 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Checks the signatures of the last recovery.
-    pub(super) fn check_recovery(&self, rights: &SignerRights) -> Result<(), String> {
-        self.recovery().ok_or("it lacks the signature of the recovery")?.check(self.history, rights)
+    /// Returns whether the history was recovered, and the signatures of the last recovery are accepted.
+    pub(super) fn has_signed_recovery(&self, rights: &SignerRights) -> bool {
+        self.recovery().is_some_and(|recovery| recovery.check(self.history, rights).is_ok())
     }
 }
 
@@ -125,20 +142,18 @@ impl Recovery {
     }
 
     /// Checks that an operator has signed this recovery of `history`.
-    fn check(&self, history: u64, rights: &SignerRights) -> Result<(), String> {
+    fn check(&self, history: u64, rights: &SignerRights) -> Result<(), RecoveryError> {
         let signed = || [&self.proof].into_iter().chain(&self.order);
         let is_recovery = |signed: &SignedDocument| {
             signed.path == DocumentPath::recovery() && signed.version == self.proof.version
         };
         if !signed().all(is_recovery) || self.proof.contents.is_some() {
-            return Err("expected a signature of a recovery".to_owned());
+            return Err(RecoveryError::NoProof);
         }
         if self.order.is_some() && self.order().is_none_or(|order| order.history != history) {
-            return Err("expected an order to recover this history".to_owned());
+            return Err(RecoveryError::NoOrder);
         }
-        signed()
-            .try_for_each(|signed| rights.check(signed))
-            .map_err(|problem| format!("the recovery of the history: {problem}"))
+        Ok(signed().try_for_each(|signed| rights.check(signed))?)
     }
 }
 
@@ -151,7 +166,11 @@ mod tests {
     use super::*;
     use crate::history::testing::{Author, append, founded, node, voter};
 
-    fn recover(catalogue: &mut Catalogue, proof: RecoveryProof, rights: &SignerRights) -> Result<(), String> {
+    fn recover(
+        catalogue: &mut Catalogue,
+        proof: RecoveryProof,
+        rights: &SignerRights,
+    ) -> Result<(), RecoveryError> {
         catalogue.recover(
             proof,
             &VoterChange { id: 9, node: node("survivor"), is_voter: true, wanted: None },
@@ -178,7 +197,8 @@ mod tests {
         for proof in
             [root.recovery(1, Some(200), &[]), root.recovery(3, None, &[]), root.recovery(2, Some(99), &[])]
         {
-            assert!(recover(&mut catalogue, proof, &root.rights("")).unwrap_err().contains("try again"));
+            let recovered = recover(&mut catalogue, proof, &root.rights(""));
+            assert_eq!(recovered, Err(RecoveryError::Outdated { recoveries: 1 }));
         }
         assert_eq!(catalogue.recoveries(), 1);
     }
@@ -208,6 +228,6 @@ mod tests {
         let alice = Author::new(2);
         let rights = root.rights(&alice.listed("tenants = [\"recovery\"]\n"));
         let refusal = recover(&mut founded(&root), alice.recovery(1, None, &[]), &rights).unwrap_err();
-        assert!(refusal.contains("`alice` may not sign"), "{refusal}");
+        assert!(refusal.to_string().contains("`alice` may not sign"), "{refusal}");
     }
 }

@@ -130,7 +130,7 @@ fn forged_and_replayed_records_change_nothing() {
         assert_eq!(target.document(&path("acme")), catalogue.document(&path("acme")));
         let rejected =
             installed.map(|rejected| rejected.into_iter().map(|document| document.problem.to_string()));
-        rejected.map_or_else(|error| error, |problems| problems.collect::<Vec<_>>().join(", "))
+        rejected.map_or_else(|error| error.to_string(), |problems| problems.collect::<Vec<_>>().join(", "))
     };
     // A thief's own documents, a replay under a higher index, and another text under the same version.
     let mut forged = catalogue.clone();

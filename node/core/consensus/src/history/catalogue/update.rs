@@ -34,6 +34,27 @@ pub struct CatalogueUpdate {
     pub(super) recovery: Option<RecoveryId>,
 }
 
+/// Why the records of another node are refused as a whole. Each message continues a sentence about the update.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum UpdateError {
+    #[error("it is empty, or contains records from after its end")]
+    Malformed,
+    #[error("it has no fleet document")]
+    NoFleet,
+    #[error(transparent)]
+    FleetSignature(#[from] RejectedDocument),
+    #[error("it ends at entry {end}, and this node has {own}")]
+    Outdated { end: u64, own: u64 },
+    #[error("it belongs to another history; a fleet has one")]
+    OtherHistory,
+    #[error("it belongs to another recovery")]
+    OtherRecovery,
+    #[error("it does not continue the changes that this node has")]
+    OtherChanges,
+    #[error("its documents contradict those of this node")]
+    OtherDocuments,
+}
+
 /// The record with which a page begins; the first one by default.
 #[derive(Debug, Default)]
 pub(in crate::history) struct PageCursor(pub(super) Option<RecordKey>);
@@ -94,7 +115,7 @@ impl Catalogue {
         update: CatalogueUpdate,
         root: RootSigners<'_>,
         fleet: Option<&Fleet>,
-    ) -> Result<Vec<RejectedDocument>, String> {
+    ) -> Result<Vec<RejectedDocument>, UpdateError> {
         let rights = update.rights(root, fleet)?;
         self.check_continuation(&update)?;
         let VerifiedRecords { accepted, rejected } = self.verify(update.records, &rights);
@@ -108,19 +129,19 @@ impl Catalogue {
         continued.forget_old_changes();
         continued.erase_in_copies(self.erasures.digest());
         if continued.checksum().zip(update.checksum).is_some_and(|(own, theirs)| own != theirs) {
-            return Err("it does not continue the changes that this node has".to_owned());
+            return Err(UpdateError::OtherChanges);
         }
         *self = continued;
         Ok(rejected)
     }
 
-    fn check_continuation(&self, update: &CatalogueUpdate) -> Result<(), String> {
+    fn check_continuation(&self, update: &CatalogueUpdate) -> Result<(), UpdateError> {
         if !update.is_newer_than(self) {
-            return Err(format!("it ends at entry {}, and this node has {}", update.index, self.index));
+            return Err(UpdateError::Outdated { end: update.index, own: self.index });
         }
         match update.epoch().compare(&self.epoch()).filter(|_| self.index > 0) {
-            None if self.index > 0 => Err("it belongs to another history; a fleet has one".to_owned()),
-            Some(Ordering::Less | Ordering::Greater) => Err("it belongs to another recovery".to_owned()),
+            None if self.index > 0 => Err(UpdateError::OtherHistory),
+            Some(Ordering::Less | Ordering::Greater) => Err(UpdateError::OtherRecovery),
             _ => update.check_end(),
         }
     }
@@ -164,25 +185,25 @@ impl CatalogueUpdate {
         is_same.then_some(self)
     }
 
-    pub(super) fn check_end(&self) -> Result<(), String> {
+    pub(super) fn check_end(&self) -> Result<(), UpdateError> {
         if self.index == 0 || self.records.iter().any(|record| record.modified() > self.index) {
-            return Err("it is empty, or contains records from after its end".to_owned());
+            return Err(UpdateError::Malformed);
         }
         Ok(())
     }
 
     /// Returns the rights according to the fleet document of the update, or to `in_force` if it has none.
-    fn rights(&self, root: RootSigners<'_>, in_force: Option<&Fleet>) -> Result<SignerRights, String> {
+    fn rights(&self, root: RootSigners<'_>, in_force: Option<&Fleet>) -> Result<SignerRights, UpdateError> {
         let new = self.fleet(&root.rights(None))?;
         Ok(root.rights(new.as_ref().or(in_force)))
     }
 
     /// Returns the fleet document, if the update contains one. `root` are the rights of the root signers.
-    pub(super) fn fleet(&self, root: &SignerRights) -> Result<Option<Fleet>, String> {
+    pub(super) fn fleet(&self, root: &SignerRights) -> Result<Option<Fleet>, UpdateError> {
         let is_fleet = |record: &&Record| record.key() == RecordKey::Document(DocumentPath::fleet());
         let Some(Record::Document(fleet)) = self.records.iter().find(is_fleet) else { return Ok(None) };
         let Some(signed) = &fleet.active else { return Ok(None) };
-        root.check(signed).map_err(|problem| format!("{}: {problem}", signed.path))?;
+        root.check(signed).map_err(|problem| RejectedDocument::new(signed, &problem))?;
         Ok(signed.fleet())
     }
 }

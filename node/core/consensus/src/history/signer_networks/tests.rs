@@ -7,7 +7,7 @@ use graticule_node_reader::source::Source;
 
 use crate::history::RootSigners;
 use crate::history::testing::{Author, BOTH, append, change, fleet, founded, immediate, mesh, node, tenant};
-use crate::history::{Catalogue, DocumentsInForce, Revision, check_change};
+use crate::history::{Catalogue, ChangeRefusal, DocumentsInForce, Revision, check_change};
 
 const ROOT: u8 = 1;
 const ALICE: u8 = 2;
@@ -32,13 +32,12 @@ fn history(revisions: impl IntoIterator<Item = Revision>) -> Catalogue {
     catalogue
 }
 
-fn publish(catalogue: &Catalogue, revision: Revision) -> Result<(), String> {
-    let checked = check_change(
+fn publish(catalogue: &Catalogue, revision: Revision) -> Result<(), ChangeRefusal> {
+    check_change(
         catalogue,
         RootSigners { mesh: &mesh(), keys: &[Author::new(ROOT).key()] },
         &change(vec![revision], false),
-    );
-    checked.map_err(|refusal| refusal.to_string())
+    )
 }
 
 fn in_force(catalogue: &Catalogue, previous: &DocumentsInForce) -> DocumentsInForce {
@@ -75,7 +74,7 @@ fn addresses_outside_the_networks_are_not_published() {
         ISSUER.replace("login.example", "10.0.1.1"),
         format!("{ISSUER}jwks = 'https://[fd00::1]/keys'\n"),
     ] {
-        let refusal = publish(&catalogue, beta(ALICE, 1, &outside)).unwrap_err();
+        let refusal = publish(&catalogue, beta(ALICE, 1, &outside)).unwrap_err().to_string();
         assert!(refusal.contains("outside the `backend_networks` of signer `alice`"), "{refusal}");
         assert_eq!(publish(&catalogue, beta(ROOT, 1, &outside)), Ok(()), "{outside}");
     }
@@ -85,14 +84,15 @@ fn addresses_outside_the_networks_are_not_published() {
 fn version_for_the_rollback_must_be_within_the_networks_too() {
     let fallback = beta(ALICE, 1, &named_pool("10.0.1.1:80")).fallback;
     let refusal = publish(&history([listing(2, LIMITED)]), Revision { fallback, ..beta(ALICE, 1, "") });
-    assert!(refusal.unwrap_err().contains("version 2 names `10.0.1.1:80`"));
+    assert!(refusal.unwrap_err().to_string().contains("version 2 names `10.0.1.1:80`"));
 }
 
 #[test]
 fn fleet_document_cannot_exclude_addresses_in_force() {
     let catalogue = history([listing(2, ""), beta(ALICE, 1, "")]);
     assert_eq!(publish(&catalogue, listing(4, LIMITED)), Ok(()));
-    let refusal = publish(&catalogue, listing(4, "backend_networks = ['10.0.0.1']\n")).unwrap_err();
+    let refusal =
+        publish(&catalogue, listing(4, "backend_networks = ['10.0.0.1']\n")).unwrap_err().to_string();
     assert!(refusal.contains("tenants/beta.toml would no longer be valid"), "{refusal}");
     assert!(refusal.contains("10.0.0.2:80") && !refusal.contains("retired"), "{refusal}");
 }
@@ -154,7 +154,7 @@ fn signer_with_backends_names_no_others() {
         assert_eq!(publish(&catalogue, beta(ALICE, 1, &named_pool(inside))), Ok(()), "{inside}");
     }
     for outside in ["kubernetes:shop2/api", "consul:api2", "eureka:api", "api.bank.svc:80", "10.0.0.1:81"] {
-        let refusal = publish(&catalogue, beta(ALICE, 1, &named_pool(outside))).unwrap_err();
+        let refusal = publish(&catalogue, beta(ALICE, 1, &named_pool(outside))).unwrap_err().to_string();
         assert!(refusal.contains("not among the `backends` of signer `alice`"), "{refusal}");
         let forced = history([listing(2, SERVICES), beta(ALICE, 1, &named_pool(outside))]);
         assert_eq!(in_force(&forced, &DocumentsInForce::default()).rejected.len(), 1);
@@ -173,7 +173,7 @@ fn signer_with_backends_reaches_no_others_through_a_plan_or_shared_pool() {
         let beta = Author::new(ALICE).rewrite("tenants/beta.toml", 1, |version| {
             format!("version = {version}\n{rules}\n{key} = 'bank'\n")
         });
-        let refusal = publish(&catalogue, beta).unwrap_err();
+        let refusal = publish(&catalogue, beta).unwrap_err().to_string();
         assert!(refusal.contains("it uses `consul:bank`"), "{refusal}");
     }
 }

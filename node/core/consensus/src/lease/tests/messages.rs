@@ -4,6 +4,7 @@ use graticule_node_policy::document::testing::policy_with_budgets;
 use proptest::prelude::*;
 
 use super::cluster::{A, B, Cluster, STRICT};
+use crate::CodecError;
 use crate::lease::messages::{AskOutcome, Grant, Leases, Unspent};
 use crate::lease::portion::{Demand, Portion};
 use crate::lease::{Answer, Ask};
@@ -24,7 +25,7 @@ fn largest_ask_fits_its_limit_and_a_larger_one_is_refused() {
     assert!(ask.encode().len() <= Ask::BYTES_MAX);
     assert_eq!(Ask::decode(&ask.encode()).as_ref(), Ok(&ask));
     ask.budgets.push(ask.budgets[0].clone());
-    assert_eq!(Ask::decode(&ask.encode()), Err("too many budgets".to_owned()));
+    assert_eq!(Ask::decode(&ask.encode()), Err(CodecError::TooMany("budgets")));
 }
 
 #[test]

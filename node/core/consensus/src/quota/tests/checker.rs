@@ -33,13 +33,13 @@ pub(super) enum Failure {
     },
 }
 
-/// Checks a quota of `limit` per minute in a fleet of `nodes`.
-pub(super) fn check(
+/// Returns the first violation of a quota of `limit` per minute in a fleet of `nodes`.
+pub(super) fn violation(
     responses: &[Response],
     failures: &[Failure],
     limit: u64,
     nodes: u64,
-) -> Result<(), String> {
+) -> Option<String> {
     let mut minutes = BTreeMap::<_, Vec<_>>::new();
     for response in responses {
         minutes.entry(response.time / 60_000).or_default().push(*response);
@@ -61,14 +61,16 @@ pub(super) fn check(
                 Failure::CutOff { node, from, until } => {
                     let spent = admitted(Some(node), from + 1_000, until);
                     if spent > limit / nodes {
-                        return Err(format!("minute {minute}: {spent} admitted during {failure:?}"));
+                        return Some(format!("minute {minute}: {spent} admitted during {failure:?}"));
                     }
                     admitted(Some(node), from - 1_000, until + 3_000) + limit / 512
                 }
             };
         }
         if total > bound {
-            return Err(format!("minute {minute}: {total} admitted, and the bound is {bound}: {failures:?}"));
+            return Some(format!(
+                "minute {minute}: {total} admitted, and the bound is {bound}: {failures:?}"
+            ));
         }
         let mut sum = 0;
         for moment in responses.chunk_by(|one, other| one.time == other.time) {
@@ -80,9 +82,9 @@ pub(super) fn check(
                 _ => sum + response.amount <= limit,
             };
             if let Some(response) = refused.into_iter().find(is_wrong) {
-                return Err(format!("minute {minute}: {response:?} is refused after {sum} of {limit}"));
+                return Some(format!("minute {minute}: {response:?} is refused after {sum} of {limit}"));
             }
         }
     }
-    Ok(())
+    None
 }

@@ -2,7 +2,7 @@
 
 use graticule_node_base::calendar::Period;
 
-use super::checker::{Failure, Response, Status, check};
+use super::checker::{Failure, Response, Status, violation};
 use super::fleet::{Fleet, LATENCY_MAX, START};
 
 fn monthly(limit: u64) -> Fleet {
@@ -214,8 +214,8 @@ fn large_amounts_at_two_nodes_do_not_block_each_other() {
     assert_eq!((fleet.admitted(), fleet.responses.len()), (100_000, 6));
 }
 
-/// Offers about twice a quota per minute, for 100 s.
-fn random_run(seed: u64, has_failures: bool) -> Result<(), String> {
+/// Offers about twice a quota per minute, for 100 s. Returns what went wrong.
+fn random_run(seed: u64, has_failures: bool) -> Option<String> {
     let nodes = [3, 5][seed as usize % 2];
     let limit = [10, 100, 700, 3_000, 1_000_000][seed as usize / 2 % 5];
     let mut fleet = Fleet::new(nodes, limit, Period::Minute, seed);
@@ -261,15 +261,15 @@ fn random_run(seed: u64, has_failures: bool) -> Result<(), String> {
         && fleet.responses.iter().all(|response| response.status == Status::Admitted)
         && limit > 10
     {
-        return Err("the quota was never reached".to_owned());
+        return Some("the quota was never reached".to_owned());
     }
-    check(&fleet.responses, &fleet.failures, limit, nodes as u64)
+    violation(&fleet.responses, &fleet.failures, limit, nodes as u64)
 }
 
 /// Returns the seeds that fail, with the reason. `QUOTA_SEEDS` selects a longer run.
 fn failing_seeds(has_failures: bool) -> Vec<(u64, String)> {
     let seeds = 0..std::env::var("QUOTA_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
-    seeds.filter_map(|seed| Some((seed, random_run(seed, has_failures).err()?))).collect()
+    seeds.filter_map(|seed| Some((seed, random_run(seed, has_failures)?))).collect()
 }
 
 #[test]
@@ -294,8 +294,11 @@ fn checker_notices_one_request_too_many_or_too_few() {
     let three = [10, 20, 30].map(|second| response(second, Status::Admitted));
     let crash = |second: u64| [Failure::Crash { node: 0, time: START + second * 1_000 }];
     let cut_off = [Failure::CutOff { node: 0, from: START, until: START + 40_000 }];
-    assert!(check(&three, &[], 3, 3).is_ok() && check(&three, &crash(21), 2, 3).is_ok());
-    assert!(check(&three, &[], 2, 3).is_err() && check(&three, &crash(22), 2, 3).is_err());
-    assert!(check(&three, &cut_off, 9, 3).is_ok() && check(&three, &cut_off, 8, 3).is_err());
-    assert!(check(&[three[0], response(11, Status::Exceeded)], &[], 2, 3).is_err());
+    let holds = |responses: &[Response], failures: &[Failure], limit| {
+        violation(responses, failures, limit, 3).is_none()
+    };
+    assert!(holds(&three, &[], 3) && holds(&three, &crash(21), 2));
+    assert!(!holds(&three, &[], 2) && !holds(&three, &crash(22), 2));
+    assert!(holds(&three, &cut_off, 9) && !holds(&three, &cut_off, 8));
+    assert!(!holds(&[three[0], response(11, Status::Exceeded)], &[], 2));
 }

@@ -138,7 +138,8 @@ impl Descriptions {
         {
             return known;
         }
-        let contents = reader.read(path, BYTES_MAX).map_err(DescriptionError::Unreadable)?;
+        let contents =
+            reader.read(path, BYTES_MAX).map_err(|error| DescriptionError::Unreadable(error.to_string()))?;
         let digest = Digest::of(&contents);
         self.known(digest).unwrap_or_else(|| {
             let api = compile(&contents, digest).map(Arc::new);

@@ -10,7 +10,7 @@ use crate::digest::Digest;
 /// Provides the files in a directory of documents. Paths are relative to it, and have no `..`.
 pub trait FileReader: Debug + Send + Sync {
     /// Returns the contents of a file, or why it cannot be read.
-    fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, String>;
+    fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, FileError>;
 
     /// Returns whether an operator has deleted a file. A history publishes files together with the documents that name
     /// them, so a file that is missing there is a fault instead.
@@ -35,15 +35,29 @@ pub trait FileReader: Debug + Send + Sync {
 
     /// Returns the trusted certificates in the contents of a file, in DER, or what is wrong with it. Readers
     /// whose documents are only compared need not decode them.
-    fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    fn authorities(&self, contents: &[u8]) -> Result<Vec<Vec<u8>>, FileError> {
         Ok(vec![contents.to_vec()])
     }
 }
 
+/// Why a file that a document names cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    #[error("there is no such file")]
+    Missing,
+    #[error("it contains a private key, and documents must not refer to such files")]
+    PrivateKey,
+    /// Has what the parser of certificates says. The text continues the words "the file".
+    #[error("{0}")]
+    Certificates(String),
+    #[error(transparent)]
+    Disk(#[from] std::io::Error),
+}
+
 /// Files in memory, by path.
 impl FileReader for BTreeMap<String, Bytes> {
-    fn read(&self, path: &str, _bytes_max: usize) -> Result<Bytes, String> {
-        self.get(path).cloned().ok_or_else(|| "there is no such file".to_owned())
+    fn read(&self, path: &str, _bytes_max: usize) -> Result<Bytes, FileError> {
+        self.get(path).cloned().ok_or(FileError::Missing)
     }
 }
 

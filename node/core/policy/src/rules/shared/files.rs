@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 
 use super::descriptions::{DescriptionError, DescriptionFile, Descriptions, digest_of};
-pub use super::file_reader::FileReader;
+pub use super::file_reader::{FileError, FileReader};
 use super::network_list::NetworkList;
 use crate::digest::Digest;
 
@@ -50,7 +50,7 @@ impl Files {
     pub(crate) fn get(&self, path: &str) -> Option<Result<File, String>> {
         let reader = self.reader()?;
         let read = || {
-            let contents = reader.read(path, Self::BYTES_MAX)?;
+            let contents = reader.read(path, Self::BYTES_MAX).map_err(|error| error.to_string())?;
             Ok(File { digest: Digest::of(&contents), contents })
         };
         Some(self.read.borrow_mut().entry(path.into()).or_insert_with(read).clone())
@@ -112,9 +112,9 @@ mod tests {
     struct Changing(AtomicU8);
 
     impl FileReader for Changing {
-        fn read(&self, path: &str, _: usize) -> Result<Bytes, String> {
+        fn read(&self, path: &str, _: usize) -> Result<Bytes, FileError> {
             let contents = vec![self.0.fetch_add(1, Ordering::Relaxed)];
-            if path == "missing" { Err("not found".to_owned()) } else { Ok(contents.into()) }
+            if path == "missing" { Err(FileError::Missing) } else { Ok(contents.into()) }
         }
     }
 

@@ -13,7 +13,7 @@ use graticule_node_reader::value_readers::{file_path, text};
 
 use super::descriptions::{DescriptionError, DescriptionFile, digest_of};
 use super::feed::FeedName;
-use super::files::{File, Files, UsedFiles};
+use super::files::{File, FileError, Files, UsedFiles};
 use super::list_file;
 use crate::digest::{Canonical, Digest};
 use crate::names::{HostPattern, PoolName};
@@ -147,7 +147,7 @@ impl<'r> GateReader<'r> {
         if is_deleted {
             return Some(Arc::default());
         }
-        let report = |problem: String| {
+        let report = |problem: FileError| {
             let message = format!("the authorities in `{path}` cannot be used: the file {problem}");
             self.diagnostics.error_with(location, message, "put their certificates there, in PEM");
         };

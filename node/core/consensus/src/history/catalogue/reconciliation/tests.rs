@@ -131,7 +131,7 @@ fn later_versions_of_another_branch_do_not_hide_a_lost_change() {
         RootSigners { mesh: &mesh(), keys: &[root().key()] },
         None,
     );
-    assert!(copied.unwrap_err().contains("does not continue"));
+    assert_eq!(copied, Err(UpdateError::OtherChanges));
     assert_eq!(meet(&one, &other), conflict(ConflictKind::Fork, true));
 }
 

@@ -7,14 +7,14 @@ use crate::history::testing::{
 };
 
 /// Installs an update at a node whose root signer is the first author.
-fn install(target: &mut Catalogue, update: CatalogueUpdate) -> Result<Vec<RejectedDocument>, String> {
+fn install(target: &mut Catalogue, update: CatalogueUpdate) -> Result<Vec<RejectedDocument>, UpdateError> {
     target.install(update, RootSigners { mesh: &mesh(), keys: &[Author::new(1).key()] }, None)
 }
 
 /// Returns why an update is refused, and checks that it has changed nothing.
 fn refusal(target: &Catalogue, update: CatalogueUpdate) -> String {
     let mut changed = target.clone();
-    let refusal = install(&mut changed, update).unwrap_err();
+    let refusal = install(&mut changed, update).unwrap_err().to_string();
     assert_eq!(changed.since(0), target.since(0));
     refusal
 }

@@ -5,7 +5,7 @@ use graticule_node_reader::source::Source;
 
 use super::*;
 use crate::document::testing::{FLEET, key_digest, shown, tenant};
-use crate::document::{FileReader, Publishing, load_with_files};
+use crate::document::{FileError, FileReader, Publishing, load_with_files};
 use crate::policy::Tenant;
 
 /// A node with copied files. Its documents may name the file `list`.
@@ -22,8 +22,8 @@ struct Node {
 struct List(Option<String>);
 
 impl FileReader for List {
-    fn read(&self, _: &str, _: usize) -> Result<Bytes, String> {
-        self.0.clone().map(Bytes::from).ok_or_else(|| "not found".to_owned())
+    fn read(&self, _: &str, _: usize) -> Result<Bytes, FileError> {
+        self.0.clone().map(Bytes::from).ok_or(FileError::Missing)
     }
 
     fn is_deleted(&self, _: &str) -> bool {
