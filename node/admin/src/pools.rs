@@ -195,3 +195,26 @@ pub(super) fn backend_condition(member: &Member) -> &'static str {
 const SOURCES_MAX: usize = 16;
 /// Failures at a backend or a model that has had no request for so long are no problem any more.
 pub(super) const FAILURE_AGE_MAX: Duration = Duration::from_hours(24);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_of_the_api_can_tell_a_failing_status_from_other_faults() {
+        let status = |fault: Fault| {
+            let backend = api::PoolBackend {
+                address: "10.0.0.1:80".parse().unwrap(),
+                weight: 1,
+                healthy: true,
+                condition: "usable".to_owned(),
+                ejected_for_ms: None,
+                failures: 1,
+                failing: true,
+                last_failure: Some(fault.to_string()),
+            };
+            backend.last_failed_status()
+        };
+        assert_eq!([Fault::Status(503), Fault::Refused].map(status), [Some(503), None]);
+    }
+}

@@ -23,7 +23,7 @@ pub(super) fn health(state: &AdminState) -> api::Health {
 }
 
 pub(super) fn ready(state: &AdminState) -> api::Ready {
-    let reasons: Vec<_> = state.shared.unready_reasons().map(str::to_owned).collect();
+    let reasons: Vec<_> = state.shared.unready_reasons().map(|reason| reason.to_string()).collect();
     api::Ready { ready: reasons.is_empty(), reasons }
 }
 

@@ -261,6 +261,14 @@ pub struct PoolBackend {
     pub last_failure: Option<String>,
 }
 
+impl PoolBackend {
+    /// Returns the status with which the backend has responded, if that was its last failure.
+    pub fn last_failed_status(&self) -> Option<u16> {
+        // Every release writes such a failure as `status 503`.
+        self.last_failure.as_ref()?.strip_prefix("status ")?.parse().ok()
+    }
+}
+
 /// An element of `GET /v1/tunnels`: a peer to which the called node maintains a control tunnel.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Tunnel {

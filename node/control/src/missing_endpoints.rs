@@ -15,7 +15,7 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{PoolState, SourceStatus};
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::Clock;
-use graticule_node_state::NodeState;
+use graticule_node_state::{NodeState, Unready};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -140,7 +140,7 @@ pub fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>, background: A
 }
 
 async fn offer(shared: &NodeState, background: &Background, lacked_by_peer: usize) -> Option<Offer> {
-    if shared.unready_reasons().any(|reason| reason != "cordoned") {
+    if shared.unready_reasons().any(|reason| reason != Unready::Cordoned) {
         return Some(Offer::default());
     }
     let snapshot = shared.snapshot();

@@ -51,6 +51,7 @@ mod rule_confirmations;
 mod span_sender;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod unready;
 mod untrusted_proxy;
 
 pub use access_log_buffer::{AccessLogBuffer, LogMessage};
@@ -83,6 +84,7 @@ pub use request_tails::{RequestTails, TailReader, TailRecord};
 pub use revocations::{Disconnection, ReviewOrder, ReviewTask, Revocations};
 pub use rule_confirmations::RuleConfirmations;
 pub use span_sender::{SpanSender, parent_span};
+pub use unready::Unready;
 pub use untrusted_proxy::{ProxyRefusal, UntrustedProxy};
 
 /// The state that all runtimes of a node share: a snapshot, atomics and bounded queues.
@@ -321,20 +323,19 @@ impl NodeState {
         (counts.all_waiting() + queued, counts.demand.peak(now))
     }
 
-    /// Returns why load balancers should not send requests to the node, as the admin API names the
-    /// reasons. Empty if the node is ready.
-    pub fn unready_reasons(&self) -> impl Iterator<Item = &'static str> {
+    /// Returns why load balancers should not send requests to the node. Empty if the node is ready.
+    pub fn unready_reasons(&self) -> impl Iterator<Item = Unready> {
         let snapshot = self.snapshots.current.load();
         let lacks_feed = snapshot.feeds.stage == FeedStage::Starting
             && snapshot.policy.deny_feeds.iter().any(|feed| snapshot.feeds.awaits(feed));
         let reasons = [
-            (self.drain.is_draining(), "draining"),
-            (*self.readiness.joining.borrow(), "joining"),
-            (self.readiness.is_certificate_expired.load(Ordering::Relaxed), "certificate-expired"),
-            (snapshot.policy.fleet.revoked.contains(&snapshot.here.node), "revoked"),
-            (!self.readiness.left_to_peers.load().is_empty(), "endpoints-missing"),
-            (lacks_feed, "feed-missing"),
-            (snapshot.is_cordoned_here(), "cordoned"),
+            (self.drain.is_draining(), Unready::Draining),
+            (*self.readiness.joining.borrow(), Unready::Joining),
+            (self.readiness.is_certificate_expired.load(Ordering::Relaxed), Unready::CertificateExpired),
+            (snapshot.policy.fleet.revoked.contains(&snapshot.here.node), Unready::Revoked),
+            (!self.readiness.left_to_peers.load().is_empty(), Unready::EndpointsMissing),
+            (lacks_feed, Unready::FeedMissing),
+            (snapshot.is_cordoned_here(), Unready::Cordoned),
         ];
         reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason))
     }
@@ -348,7 +349,7 @@ impl NodeState {
     pub fn passes_check(&self, query: Option<&str>) -> bool {
         let excluded =
             query.and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("exclude=")));
-        self.unready_reasons().all(|reason| Some(reason) == excluded)
+        self.unready_reasons().all(|reason| excluded == Some(reason.as_ref()))
     }
 
     /// Discards what may be outdated because peers have not known this node for a while, and sent it no orders.

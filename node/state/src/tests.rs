@@ -78,7 +78,7 @@ fn only_a_starting_node_is_unready_without_the_list_of_a_denying_feed() {
     let (shared, _refusals) = shared();
     let reasons_in = |stage| {
         shared.update(|snapshot| Arc::make_mut(&mut snapshot.feeds).stage = stage);
-        shared.unready_reasons().collect::<Vec<_>>()
+        shared.unready_reasons().map(|reason| reason.to_string()).collect::<Vec<_>>()
     };
     assert!(reasons_in(FeedStage::Starting).is_empty());
     let mut denying = policy(&[]);

@@ -310,7 +310,7 @@ fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
     api::Status {
         error: None,
         stage: state.drain_control.stage().label().to_owned(),
-        unready: shared.unready_reasons().map(str::to_owned).collect(),
+        unready: shared.unready_reasons().map(|reason| reason.to_string()).collect(),
         // More digits would change with every sample.
         load: (shared.capacity.load() * 100.0).round() / 100.0,
         in_flight: shared.capacity.in_flight.total(),

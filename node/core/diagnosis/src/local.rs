@@ -37,8 +37,7 @@ pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> 
         |backend: &PoolBackend| !matches!(backend.condition.as_str(), "usable" | "standby" | "unchecked");
     let has_failed = |backend: &PoolBackend| is_out(backend) || backend.failing;
     // A backend that responds is not down: clients may have asked only for one path that is broken.
-    let responds =
-        |backend: &PoolBackend| backend.last_failure.as_ref().is_some_and(|why| why.starts_with("status "));
+    let responds = |backend: &PoolBackend| backend.last_failed_status().is_some();
     let is_down = |backend: &PoolBackend| is_out(backend) || backend.failing && !responds(backend);
     let failures = |pools: &[&Pool]| {
         let failed = pools.iter().flat_map(|pool| &pool.backends).filter(|backend| has_failed(backend));

@@ -17,7 +17,7 @@ use graticule_node_mesh::mesh::{Condition, PeerState};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background, Task};
 use graticule_node_runtime::world::Clock;
-use graticule_node_state::NodeState;
+use graticule_node_state::{NodeState, Unready};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::calls::{Responder, call_peer};
@@ -65,7 +65,9 @@ impl Publisher {
             if is_needed || before.is_some() {
                 // A node that drains or is cordoned still knows where clients should go.
                 let is_ready = self.patient_until.is_none()
-                    && shared.unready_reasons().all(|reason| matches!(reason, "draining" | "cordoned"));
+                    && shared
+                        .unready_reasons()
+                        .all(|reason| matches!(reason, Unready::Draining | Unready::Cordoned));
                 let challenges = Arc::clone(&self.own.name_server.authority.load().challenges);
                 let replaced =
                     before.filter(|old| served.as_ref().is_none_or(|new| !Arc::ptr_eq(&old.zone, &new.zone)));
