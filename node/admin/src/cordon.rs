@@ -42,13 +42,7 @@ impl PeerCall for CordonOrder {
         Access::Role(AdminRole::Operator)
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    graticule_node_control::one_argument!();
 }
 
 pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {

@@ -38,13 +38,7 @@ impl PeerCall for GetDebugReport {
         Access::Role(AdminRole::Viewer)
     }
 
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.is_empty().then_some(Self)
-    }
+    graticule_node_control::no_arguments!();
 }
 
 pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {

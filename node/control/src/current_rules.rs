@@ -59,13 +59,7 @@ impl PeerCall for LastConfirmation {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.is_empty().then_some(Self)
-    }
+    crate::no_arguments!();
 }
 
 impl Reply for Confirmation {

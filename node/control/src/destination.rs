@@ -56,13 +56,7 @@ impl PeerCall for ConfirmMove {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    crate::one_argument!();
 }
 
 impl PeerCall for CheckDestination {

@@ -90,13 +90,7 @@ impl PeerCall for CopySeries {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.is_empty().then_some(Self)
-    }
+    graticule_node_control::no_arguments!();
 }
 
 pub(super) async fn answer_peer(

@@ -197,13 +197,7 @@ impl PeerCall for HasKeys {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    graticule_node_control::one_argument!();
 }
 
 fn nodes_in(state: &TenantApiState, regions: &BTreeSet<RegionName>) -> Vec<NodeName> {

@@ -109,13 +109,7 @@ impl PeerCall for ListCall {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    crate::one_argument!();
 }
 
 const OBJECT: &str = "disks";

@@ -36,13 +36,7 @@ impl PeerCall for HasFeed {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    crate::one_argument!();
 }
 
 pub(super) fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>) {

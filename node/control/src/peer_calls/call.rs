@@ -32,6 +32,34 @@ pub trait PeerCall: Sized + 'static {
     }
 }
 
+/// Implements [`PeerCall::encode`] and [`PeerCall::decode`] for a unit struct.
+#[macro_export]
+macro_rules! no_arguments {
+    () => {
+        fn encode(&self) -> String {
+            String::new()
+        }
+
+        fn decode(arguments: &str) -> Option<Self> {
+            arguments.is_empty().then_some(Self)
+        }
+    };
+}
+
+/// Implements [`PeerCall::encode`] and [`PeerCall::decode`] for a newtype whose field is written as its text.
+#[macro_export]
+macro_rules! one_argument {
+    () => {
+        fn encode(&self) -> String {
+            self.0.to_string()
+        }
+
+        fn decode(arguments: &str) -> Option<Self> {
+            arguments.parse().ok().map(Self)
+        }
+    };
+}
+
 /// Who may make a call. Membership in the mesh does not give a node the permissions of an operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {

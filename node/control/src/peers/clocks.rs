@@ -39,13 +39,7 @@ impl PeerCall for ReadClock {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.is_empty().then_some(Self)
-    }
+    crate::no_arguments!();
 }
 
 impl Reply for Time {

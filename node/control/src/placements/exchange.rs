@@ -240,13 +240,7 @@ impl PeerCall for Confirm {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    crate::one_argument!();
 }
 
 impl PeerCall for ListUnrecorded {
@@ -276,13 +270,7 @@ impl PeerCall for CopyFrom {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    crate::one_argument!();
 }
 
 const STOPPED: &str = "it is stopped, and would accept writes if it started while cut off";

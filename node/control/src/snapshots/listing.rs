@@ -106,13 +106,7 @@ impl PeerCall for ListSnapshots {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.is_empty().then_some(Self)
-    }
+    crate::no_arguments!();
 }
 
 const TIME_MAX: Duration = Duration::from_secs(10);

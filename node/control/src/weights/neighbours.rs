@@ -23,13 +23,7 @@ impl PeerCall for HealthVerdicts {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.is_empty().then_some(Self)
-    }
+    crate::no_arguments!();
 }
 
 pub fn add_calls(router: &mut CallRouter, shared: &Arc<NodeState>) {

@@ -40,13 +40,7 @@ impl PeerCall for MissedBy {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    graticule_node_control::one_argument!();
 
     fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
         Some(Err(FAILED))
@@ -122,13 +116,7 @@ impl PeerCall for Remind {
         Access::Member
     }
 
-    fn encode(&self) -> String {
-        self.0.to_string()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        arguments.parse().ok().map(Self)
-    }
+    graticule_node_control::one_argument!();
 
     fn reply_to_malformed() -> Option<Result<Self::Reply, CallRefusal>> {
         Some(Err(FAILED))
