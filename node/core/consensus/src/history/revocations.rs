@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use graticule_node_policy::document::{ListedCredential, is_from_controller, listed_credentials, revival};
 
 use super::catalogue::Catalogue;
+use super::change_refusal::InvalidChange;
 use super::document_path::DocumentPath;
 use super::entry::Change;
 use super::memo::Memo;
@@ -16,7 +17,10 @@ use super::signature::SignedDocument;
 /// files. Fails if it adds one that was removed before, except an authority that it readmits.
 ///
 /// A document that is removed as a whole keeps its credentials, so that its removal can be undone.
-pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<Option<Vec<Memo>>, String> {
+pub fn memos_with_revocations(
+    catalogue: &Catalogue,
+    change: &Change,
+) -> Result<Option<Vec<Memo>>, InvalidChange> {
     // Only the tenant API makes amendments, and it compares each version in force itself.
     if change.is_amendment() {
         return Ok(change.memos.clone());
@@ -36,7 +40,7 @@ pub fn memos_with_revocations(catalogue: &Catalogue, change: &Change) -> Result<
             && let Some(objection) =
                 revival(&source, new.difference(&old), &known, catalogue.latest_version(path))
         {
-            return Err(format!("{path}: {objection}"));
+            return Err(InvalidChange::Revoked { path: path.clone(), objection });
         }
         known.extend(memos.iter().filter(|memo| memo.path == *path).flat_map(|memo| &memo.revoked));
         let mut removed: Vec<_> = old.difference(&new).collect();
@@ -132,7 +136,7 @@ mod tests {
     fn publish(
         catalogue: &mut Catalogue,
         revise: impl Fn(&Catalogue) -> Vec<Revision>,
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidChange> {
         let change = change(revise(catalogue), true);
         let memos = memos_with_revocations(catalogue, &change)?;
         append(catalogue, [Entry::Change(Change { memos, ..change })]);
@@ -145,7 +149,10 @@ mod tests {
         publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[LEAKED, GOOD])]).unwrap();
         publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[GOOD])]).unwrap();
         let refusal = publish(&mut catalogue, |known| vec![with_keys(known, "acme", &[LEAKED])]).unwrap_err();
-        assert!(refusal.starts_with("tenants/acme.toml: the key with the digest abababab.."), "{refusal}");
+        assert!(
+            refusal.to_string().starts_with("tenants/acme.toml: the key with the digest abababab.."),
+            "{refusal}"
+        );
         let in_file =
             |known: &Catalogue| vec![list(known, &[LEAKED]), with_keys(known, "acme", &["file:keys.txt"])];
         assert!(publish(&mut catalogue, in_file).is_err());
@@ -195,7 +202,10 @@ mod tests {
         publish(&mut catalogue, |known| vec![with_users(known, &[ANN_CHANGED], "")]).unwrap();
         for (stale, user) in [(ANN, "ann"), (BOB, "bob")] {
             let refusal = publish(&mut catalogue, |known| vec![with_users(known, &[stale], "")]).unwrap_err();
-            assert!(refusal.contains(&format!("the password of the user `{user}` was revoked")), "{refusal}");
+            assert!(
+                refusal.to_string().contains(&format!("the password of the user `{user}` was revoked")),
+                "{refusal}"
+            );
             let in_file =
                 |known: &Catalogue| vec![list(known, &[stale]), with_users(known, &["file:keys.txt"], "")];
             assert!(publish(&mut catalogue, in_file).is_err());
@@ -234,7 +244,7 @@ mod tests {
             trust(&mut catalogue, &old, 0).unwrap();
             trust(&mut catalogue, &new, 0).unwrap();
             let latest = catalogue.latest_version(&path("acme"));
-            let refusal = trust(&mut catalogue, &old, 0).unwrap_err();
+            let refusal = trust(&mut catalogue, &old, 0).unwrap_err().to_string();
             assert!(refusal.contains(&format!("`readmit = {latest}`")), "{refusal}");
             trust(&mut catalogue, &old, latest).unwrap();
             publish(&mut catalogue, |known| vec![with_users(known, &[], "")]).unwrap();
