@@ -9,6 +9,7 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{WafBlock, WafBlockQuery, WafBlocks, WafMatch};
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_base::waf_outcome::Verdict;
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Absent, Access, Audience, CallRouter, Deadline, Pace, PeerCall};
@@ -16,7 +17,6 @@ use graticule_node_control::tokens::bearer;
 use graticule_node_http::headers::REQUEST_ID_BYTES_MAX;
 use graticule_node_http::path;
 use graticule_node_routing::decide::permitted_regions;
-use graticule_node_telemetry_core::access_log::rfc_3339;
 use graticule_node_waf_core::Block;
 
 use super::{AdminState, problems};

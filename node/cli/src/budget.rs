@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_api::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage, Reported, client};
-use time::UtcDateTime;
+use graticule_node_api::{
+    Budget, BudgetQuery, Domain, QuotaQuery, QuotaResetQuery, QuotaUsage, Reported, client,
+};
 
 use super::client::{block_on, call_as};
 use super::confirmation::Confirmation;
@@ -126,17 +127,12 @@ fn quotas(usage: &[QuotaUsage]) -> String {
             format!("{limit}/{}", usage.period),
             format!("{}{used}", if usage.complete { "" } else { "at least " }),
             remaining,
-            minute(Some(usage.resets_s)),
-            if usage.remaining == 0 { "used up".to_owned() } else { minute(usage.runs_out_s) },
+            Domain::shown_time(Some(usage.resets_s)),
+            if usage.remaining == 0 { "used up".to_owned() } else { Domain::shown_time(usage.runs_out_s) },
         ]
     };
     let rows: Vec<_> = usage.iter().map(row).collect();
     table(&["QUOTA", "CONSUMER", "LIMIT", "USED", "REMAINING", "RESETS UTC", "RUNS OUT UTC"], &rows)
-}
-
-fn minute(time_s: Option<u64>) -> String {
-    let time = time_s.and_then(|time_s| UtcDateTime::from_unix_timestamp(time_s.cast_signed()).ok());
-    or_dash(time.map(|time| format!("{} {:02}:{:02}", time.date(), time.hour(), time.minute())))
 }
 
 /// Returns the demand and the use. Nodes measure neither for a quota.

@@ -10,6 +10,7 @@ use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
 use graticule_node_api::history::{History, HistoryChange};
 use graticule_node_api::{DebugQuery, DebugReport, Node, client};
+use graticule_node_base::utc;
 use graticule_node_diagnosis::redacted_finding;
 use graticule_node_runtime::world::World;
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ use serde_json::{Value, json};
 use super::client::{Caller, block_on, call_as};
 use super::new_files::replace_secret_file;
 use super::output::{print, print_error, print_json};
-use super::utc::utc;
 use super::{AdminOptions, Failure, display_path};
 
 mod bundle;
@@ -33,8 +33,8 @@ pub(super) struct DebugOptions {
 }
 
 pub(super) fn run(DebugOptions { file, admin }: &DebugOptions) -> Result<(), Failure> {
-    let now = World::system().clock.wall();
-    let default_name = format!("graticule-debug-{}.tar.gz", utc(now).replace([' ', ':'], "-"));
+    let now_s = World::system().clock.wall_s();
+    let default_name = format!("graticule-debug-{}.tar.gz", utc::second(now_s).replace([' ', ':'], "-"));
     let path = file.clone().unwrap_or_else(|| default_name.into());
     let name = display_path(&path);
     let unwritable = |error: io::Error| Failure::with_cause(format!("cannot write {name}"), error);
@@ -44,7 +44,7 @@ pub(super) fn run(DebugOptions { file, admin }: &DebugOptions) -> Result<(), Fai
     let callers = block_on(responding(admin.access.at_each()?))?;
     block_on(check_one_mesh(&callers))??;
     let direct: BTreeMap<_, _> = callers.into_iter().collect();
-    let mut bundle = Bundle::new(now);
+    let mut bundle = Bundle::new(now_s);
     block_on(Box::pin(add_fleet(&mut bundle, admin.at(), &nodes)))?.map_err(unwritable)?;
     block_on(Box::pin(add_nodes(&mut bundle, admin.at(), &nodes, &direct)))?.map_err(unwritable)?;
     let missing = bundle.missing.clone();
@@ -179,7 +179,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("report");
         check_destination(&path).unwrap();
-        let archive = Bundle::new(std::time::UNIX_EPOCH).finish().unwrap();
+        let archive = Bundle::new(0).finish().unwrap();
         for (contents, is_replaced) in [(&archive[..], true), (b"", true), (b"region = 'eu'", false)] {
             std::fs::write(&path, contents).unwrap();
             assert_eq!(check_destination(&path).is_ok(), is_replaced);

@@ -1,11 +1,11 @@
 //! `graticule history`: the history of the fleet's documents.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Subcommand;
 use graticule_node_api::client;
 use graticule_node_api::history::{Committed, HaltQuery, HistoryChange, NewHistory};
+use graticule_node_base::utc;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_editing::is_managed;
@@ -21,7 +21,6 @@ use super::published::{PublishedDocuments, ROLLING, conflict_notes};
 use super::recovery::sign_recovery;
 use super::signing::{KeyOption, PublishOptions};
 use super::texts::{self, TextOptions};
-use super::utc::utc;
 use super::{AdminOptions, Failure, schema, snapshot};
 
 /// Begin, show and roll back the history of the fleet's documents.
@@ -279,7 +278,6 @@ fn changes(changes: Vec<HistoryChange>) -> String {
 }
 
 fn row(change: HistoryChange) -> Vec<String> {
-    let accepted = UNIX_EPOCH + Duration::from_millis(change.accepted_ms);
     let signers = change.signers();
     let documents = change.documents_shown();
     let state = match change.reason.as_deref().and_then(|reason| reason.lines().next()) {
@@ -291,7 +289,7 @@ fn row(change: HistoryChange) -> Vec<String> {
     };
     vec![
         change.index.to_string(),
-        utc(accepted),
+        utc::second(change.accepted_ms / 1_000),
         signers,
         state,
         documents,

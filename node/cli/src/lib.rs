@@ -67,7 +67,6 @@ mod tenant_flag;
 mod texts;
 mod token;
 mod usage;
-mod utc;
 mod verify;
 mod voter;
 mod waf;

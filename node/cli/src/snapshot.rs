@@ -2,7 +2,6 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Subcommand;
 use graticule_node_api::client;
@@ -201,7 +200,7 @@ impl Summary {
 }
 
 fn utc(time_ms: u64) -> String {
-    super::utc::utc(UNIX_EPOCH + Duration::from_millis(time_ms))
+    graticule_node_base::utc::second(time_ms / 1_000)
 }
 
 /// The limit of a response, and so of what `save` writes.

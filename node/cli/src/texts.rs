@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use graticule_node_api::client;
 use graticule_node_api::history::{DocumentText, DocumentTexts, TextsQuery};
 use graticule_node_api::tenants::{TenantCall, TenantRoute};
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_editing::unmanaged;
 use graticule_node_policy::document::written_life;
@@ -178,15 +179,9 @@ fn differences(path: &str, texts: &[DocumentText], with_oldest: bool) -> String 
 
 fn heading(text: &DocumentText) -> String {
     let DocumentText { version, signer, note, .. } = text;
-    let time = text
-        .accepted_ms
-        .and_then(|ms| UtcDateTime::from_unix_timestamp(i64::try_from(ms / 1_000).ok()?).ok());
-    let origin = text.change.zip(time).map_or_else(
+    let origin = text.change.zip(text.accepted_ms).map_or_else(
         || "of unknown age".to_owned(),
-        |(change, time)| {
-            let (hour, minute, second) = time.as_hms();
-            format!("change {change}, {}T{hour:02}:{minute:02}:{second:02}Z", time.date())
-        },
+        |(change, accepted_ms)| format!("change {change}, {}", rfc_3339(accepted_ms / 1_000)),
     );
     let note = if note.is_empty() { String::new() } else { format!(": {}", note.replace('\n', " ")) };
     format!("version {version}, {origin}, signed by {signer}{note}")

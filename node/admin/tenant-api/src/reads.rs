@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, KeyResource, ResolvedKey, ResolvedTenant, TenantPage,
 };
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions, KeptText};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::problems::panicked;
@@ -13,7 +14,6 @@ use graticule_node_editing::{self as editing, METADATA, Object, Target, entity_t
 use graticule_node_policy::policy::{PlanName, TenantId};
 use graticule_node_reader::source::Source;
 use graticule_node_state::KeyHours;
-use time::UtcDateTime;
 
 use crate::call::{Call, Options};
 use crate::draft::NOTE_PREFIX;
@@ -122,7 +122,7 @@ pub(super) fn keys(history: &HistoryState, call: &Call, uses: &KeyHours) -> Resu
     let with_use = |key: Object| {
         let resource = resources::key(&key);
         let hour = editing::digest_of(&key.into()).and_then(|digest| uses.get(&digest.fingerprint()));
-        KeyResource { last_used: hour.copied().and_then(shown_hour), ..resource }
+        KeyResource { last_used: hour.map(|hour| rfc_3339(hour.saturating_mul(3_600))), ..resource }
     };
     if matches!(call.target, Target::Key { .. }) {
         return Ok(([(header::ETAG, entity_tag(latest.version))], Json(with_use(found))).into_response());
@@ -176,12 +176,6 @@ fn find(latest: &Latest, call: &Call) -> Result<Object, Refusal> {
     let tenant = call.tenant()?;
     let document = latest.document()?.ok_or_else(|| Refusal::not_found(tenant, &Target::Tenant))?;
     call.target.find(&document).ok_or_else(|| Refusal::not_found(tenant, &call.target))
-}
-
-/// Returns the beginning of an hour since 1970.
-fn shown_hour(hour: u64) -> Option<String> {
-    let time = UtcDateTime::from_unix_timestamp(i64::try_from(hour).ok()?.checked_mul(3_600)?).ok()?;
-    Some(format!("{}T{:02}:00:00Z", time.date(), time.hour()))
 }
 
 fn shown(history: &HistoryState, tenant: &TenantId, latest: Latest) -> Shown {

@@ -2,28 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use graticule_node_base::utc;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::Failure;
-use crate::utc::utc;
 
 /// A compressed tar archive in memory.
 pub(super) struct Bundle {
     builder: tar::Builder<GzEncoder<Vec<u8>>>,
-    created: SystemTime,
+    created_s: u64,
     /// Why each file or folder is absent or incomplete, by its path.
     pub(super) missing: BTreeMap<String, String>,
 }
 
 impl Bundle {
-    pub(super) fn new(created: SystemTime) -> Self {
+    pub(super) fn new(created_s: u64) -> Self {
         let builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-        Self { builder, created, missing: BTreeMap::new() }
+        Self { builder, created_s, missing: BTreeMap::new() }
     }
 
     pub(super) fn add(&mut self, path: &str, contents: &[u8]) -> io::Result<()> {
@@ -32,7 +31,7 @@ impl Bundle {
         header.set_mode(0o644);
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mtime(self.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+        header.set_mtime(self.created_s);
         self.builder.append_data(&mut header, format!("graticule-debug/{path}"), contents)
     }
 
@@ -68,7 +67,7 @@ impl Bundle {
         let manifest = json!({
             "format": 1,
             "software": env!("CARGO_PKG_VERSION"),
-            "created_utc": utc(self.created),
+            "created_utc": utc::second(self.created_s),
             "missing": self.missing,
         });
         self.add_json("manifest.json", Ok(manifest))?;

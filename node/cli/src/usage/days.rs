@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use graticule_node_api::UsageRecord;
+use graticule_node_base::utc::parse_day;
 use graticule_node_runtime::world::Disk;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -30,7 +31,7 @@ pub(super) fn day_of(record: &UsageRecord) -> Result<&str, Failure> {
 pub(super) fn list(disk: &dyn Disk, directory: &Path) -> Result<Vec<String>, Failure> {
     let paths = disk.list(directory).map_err(|error| Failure::with_cause(display_path(directory), error))?;
     let names = paths.iter().filter_map(|path| path.file_name()?.to_str()?.strip_suffix(".jsonl"));
-    let days = names.filter(|name| OffsetDateTime::parse(&format!("{name}T00:00:00Z"), &Rfc3339).is_ok());
+    let days = names.filter(|name| parse_day(name).is_some());
     Ok(days.map(str::to_owned).collect())
 }
 

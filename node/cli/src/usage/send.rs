@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_runtime::world::World;
-use graticule_node_telemetry_core::access_log::rfc_3339;
 use serde::Serialize;
 
 use super::export::{Export, Target};

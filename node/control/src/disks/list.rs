@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{Gap, GapCause};
 use graticule_node_archive::TenantLife;
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_data::DiskId;
 use graticule_node_runtime::world::sha256;
-use graticule_node_telemetry_core::access_log::rfc_3339;
 use serde::{Deserialize, Serialize};
 
 use super::Checkpoint;

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::utc::TIME_S_MAX;
+
 /// How the calendar is divided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Period {
@@ -176,8 +178,6 @@ impl fmt::Display for Period {
 
 const DAY_S: u64 = 86_400;
 const DAYS_BEFORE_1970: u64 = 719_468;
-/// The end of the year 9999. Later times are read as this one.
-const TIME_S_MAX: u64 = 253_402_300_799;
 
 #[cfg(test)]
 mod tests {

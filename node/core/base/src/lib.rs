@@ -25,6 +25,7 @@ pub mod template;
 pub mod testing;
 pub mod text;
 pub mod turns;
+pub mod utc;
 pub mod validation_outcome;
 pub mod waf_outcome;
 

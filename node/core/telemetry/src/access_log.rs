@@ -18,7 +18,7 @@ pub use filter::EntryFilter;
 use json::{Object, key};
 pub use model_calls::{CallResult, ModelCall, ModelCalls};
 pub use purpose::{ApiCall, Purpose};
-pub use timestamp::{Timestamps, rfc_3339};
+pub use timestamp::Timestamps;
 
 /// An access log entry.
 #[derive(Debug, Clone, Copy)]

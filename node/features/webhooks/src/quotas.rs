@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_api::QuotaEvent;
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_config::config::EventType;
 use graticule_node_consensus::count::{Count, CountKey};
 use graticule_node_consensus::history::Catalogue;
@@ -13,7 +14,6 @@ use graticule_node_consensus::quota::Call;
 use graticule_node_policy::policy::{Budget, Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::quota::Tally;
-use graticule_node_telemetry_core::access_log::rfc_3339;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Webhooks;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_api::{AccessEvent, ChangeEvent, KeyEvent};
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_config::config::{EventType, WebhooksConfig};
 use graticule_node_consensus::history::{
     Catalogue, ChangeState, ChangedDocument, DocumentKind, DocumentPath, FailureOutcome,
 };
 use graticule_node_policy::policy::{Digest, Policy};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_telemetry_core::access_log::rfc_3339;
 use tokio::time::sleep;
 
 use crate::Webhooks;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_telemetry_core::access_log::rfc_3339;
+use graticule_node_base::utc::rfc_3339;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,5 +1,7 @@
 //! Reads points in time: dates, and the times of RFC 3339.
 
+use graticule_node_base::utc::{TIME_S_MAX, parse_day};
+
 use crate::diagnostics::Diagnostics;
 use crate::toml_tree::Node;
 use crate::value_readers::mismatch_with;
@@ -18,20 +20,7 @@ pub fn unix_time(diagnostics: &Diagnostics, node: &Node) -> Option<u64> {
 fn parse(text: &str) -> Option<u64> {
     let (date, time) = text.split_at_checked("2027-01-31".len())?;
     let time = if time.is_empty() { 0 } else { seconds_of_day(time.strip_prefix(['T', 't', ' '])?)? };
-    u64::try_from(days_since_1970(date)? * DAY_S + time).ok().filter(|seconds| *seconds < YEAR_10000_S)
-}
-
-fn days_since_1970(date: &str) -> Option<i64> {
-    let (year, rest) = date.split_once('-')?;
-    let (month, day) = rest.split_once('-')?;
-    let year = number(year, 4, 9_999)?;
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let lengths = [31, 28 + i64::from(is_leap), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let months_before = usize::try_from(number(month, 2, 12)? - 1).ok()?;
-    let day = number(day, 2, lengths[months_before]).filter(|day| *day > 0)?;
-    let leap_days = |year: i64| year / 4 - year / 100 + year / 400;
-    let years = (year - 1970) * 365 + leap_days(year - 1) - leap_days(1969);
-    Some(years + lengths[..months_before].iter().sum::<i64>() + day - 1)
+    u64::try_from(parse_day(date)? + time).ok().filter(|seconds| *seconds <= TIME_S_MAX)
 }
 
 /// Parses `12:00:00.5+01:00`, and returns the seconds since midnight in UTC.
@@ -62,10 +51,6 @@ fn number(text: &str, digits: usize, max: i64) -> Option<i64> {
     text.parse().ok().filter(|number| has_digits && *number <= max)
 }
 
-const DAY_S: i64 = 86_400;
-/// Later times cannot be written in HTTP.
-const YEAR_10000_S: u64 = 253_402_300_800;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,7 +62,7 @@ mod tests {
         for time in ["2024-02-29T12:00:00Z", "2024-02-29t13:30:00.25+01:30", "2024-02-29 07:00:00-05:00"] {
             assert_eq!(parse(time), Some(1_709_208_000), "{time}");
         }
-        assert_eq!(parse("9999-12-31T23:59:59Z"), Some(YEAR_10000_S - 1));
+        assert_eq!(parse("9999-12-31T23:59:59Z"), Some(TIME_S_MAX));
     }
 
     #[test]

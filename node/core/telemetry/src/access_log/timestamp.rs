@@ -1,6 +1,6 @@
 //! Formats timestamps as RFC 3339 in UTC, with milliseconds.
 
-use time::UtcDateTime;
+use graticule_node_base::utc;
 
 use super::json::three_digits;
 
@@ -20,25 +20,13 @@ impl Timestamps {
         if second != self.second || self.text.is_empty() {
             self.second = second;
             self.text.clear();
-            self.text.extend_from_slice(format!("\"{}.", date_and_time(second)).as_bytes());
+            self.text.extend_from_slice(
+                format!("\"{}T{}.", utc::day(second), utc::time_of_day(second)).as_bytes(),
+            );
         }
         let [hundreds, tens, ones] = three_digits(since_1970_us / 1_000);
         (&self.text, [hundreds, tens, ones, b'Z', b'"'])
     }
-}
-
-/// Formats a second since the Unix epoch without a fraction, such as `2026-12-25T18:00:00Z`.
-pub fn rfc_3339(second: u64) -> String {
-    date_and_time(second) + "Z"
-}
-
-/// RFC 3339 has no years after 9999, so later times are written as the last second of that year.
-fn date_and_time(second: u64) -> String {
-    let time = i64::try_from(second).ok().and_then(|second| UtcDateTime::from_unix_timestamp(second).ok());
-    let time = time.unwrap_or(UtcDateTime::MAX);
-    let (year, month, day) = time.to_calendar_date();
-    let (hour, minute, second) = time.as_hms();
-    format!("{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}", u8::from(month))
 }
 
 #[cfg(test)]
@@ -68,8 +56,8 @@ mod tests {
 
     #[test]
     fn times_after_the_year_9999_are_clamped() {
-        for second in [253_402_300_799, 253_402_300_800, u64::MAX] {
-            assert_eq!(rfc_3339(second), "9999-12-31T23:59:59Z");
+        for us in [253_402_300_799_000_000, 253_402_300_800_000_000, u64::MAX] {
+            assert!(written(us).starts_with("\"9999-12-31T23:59:59."));
         }
     }
 

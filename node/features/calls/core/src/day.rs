@@ -3,9 +3,8 @@
 use std::fmt;
 
 use graticule_node_base::calendar::Period;
-use graticule_node_telemetry_core::access_log::rfc_3339;
+use graticule_node_base::utc;
 use serde::{Deserialize, Serialize};
-use time::{Date, Month};
 
 /// A day in UTC, counted from 1970. It is written as `2026-12-30`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -26,12 +25,8 @@ impl Day {
     }
 
     pub fn parse(text: &str) -> Option<Self> {
-        let (year, rest) = text.split_once('-')?;
-        let (month, day) = rest.split_once('-')?;
-        let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
-        let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
-        let day = Self((date.to_julian_day() - JULIAN_DAY_OF_1970).try_into().ok()?);
-        (day.to_string() == text).then_some(day)
+        let start_s = u64::try_from(utc::parse_day(text)?).ok()?;
+        Some(Self((start_s / DAY_S) as u32))
     }
 
     pub fn start_s(self) -> u64 {
@@ -41,7 +36,7 @@ impl Day {
 
 impl fmt::Display for Day {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(rfc_3339(self.start_s()).split('T').next().unwrap_or_default())
+        f.write_str(&utc::day(self.start_s()))
     }
 }
 
@@ -80,7 +75,6 @@ impl Days {
 }
 
 const DAY_S: u64 = 86_400;
-const JULIAN_DAY_OF_1970: i32 = 2_440_588;
 
 #[cfg(test)]
 mod tests {

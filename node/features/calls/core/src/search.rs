@@ -3,7 +3,7 @@
 use std::ops::{Range, RangeInclusive};
 
 use graticule_node_api::tenants::LoggedCall;
-use graticule_node_telemetry_core::access_log::rfc_3339;
+use graticule_node_base::utc::rfc_3339;
 use serde::{Deserialize, Serialize};
 
 use crate::index::{Block, class_bit};

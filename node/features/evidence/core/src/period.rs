@@ -2,9 +2,8 @@
 
 use std::fmt;
 
-use graticule_node_base::calendar;
+use graticule_node_base::{calendar, utc};
 use serde::{Deserialize, Serialize};
-use time::{Date, Month, UtcDateTime};
 
 use crate::stamp::{Interval, millis};
 
@@ -24,18 +23,8 @@ pub struct MonthError;
 impl Period {
     /// Parses a month in UTC, such as `2027-01`.
     pub fn month(text: &str) -> Result<Self, MonthError> {
-        let start_s = || {
-            let (year, month) = text.split_once('-')?;
-            let is_number =
-                |text: &str, digits| text.len() == digits && text.bytes().all(|b| b.is_ascii_digit());
-            if !is_number(year, 4) || !is_number(month, 2) {
-                return None;
-            }
-            let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
-            let date = Date::from_calendar_date(year.parse().ok()?, month, 1).ok()?;
-            u64::try_from(date.midnight().assume_utc().unix_timestamp()).ok()
-        };
-        start_s().map(Self::month_of).ok_or(MonthError)
+        let start_s = utc::parse_day(&format!("{text}-01")).and_then(|start_s| u64::try_from(start_s).ok());
+        start_s.map(Self::month_of).ok_or(MonthError)
     }
 
     /// Returns the month in UTC that contains a time.
@@ -67,21 +56,7 @@ impl Period {
 
 impl fmt::Display for Period {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} to {} UTC", Time(self.from), Time(self.to))
-    }
-}
-
-/// Displays seconds since 1970 as a date and a time in UTC. Times after the year 9999 are shown as its end.
-pub(crate) struct Time(pub(crate) u64);
-
-impl fmt::Display for Time {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time =
-            i64::try_from(self.0).ok().and_then(|second| UtcDateTime::from_unix_timestamp(second).ok());
-        let time = time.unwrap_or(UtcDateTime::MAX);
-        let (year, month, day) = time.to_calendar_date();
-        let (hour, minute, second) = time.as_hms();
-        write!(f, "{year:04}-{:02}-{day:02} {hour:02}:{minute:02}:{second:02}", u8::from(month))
+        write!(f, "{} to {} UTC", utc::second(self.from), utc::second(self.to))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use graticule_node_base::text::Hex;
+use graticule_node_base::utc;
 use graticule_node_control::tokens::new_api_key;
 use graticule_node_editing::{ApplicationEdit, Operation, key_id, vacant_lineage};
 use graticule_node_policy::policy::{ApiKeyDigest, ConsumerName, OpenApi};
@@ -11,7 +12,6 @@ use graticule_node_portal_core::applications::{
 };
 use graticule_node_portal_core::names::{Decision, Names, Record, Topic, team_hash};
 use graticule_node_portal_core::session::personal_team;
-use time::UtcDateTime;
 
 use super::overview::Overview;
 use super::{Error, IssuedKey};
@@ -260,9 +260,8 @@ fn random<const BYTES: usize>() -> Result<[u8; BYTES], Error> {
 
 /// Returns a time as documents have it.
 fn written_time(unix_s: u64) -> Result<String, Error> {
-    let time = i64::try_from(unix_s).ok().and_then(|unix_s| UtcDateTime::from_unix_timestamp(unix_s).ok());
-    let time = time.ok_or_else(|| Error::invalid(Field::Expiry, "Select an earlier expiry."))?;
-    Ok(format!("{}T{:02}:{:02}:{:02}Z", time.date(), time.hour(), time.minute(), time.second()))
+    let written = (unix_s <= utc::TIME_S_MAX).then(|| utc::rfc_3339(unix_s));
+    written.ok_or_else(|| Error::invalid(Field::Expiry, "Select an earlier expiry."))
 }
 
 const ID_BYTES: usize = 6;

@@ -9,7 +9,7 @@ use graticule_node_base::model::Tokens;
 use graticule_node_policy::policy::{ConsumerName, Life, PlanName, TenantId};
 use serde::{Deserialize, Serialize};
 
-use graticule_node_telemetry_core::access_log::rfc_3339;
+use graticule_node_base::utc::rfc_3339;
 
 mod plan_changes;
 

@@ -1,8 +1,8 @@
 //! The tables of `usage.redb`, and the encoding of their keys and values.
 
 use graticule_node_api::{ModelTotal, ModelUsage, Usage, UsageRecord, UsageTotals};
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
-use graticule_node_telemetry_core::access_log::rfc_3339;
 use graticule_node_usage_core::{Amounts, ModelAmounts, ModelKey, Period, UsageKey, month_of};
 use redb::{TableDefinition, WriteTransaction};
 use serde::de::DeserializeOwned;

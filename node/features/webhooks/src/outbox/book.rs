@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_node_base::backoff::Backoff;
+use graticule_node_base::utc::rfc_3339;
 use graticule_node_config::config::EventType;
 use graticule_node_consensus::history::{Catalogue, Timeline};
 use graticule_node_policy::policy::{Digest, DocumentVersion};
-use graticule_node_telemetry_core::access_log::rfc_3339;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

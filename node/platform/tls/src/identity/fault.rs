@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
+use graticule_node_base::utc::{TIME_S_MAX, rfc_3339};
 use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, OtherError};
-use x509_parser::time::ASN1Time;
 
 use super::PeerIdentity;
 
@@ -85,9 +85,9 @@ impl fmt::Display for Fault {
                 write!(f, "it has several URIs among its names; expected one, {EXPECTED_URI}")
             }
             Self::OtherUri => write!(f, "its URI is no node's name; expected {EXPECTED_URI}"),
-            Self::Expired(at, clock) => write!(f, "it expired at {}{}", Date(*at), Checked(*clock)),
+            Self::Expired(at, clock) => write!(f, "it expired at {}{}", unix_date(*at), checked(*clock)),
             Self::NotYetValid(at, clock) => {
-                write!(f, "it is not valid yet: it begins at {}{}", Date(*at), Checked(*clock))
+                write!(f, "it is not valid yet: it begins at {}{}", unix_date(*at), checked(*clock))
             }
             Self::UnknownAuthority { unusable: 0 } => {
                 write!(f, "no trusted authority issued it")
@@ -129,32 +129,17 @@ impl From<RefusedCertificate> for rustls::Error {
 }
 
 /// Formats a date as in `2026-11-23T05:48:17Z`.
-pub(super) fn date(time: SystemTime) -> impl fmt::Display {
-    Date(UnixTime::since_unix_epoch(time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO)))
+pub(super) fn date(time: SystemTime) -> String {
+    unix_date(UnixTime::since_unix_epoch(time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO)))
 }
 
-struct Date(UnixTime);
-
-impl fmt::Display for Date {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = i64::try_from(self.0.as_secs()).unwrap_or(i64::MAX);
-        let Ok(time) = ASN1Time::from_timestamp(seconds) else { return f.write_str("the end of time") };
-        let time = time.to_datetime();
-        let year = time.year();
-        let month = u8::from(time.month());
-        let day = time.day();
-        write!(f, "{year:04}-{month:02}-{day:02}T")?;
-        write!(f, "{:02}:{:02}:{:02}Z", time.hour(), time.minute(), time.second())
-    }
+fn unix_date(time: UnixTime) -> String {
+    if time.as_secs() > TIME_S_MAX { "the end of time".to_owned() } else { rfc_3339(time.as_secs()) }
 }
 
-/// The clock of the node that checked a certificate. The peer's clock can differ.
-struct Checked(UnixTime);
-
-impl fmt::Display for Checked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, ", and the clock of the node that checked says {}", Date(self.0))
-    }
+/// Names the clock of the node that checked a certificate. The peer's clock can differ.
+fn checked(clock: UnixTime) -> String {
+    format!(", and the clock of the node that checked says {}", unix_date(clock))
 }
 
 fn short(problem: &impl fmt::Display) -> String {
@@ -175,9 +160,9 @@ mod tests {
 
     #[test]
     fn dates_are_utc_to_the_second() {
-        assert_eq!(Date(at(0)).to_string(), "1970-01-01T00:00:00Z");
-        assert_eq!(Date(at(951_827_696)).to_string(), "2000-02-29T12:34:56Z");
-        assert_eq!(Date(at(u64::MAX)).to_string(), "the end of time");
+        assert_eq!(unix_date(at(0)), "1970-01-01T00:00:00Z");
+        assert_eq!(unix_date(at(951_827_696)), "2000-02-29T12:34:56Z");
+        assert_eq!(unix_date(at(u64::MAX)), "the end of time");
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! An audit as one page of HTML, which needs no other file and runs no script.
 
 use askama::Template;
+use graticule_node_base::utc;
 
 use super::summary::{REFUSALS_NOTE, TERMS};
 use super::table::Column;
 use super::words::{escaped, grouped};
 use super::{Audit, NodeSummary, Recipient};
-use crate::period::Time;
 
 #[derive(Template)]
 #[template(path = "audit.html")]
@@ -34,6 +34,6 @@ impl Recipient {
 impl NodeSummary {
     fn checkpoint_text(&self) -> String {
         self.checkpointed_until
-            .map_or_else(|| "none".to_owned(), |until| format!("until {} UTC", Time(until)))
+            .map_or_else(|| "none".to_owned(), |until| format!("until {} UTC", utc::second(until)))
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_base::utc;
 use graticule_node_policy::policy::Life;
 
 use super::words::{counted, duration, listed};
 use super::{Audit, Coverage, Finding, FindingKind, Refusal, Verdict};
-use crate::period::Time;
 
 impl Audit {
     pub(crate) const LIMITS: &[&str] = &[
@@ -142,7 +142,7 @@ impl Audit {
             }
             Some(since) => format!(
                 "Checkpoints confirm all records until {} UTC. The operator could have rewritten later ones.",
-                Time(since)
+                utc::second(since)
             ),
             None if self.findings.iter().any(|finding| finding.kind != FindingKind::Violation) => {
                 "Checkpoints confirm the records that the report has of the period.".to_owned()

@@ -1,8 +1,9 @@
 //! When the rules changed and how long that took, in sentences that the text and the page share.
 
+use graticule_node_base::utc;
+
 use super::words::{duration, listed};
 use super::{Audit, RuleChange};
-use crate::period::Time;
 
 /// One set of rules in the timeline.
 pub(super) struct Step<'a> {
@@ -18,7 +19,7 @@ impl Audit {
         let steps = self.timeline.iter().enumerate().map(|(at, change)| Step {
             title: format!(
                 "From {} UTC{} (version {} of the tenant's settings)",
-                Time(change.published_ms / 1_000),
+                utc::second(change.published_ms / 1_000),
                 // The report does not show what came before the first.
                 if change.is_exact && at > 0 { "" } else { " or earlier" },
                 change.version

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_base::utc;
+
 use super::authenticity::{AuthenticChain, AuthenticRecord, Contents};
 use super::borders::Borders;
 use super::contacts::Contacts;
@@ -12,7 +14,7 @@ use crate::audit::{
     Finding, FindingKind, Forbidden, Recipient, Refusal, RegionSummary, RuleChange, RulesInForce,
 };
 use crate::event::{Event, Rule};
-use crate::period::{Period, Time};
+use crate::period::Period;
 use crate::rules::{Budget, Effort, Judgement, Receive, Rules, sum};
 use crate::stamp::GRACE_S;
 
@@ -402,7 +404,7 @@ impl Total<'_> {
                     "In {region}: {what}{amount} under outdated rules for {}, more than {GRACE_S} s after they were \
                      replaced at {} UTC. {conclusion}",
                     self.rules.name_of(*rule),
-                    Time(published_ms / 1_000),
+                    utc::second(published_ms / 1_000),
                 );
                 (kind, text)
             }

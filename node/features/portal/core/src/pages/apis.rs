@@ -2,6 +2,7 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
+use graticule_node_base::utc;
 use graticule_node_openapi::Operation;
 
 use super::parts::{Badge, Cell, Column, Empty, Link, Table, Tone};
@@ -109,9 +110,9 @@ impl ApiPage<'_> {
         let deprecation = api.is_deprecated.then(|| {
             let end = match api.sunset_s {
                 Some(sunset_s) if sunset_s <= frame.now_s => {
-                    format!(", and has ended on {}", format::day(sunset_s))
+                    format!(", and has ended on {}", utc::day(sunset_s))
                 }
-                Some(sunset_s) => format!(", and ends on {}", format::day(sunset_s)),
+                Some(sunset_s) => format!(", and ends on {}", utc::day(sunset_s)),
                 None => String::new(),
             };
             format!("This API is deprecated{end}. Move to a newer version.")

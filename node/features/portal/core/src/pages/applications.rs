@@ -2,11 +2,12 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
+use graticule_node_base::utc;
 
 use super::controls::{Button, Choice, Form, Forms, Input};
 use super::items::{Item, Items, edit, is_expired, opens};
 use super::parts::{Cell, Column, Empty, Link, Table, Tone};
-use super::{Shell, UNCONFIRMED, format};
+use super::{Shell, UNCONFIRMED};
 use crate::applications::{AccessState, Application, OfferedScope};
 use crate::route::{Action, Route, Verb};
 use crate::session::is_personal;
@@ -284,6 +285,6 @@ impl IssuedKeyPage<'_> {
 
 impl ApplicationHtml<'_> {
     fn created(&self) -> Option<String> {
-        self.application.created.as_ref().map(|act| format::day(act.at_s))
+        self.application.created.as_ref().map(|act| utc::day(act.at_s))
     }
 }

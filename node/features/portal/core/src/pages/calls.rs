@@ -4,6 +4,7 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::tenants::{CallPlace, LoggedCall};
 use graticule_node_base::Reason;
+use graticule_node_base::utc;
 
 use super::controls::{Choice, Input};
 use super::parts::{Cell, Column, Empty, Table, Tone};
@@ -96,7 +97,7 @@ impl CallsPage<'_> {
         let entry = call.receiving.as_ref().filter(|receiving| Some(*receiving) != call.serving.as_ref());
         let method_and_api = format!("{} {}", call.method, call.api.as_deref().unwrap_or_default());
         vec![
-            Cell::text(format::clock(time_s)).detailed(format::day(time_s)),
+            Cell::text(utc::time_of_day(time_s)).detailed(utc::day(time_s)),
             Cell::optional(call.operation.as_deref()).detailed(method_and_api.trim_end()),
             Cell::text(format::consumer(self.names, call.consumer.as_deref())),
             status.detailed(remark(call)),

@@ -3,6 +3,7 @@
 use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::{Domain, DomainRecord};
+use graticule_node_base::utc;
 
 use super::parts::{Badge, Cell, Column, Empty, Table, Tone};
 use super::{Shell, format};
@@ -49,8 +50,8 @@ impl<'a> Card<'a> {
         let facts = [
             ("Certificate", Some(certificate(&domain.state).to_owned())),
             ("Issuer", domain.issuer.clone()),
-            ("Expires", domain.expires.map(format::day)),
-            ("Renews", domain.renews.map(format::day)),
+            ("Expires", domain.expires.map(utc::day)),
+            ("Renews", domain.renews.map(utc::day)),
             ("Next attempt", domain.next_attempt.map(format::minute)),
         ];
         let mut errors: Vec<_> = domain.errors.iter().flatten().map(|error| error.detail.as_str()).collect();

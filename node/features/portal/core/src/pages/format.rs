@@ -1,6 +1,6 @@
 //! Numbers, durations and times as people read them.
 
-use time::UtcDateTime;
+use graticule_node_base::utc;
 
 use crate::view::Names;
 
@@ -42,26 +42,9 @@ fn one_decimal(value: f64) -> String {
     format!("{value:.1}").trim_end_matches(".0").to_owned()
 }
 
-/// Returns a day such as `2027-01-31`.
-pub(super) fn day(time_s: u64) -> String {
-    utc(time_s).date().to_string()
-}
-
 /// Returns a time such as `2027-01-31 12:00 UTC`.
 pub(super) fn minute(time_s: u64) -> String {
-    let time = utc(time_s);
-    format!("{} {:02}:{:02} UTC", time.date(), time.hour(), time.minute())
-}
-
-/// Returns a time of day such as `12:00:59`.
-pub(super) fn clock(time_s: u64) -> String {
-    let time = utc(time_s);
-    format!("{:02}:{:02}:{:02}", time.hour(), time.minute(), time.second())
-}
-
-fn utc(time_s: u64) -> UtcDateTime {
-    let time = i64::try_from(time_s).ok().and_then(|time_s| UtcDateTime::from_unix_timestamp(time_s).ok());
-    time.unwrap_or(UtcDateTime::MAX)
+    utc::minute(time_s) + " UTC"
 }
 
 /// Returns the name of an application, or that of another consumer.
@@ -87,6 +70,6 @@ mod tests {
     #[test]
     fn times_beyond_the_calendar_are_its_end() {
         assert_eq!(minute(86_400 + 3_660), "1970-01-02 01:01 UTC");
-        assert_eq!(day(u64::MAX), "9999-12-31");
+        assert_eq!(minute(u64::MAX), "9999-12-31 23:59 UTC");
     }
 }

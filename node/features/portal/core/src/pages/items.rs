@@ -2,6 +2,7 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
+use graticule_node_base::utc;
 
 use super::controls::{Button, Choice, Form, Forms, Input};
 use super::format;
@@ -107,7 +108,7 @@ impl Items<'_> {
             None => "Never expires".to_owned(),
         });
         item.facts.push(match key.last_used_s {
-            Some(used_s) => format!("Last used {}", format::day(used_s)),
+            Some(used_s) => format!("Last used {}", utc::day(used_s)),
             None => "No use recorded".to_owned(),
         });
         item.events.extend(key.issued.as_ref().map(|act| Event::of("Issued", act)));

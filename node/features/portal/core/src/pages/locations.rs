@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::tenants::LocationRow;
+use graticule_node_base::utc;
 
 use super::chart::{Chart, Point};
 use super::controls::{Choice, Input};
@@ -102,7 +103,7 @@ impl LocationsPage<'_> {
     fn chart(&self, now_s: u64) -> Chart {
         let sums = self.sums(|row| row.day.as_str());
         let days =
-            (0..u64::from(self.query.days)).rev().map(|ago| format::day(now_s.saturating_sub(ago * 86_400)));
+            (0..u64::from(self.query.days)).rev().map(|ago| utc::day(now_s.saturating_sub(ago * 86_400)));
         let days: Vec<_> = days.collect();
         let points =
             days.iter().map(|day| Point { day, values: vec![sums.get(day.as_str()).copied().unwrap_or(0)] });
@@ -130,7 +131,7 @@ fn countries(row: &LocationRow) -> (&str, &str) {
 /// Returns the choice of this month and the twelve before it. Not all browsers have an input for months.
 fn months(now_s: u64) -> Input {
     let mut months: Vec<_> =
-        (0..=366).map(|ago| format::day(now_s.saturating_sub(ago * 86_400))[..7].to_owned()).collect();
+        (0..=366).map(|ago| utc::day(now_s.saturating_sub(ago * 86_400))[..7].to_owned()).collect();
     months.dedup();
     Input::select("month", "Month", months.iter().map(|month| Choice::new(month, month)))
 }
