@@ -1,6 +1,5 @@
 //! Incidents that the demo can stage, to try the console and the alerts with.
 
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,6 +10,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use clap::ValueEnum;
 use graticule_local_fleet::wan::LinkConditions;
 use graticule_local_fleet::{AP_SOUTHEAST, Node, US_EAST};
+use graticule_node_base::text::to_hex;
 use graticule_node_runtime::world::World;
 use rand::RngExt;
 
@@ -91,11 +91,7 @@ impl Incidents {
         if tenant != "zurich" || !self.has(Incident::LockedOutTenant) {
             return String::new();
         }
-        let mut hash = String::new();
-        for byte in digest(&SHA256, API_KEY.as_bytes()).as_ref() {
-            // Writing to a string never fails.
-            let _ = write!(hash, "{byte:02x}");
-        }
+        let hash = to_hex(digest(&SHA256, API_KEY.as_bytes()).as_ref());
         format!("access = \"consumers\"\nconsumers.app.keys = [\"{hash}\"]\n")
     }
 

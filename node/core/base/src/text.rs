@@ -35,18 +35,34 @@ pub struct Hex<'b>(pub &'b [u8]);
 
 impl fmt::Display for Hex<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&to_hex(self.0))
     }
+}
+
+/// Returns bytes as hexadecimal digits in lower case.
+pub fn to_hex(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(2 * bytes.len());
+    for byte in bytes {
+        text.extend([byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
+    }
+    text
 }
 
 /// Parses exactly N bytes written as hexadecimal digits.
 pub fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
-    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-    if pairs.len() != N {
+    fill_from_hex([0; N], text)
+}
+
+/// Parses any number of bytes written as hexadecimal digits.
+pub fn decode_hex(text: &str) -> Option<Vec<u8>> {
+    fill_from_hex(vec![0; text.len() / 2], text)
+}
+
+fn fill_from_hex<B: AsMut<[u8]>>(mut bytes: B, text: &str) -> Option<B> {
+    if text.len() != 2 * bytes.as_mut().len() {
         return None;
     }
-    for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
+    for (byte, [high, low]) in bytes.as_mut().iter_mut().zip(text.as_bytes().as_chunks::<2>().0) {
         let digit = |digit: &u8| char::from(*digit).to_digit(16);
         *byte = (digit(high)? * 16 + digit(low)?) as u8;
     }
@@ -61,6 +77,11 @@ mod tests {
     fn each_byte_has_two_hexadecimal_digits() {
         assert_eq!(Hex(&[0, 10, 255]).to_string(), "000aff");
         assert_eq!(from_hex("000aFF"), Some([0, 10, 255]));
+        assert_eq!(from_hex::<2>("000aff"), None);
+        assert_eq!(decode_hex("000aFF"), Some(vec![0, 10, 255]));
+        for invalid in ["0", "000", "0g", "+1", "\u{e4}"] {
+            assert_eq!(decode_hex(invalid), None, "{invalid}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::uri::Authority;
 use ipnet::IpNet;
+use percent_encoding::percent_decode_str;
 
 use crate::url::HttpUrl;
 
@@ -78,15 +79,7 @@ impl fmt::Debug for ForwardProxy {
 
 /// Returns the credentials for the percent-encoded `USER:PASSWORD` of a URL.
 fn basic_authorization(user: &str) -> String {
-    let mut parts = user.split('%');
-    let mut decoded = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let escape = part.split_at_checked(2);
-        let escape = escape.and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        decoded.push(byte);
-        decoded.extend(rest.bytes());
-    }
+    let mut decoded: Vec<u8> = percent_decode_str(user).collect();
     if !user.contains(':') {
         decoded.push(b':');
     }

@@ -1,7 +1,8 @@
 //! The certificate and key of a TLS Secret.
 
-use std::fmt::{self, Write};
+use std::fmt;
 
+use graticule_node_base::text::to_hex;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -51,10 +52,7 @@ impl KeyPair {
         Ok(Self {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
-            serial: leaf.raw_serial().iter().fold(String::new(), |mut digits, byte| {
-                let _ = write!(digits, "{byte:02x}");
-                digits
-            }),
+            serial: to_hex(leaf.raw_serial()),
             expires: leaf.validity().not_after.timestamp(),
             names: names.filter(|name| !matches!(name.as_str(), "" | "*")).collect(),
         })

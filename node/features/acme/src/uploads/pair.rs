@@ -1,11 +1,10 @@
 //! Turns an uploaded pair into what nodes store, and checks what they have stored.
 
-use std::fmt::Write;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use graticule_node_acme_core::{Secret, Upload, UploadedCertificate};
 use graticule_node_api::Domain;
+use graticule_node_base::text::to_hex;
 use graticule_node_tls::certificates::{PairError, UploadedPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
@@ -29,10 +28,7 @@ pub(super) fn stored(pair: &UploadedPair) -> (UploadedCertificate, Secret) {
     let certificate = UploadedCertificate {
         chain: pair.certified.cert.iter().map(|der| pem("CERTIFICATE", der)).collect(),
         names: pair.names.clone(),
-        serial: pair.serial.iter().take(SERIAL_BYTES_MAX).fold(String::new(), |mut digits, byte| {
-            let _ = write!(digits, "{byte:02x}");
-            digits
-        }),
+        serial: to_hex(&pair.serial[..pair.serial.len().min(SERIAL_BYTES_MAX)]),
         issuer: pair.issuer.clone(),
         not_before: pair.not_before,
         expires: pair.not_after,

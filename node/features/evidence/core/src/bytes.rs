@@ -3,7 +3,7 @@
 use std::fmt;
 
 use aws_lc_rs::digest::{Algorithm, Context, SHA256};
-use graticule_node_base::text::Hex;
+use graticule_node_base::text::{Hex, decode_hex, to_hex};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -67,13 +67,13 @@ impl<const N: usize> fmt::Debug for Bytes<N> {
 
 impl<const N: usize> Serialize for Bytes<N> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&encode(&self.0))
+        serializer.serialize_str(&to_hex(&self.0))
     }
 }
 
 impl Serialize for Blob {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&encode(&self.0))
+        serializer.serialize_str(&to_hex(&self.0))
     }
 }
 
@@ -102,44 +102,12 @@ impl Visitor<'_> for HexVisitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Vec<u8>, E> {
-        decode(text).ok_or_else(|| E::invalid_value(de::Unexpected::Other("other text"), &self))
+        // Each value has one spelling, so that all verifiers hash the same text.
+        let is_lower_case = !text.bytes().any(|digit| digit.is_ascii_uppercase());
+        let bytes = if is_lower_case { decode_hex(text) } else { None };
+        bytes.ok_or_else(|| E::invalid_value(de::Unexpected::Other("other text"), &self))
     }
 }
-
-/// A report has a million hashes, for which [`Hex`] is too slow.
-fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.extend([byte >> 4, byte & 15].map(|digit| char::from(DIGITS[usize::from(digit)])));
-    }
-    text
-}
-
-/// Accepts only what [`encode`] writes, so that all verifiers hash the same text.
-fn decode(text: &str) -> Option<Vec<u8>> {
-    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-    let mut bytes = Vec::with_capacity(pairs.len());
-    for pair in pairs {
-        let [high, low] = pair.map(|digit| VALUES[usize::from(digit)]);
-        if (high | low) > 15 {
-            return None;
-        }
-        bytes.push((high << 4) | low);
-    }
-    Some(bytes)
-}
-
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
-/// The value of each digit, and 255 for other bytes.
-const VALUES: [u8; 256] = {
-    let mut values = [u8::MAX; 256];
-    let mut value = 0;
-    while value < DIGITS.len() {
-        values[DIGITS[value] as usize] = value as u8;
-        value += 1;
-    }
-    values
-};
 
 #[cfg(test)]
 mod tests {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use graticule_node_http::path;
 use k8s_openapi::api::networking::v1::HTTPIngressPath;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::expressions::{self, SPECIAL};
@@ -198,10 +199,8 @@ fn prefix(literal: &str) -> PathMatch {
 
 /// Returns a path in the form that nodes match. nginx compares decoded paths, so it may have spaces and other letters.
 fn normalized(literal: &str) -> Option<String> {
-    let encode = |byte: u8| {
-        if byte.is_ascii_graphic() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    let encoded: String = literal.bytes().map(encode).collect();
+    const INVISIBLE: &AsciiSet = &CONTROLS.add(b' ');
+    let encoded = utf8_percent_encode(literal, INVISIBLE).to_string();
     if is_plain(&encoded) { Some(path::read(&encoded).ok()?.path.into_owned()) } else { None }
 }
 

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use crate::protocols::ResponseError;
 
 /// Returns the path and query for a page of the slices of a namespace, or of all. `next` is empty for the first.
 pub(crate) fn list_target(namespace: Option<&str>, next: &str) -> String {
-    let next = if next.is_empty() { String::new() } else { format!("&continue={}", escaped(next)) };
+    let token = utf8_percent_encode(next, NON_ALPHANUMERIC);
+    let next = if next.is_empty() { String::new() } else { format!("&continue={token}") };
     format!("{}?limit={PAGE_SLICES_MAX}{next}", collection(namespace))
 }
 
@@ -17,7 +19,7 @@ pub(crate) fn watch_target(namespace: Option<&str>, version: &str, duration: Dur
     format!(
         "{}?watch=true&allowWatchBookmarks=true&resourceVersion={}&timeoutSeconds={}",
         collection(namespace),
-        escaped(version),
+        utf8_percent_encode(version, NON_ALPHANUMERIC),
         duration.as_secs()
     )
 }
@@ -25,13 +27,6 @@ pub(crate) fn watch_target(namespace: Option<&str>, version: &str, duration: Dur
 fn collection(namespace: Option<&str>) -> String {
     let scope = namespace.map_or_else(String::new, |namespace| format!("/namespaces/{namespace}"));
     format!("/apis/discovery.k8s.io/v1{scope}/endpointslices")
-}
-
-fn escaped(text: &str) -> String {
-    let escape = |byte: u8| {
-        if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    text.bytes().map(escape).collect()
 }
 
 /// Collects the body of a watch, in which each event is a line.

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
+use graticule_node_base::text::{Hex, decode_hex};
+
 /// Returns an id of another provider for a request to Anthropic.
 pub(super) fn for_provider(id: &str) -> String {
     let mut translated = String::with_capacity(id.len());
@@ -21,20 +23,12 @@ pub(super) fn for_client(id: &str) -> Cow<'_, str> {
     if id.bytes().all(is_accepted) {
         return id.into();
     }
-    let mut encoded = String::from(ENCODED);
-    for byte in id.bytes() {
-        let _ = write!(encoded, "{byte:02x}");
-    }
-    encoded.into()
+    format!("{ENCODED}{}", Hex(id.as_bytes())).into()
 }
 
 /// Reverses [`for_client`].
 pub(super) fn of_client(id: Cow<'_, str>) -> Cow<'_, str> {
-    let decoded = id.strip_prefix(ENCODED).and_then(|digits| {
-        let bytes =
-            (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
-        String::from_utf8(bytes.collect::<Option<_>>()?).ok()
-    });
+    let decoded = id.strip_prefix(ENCODED).and_then(|digits| String::from_utf8(decode_hex(digits)?).ok());
     decoded.map_or(id, Cow::Owned)
 }
 
