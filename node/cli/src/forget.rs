@@ -2,6 +2,7 @@
 
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{ForgetQuery, UnconfirmedForget, client};
+use graticule_node_base::words::listed;
 
 use super::client::{Caller, block_on, call_as};
 use super::confirmation::{Confirmation, print_unconfirmed};
@@ -28,15 +29,15 @@ pub(super) fn run(ForgetOptions { target, confirmation, admin }: &ForgetOptions)
     } else {
         print(format!(
             "forgotten: {}\nconfirmed by: {}",
-            listed(&result.forgotten),
-            listed(&result.confirmed)
+            listed(&result.forgotten, usize::MAX),
+            listed(&result.confirmed, usize::MAX)
         ));
     }
     if !result.lost.is_empty() {
         print_error(format_args!(
             "warning: a node that is only cut off still serves clients with its old rules, and no command names it any \
              more; make sure that the machines are gone: {}",
-            listed(&result.lost)
+            listed(&result.lost, usize::MAX)
         ));
     }
     for voter in &result.voters {
@@ -59,8 +60,4 @@ async fn query(caller: Caller<'_>, target: &NodeName) -> Result<ForgetQuery, Fai
     }
     let query = drain::query(caller, Some(target.as_str())).await?;
     Ok(ForgetQuery { node: query.node, region: query.region })
-}
-
-fn listed(nodes: &[NodeName]) -> String {
-    nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ")
 }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use graticule_node_base::words::inflected;
 use graticule_node_openapi::{Description, breaking_changes};
 use graticule_node_openapi_import::{ImportError, Imported, Objection, import};
 use graticule_node_policy::document::normalized_prefix;
@@ -255,7 +256,7 @@ fn default_name(file: &Path) -> String {
 }
 
 fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    format!("{count} {}", inflected(noun, count))
 }
 
 /// Where bundles are, in the directory of the documents.

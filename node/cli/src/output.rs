@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
+use graticule_node_base::words;
 use serde::Serialize;
 
 /// The reason why a command did not succeed.
@@ -92,17 +93,12 @@ pub(super) fn quote(path: &Path) -> String {
 /// Returns the first items, separated by commas, and the number of the others.
 pub(super) fn listed(items: &[impl fmt::Display]) -> String {
     const SHOWN_MAX: usize = 10;
-    let shown: Vec<_> = items.iter().take(SHOWN_MAX).map(ToString::to_string).collect();
-    match items.len() - shown.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
+    words::listed(items, SHOWN_MAX)
 }
 
 /// Returns `UDP port 7400`, or `UDP ports 7400, 7401` with all ports.
 pub(super) fn udp_ports(ports: &[u16]) -> String {
-    let numbers: Vec<_> = ports.iter().map(u16::to_string).collect();
-    format!("UDP port{} {}", if ports.len() == 1 { "" } else { "s" }, numbers.join(", "))
+    format!("{} {}", words::inflected("UDP port", ports.len()), words::listed(ports, usize::MAX))
 }
 
 /// Returns a table of rows under headings, in columns as wide as their widest cell. Control characters are

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_base::words::listed;
 use graticule_node_cli::output::table;
 
 use super::findings::{Detour, Findings, Outcome, PoolFindings, RegionFindings, Unrehearsed};
@@ -127,12 +128,7 @@ fn limited<'g>(label: &str, groups: impl Iterator<Item = (&'g [String], String)>
 fn names(tenants: &[String]) -> String {
     let fitting =
         (1..=tenants.len()).take_while(|count| tenants[..*count].join(", ").len() <= NAMES_BYTES_MAX).count();
-    let (shown, others) = tenants.split_at(fitting.max(1));
-    if others.is_empty() {
-        shown.join(", ")
-    } else {
-        format!("{} and {} more", shown.join(", "), others.len())
-    }
+    listed(tenants, fitting.max(1))
 }
 
 /// The rows for one outcome of one incident.

@@ -28,6 +28,7 @@ pub mod turns;
 pub mod utc;
 pub mod validation_outcome;
 pub mod waf_outcome;
+pub mod words;
 
 pub use refusal::Reason;
 pub use region_set::{RegionIndex, RegionSet};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use graticule_node_base::words;
+
 /// Formats a duration in the largest unit of which it has at least two.
 pub(crate) fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
@@ -14,11 +16,7 @@ pub(crate) fn format_duration(duration: Duration) -> String {
 
 /// Returns the first names, and the number of the others.
 pub(crate) fn listed(names: &[impl AsRef<str>]) -> String {
-    let first: Vec<_> = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect();
-    match names.len() - first.len() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
+    words::listed(names.iter().map(AsRef::<str>::as_ref), NAMED_MAX)
 }
 
 /// Formats a share from 0 to 1.

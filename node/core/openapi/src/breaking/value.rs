@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_base::words::{inflected, listed};
+
 use super::budget::Budget;
 use super::change::Difference;
 use super::constraints;
@@ -101,12 +103,8 @@ impl<'d> Findings<'d> {
     }
 
     fn add_list(&mut self, noun: &str, all: &BTreeSet<&str>) {
-        let listed = all.iter().copied().take(LISTED_MAX).collect::<Vec<_>>().join(", ");
-        match all.len() {
-            0 => {}
-            1 => self.add_unexpected(&format!("the {noun} {listed}")),
-            2..=LISTED_MAX => self.add_unexpected(&format!("the {noun}s {listed}")),
-            count => self.add_unexpected(&format!("the {noun}s {listed} and {} more", count - LISTED_MAX)),
+        if !all.is_empty() {
+            self.add_unexpected(&format!("the {} {}", inflected(noun, all.len()), listed(all, LISTED_MAX)));
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use graticule_node_base::words::grouped;
 use serde::Serialize;
 
 use crate::event::Event;
@@ -301,7 +302,7 @@ impl Forbidden {
 
 impl fmt::Display for Forbidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [min, max] = [self.min, self.max].map(words::grouped);
+        let [min, max] = [self.min, self.max].map(grouped);
         if min == max { f.write_str(&min) } else { write!(f, "{min} to {max}") }
     }
 }

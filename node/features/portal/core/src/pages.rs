@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::tenants::Coverage;
+use graticule_node_base::words::grouped;
 
 use crate::applications::Listing;
 use crate::assets;
@@ -157,7 +158,7 @@ impl<'a> Shell<'a> {
             _ if self.section == Some(Route::Access) => None,
             0 => None,
             1 => Some("1 request for access is waiting".to_owned()),
-            count => Some(format!("{} requests for access are waiting", format::number(count as u64))),
+            count => Some(format!("{} requests for access are waiting", grouped(count as u64))),
         }
     }
 

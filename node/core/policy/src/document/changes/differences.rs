@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_base::words;
+
 use super::Effect;
 
 /// One difference in words, with its effect on permissions.
@@ -62,14 +64,8 @@ impl Differences {
 
 /// Lists names after their noun, if there is one: `host a`, or `hosts a, b, c, d, e and 12 more`.
 pub(super) fn listed(noun: &str, names: &[String]) -> String {
-    let (shown, hidden) = names.split_at(names.len().min(NAMES_SHOWN_MAX));
-    let noun = match names.len() {
-        _ if noun.is_empty() => String::new(),
-        1 => format!("{noun} "),
-        _ => format!("{noun}s "),
-    };
-    let more = if hidden.is_empty() { String::new() } else { format!(" and {} more", hidden.len()) };
-    format!("{noun}{}{more}", shown.join(", "))
+    let list = words::listed(names, NAMES_SHOWN_MAX);
+    if noun.is_empty() { list } else { format!("{} {list}", words::inflected(noun, names.len())) }
 }
 
 const NAMES_SHOWN_MAX: usize = 5;

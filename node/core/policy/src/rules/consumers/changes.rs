@@ -2,6 +2,8 @@
 
 use std::mem::discriminant;
 
+use graticule_node_base::words::{inflected, listed};
+
 use super::{ApiKeyDigest, Consumer, Consumers, Credential};
 use crate::effect::Effect;
 
@@ -104,14 +106,8 @@ fn keys_only_in<'g>(
 
 /// Names the first keys by the beginnings of their digests.
 fn listed_keys(keys: &[&ApiKeyDigest], change: &str) -> Option<String> {
-    let shown: Vec<_> = keys.iter().take(KEYS_SHOWN).map(|key| key.abbreviated()).collect();
-    let shown = shown.join(", ");
-    match keys.len() {
-        0 => None,
-        1 => Some(format!("key {shown} {change}")),
-        2..=KEYS_SHOWN => Some(format!("keys {shown} {change}")),
-        count => Some(format!("keys {shown} and {} more {change}", count - KEYS_SHOWN)),
-    }
+    let shown = listed(keys.iter().map(|key| key.abbreviated()), KEYS_SHOWN);
+    (!keys.is_empty()).then(|| format!("{} {shown} {change}", inflected("key", keys.len())))
 }
 
 const KEYS_SHOWN: usize = 5;

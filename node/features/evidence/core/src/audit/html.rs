@@ -2,10 +2,11 @@
 
 use askama::Template;
 use graticule_node_base::utc;
+use graticule_node_base::words::grouped;
 
 use super::summary::{REFUSALS_NOTE, TERMS};
 use super::table::Column;
-use super::words::{escaped, grouped};
+use super::words::escaped;
 use super::{Audit, NodeSummary, Recipient};
 
 #[derive(Template)]

@@ -1,6 +1,7 @@
 //! The table by region, which the text and the page share.
 
-use super::words::grouped;
+use graticule_node_base::words::grouped;
+
 use super::{Audit, FindingKind, RegionSummary, Verdict};
 
 /// A column of counts.

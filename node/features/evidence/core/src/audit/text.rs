@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use graticule_node_base::words::grouped;
+
 use super::summary::{REFUSALS_NOTE, TERMS};
-use super::words::{escaped, grouped};
+use super::words::escaped;
 use super::{Audit, Refusal};
 use crate::event::Event;
 

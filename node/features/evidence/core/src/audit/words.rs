@@ -1,13 +1,6 @@
 //! Numbers, lengths of time and lists as a reader expects them.
 
-/// Writes a number with commas between groups of three digits.
-pub(super) fn grouped(number: u64) -> String {
-    if number < 1_000 {
-        number.to_string()
-    } else {
-        format!("{},{:03}", grouped(number / 1_000), number % 1_000)
-    }
-}
+use graticule_node_base::words::{self, grouped};
 
 /// Writes `one node` or `1,200 nodes`.
 pub(super) fn counted(count: u64, noun: &str) -> String {
@@ -34,9 +27,10 @@ pub(super) fn duration(ms: u64) -> String {
 /// Writes `a, b and c`, and only counts what follows the first few names.
 pub(super) fn listed(names: &[&str]) -> String {
     match names {
-        [] | [_] => names.concat(),
-        [first @ .., last] if names.len() <= NAMES_MAX => format!("{} and {last}", first.join(", ")),
-        _ => format!("{} and {} more", names[..NAMES_MAX].join(", "), names.len() - NAMES_MAX),
+        [first @ .., last] if (2..=NAMES_MAX).contains(&names.len()) => {
+            format!("{} and {last}", first.join(", "))
+        }
+        _ => words::listed(names, NAMES_MAX),
     }
 }
 

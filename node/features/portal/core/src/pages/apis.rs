@@ -3,6 +3,7 @@
 use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_base::utc;
+use graticule_node_base::words::grouped;
 use graticule_node_openapi::Operation;
 
 use super::parts::{Badge, Cell, Column, Empty, Link, Table, Tone};
@@ -142,7 +143,7 @@ fn callers_table(api: &Api<'_>, callers: &Callers<'_>) -> Table {
             Cell::text(format::consumer(callers.names, row.consumer.as_deref()))
                 .linked(row.consumer.is_some().then(|| calls.link())),
             Cell::text(&row.last_day),
-            Cell::text(format::number(row.figures.requests)),
+            Cell::text(grouped(row.figures.requests)),
         ]
     });
     Table::new("Who still calls it", COLUMNS, rows)

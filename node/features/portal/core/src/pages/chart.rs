@@ -113,18 +113,14 @@ const VISIBLE_HEIGHT_MIN: u64 = 10;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_base::words::grouped;
+
     use super::*;
-    use crate::pages::format;
 
     fn chart(values: &[&[u64]]) -> Chart {
         let days = ["2027-01-01", "2027-01-02", "2027-01-03"];
         let points = days.into_iter().zip(values).map(|(day, values)| Point { day, values: values.to_vec() });
-        Chart::new(
-            "Errors",
-            &[("warning", "4xx"), ("bad", "5xx")],
-            &points.collect::<Vec<_>>(),
-            format::number,
-        )
+        Chart::new("Errors", &[("warning", "4xx"), ("bad", "5xx")], &points.collect::<Vec<_>>(), grouped)
     }
 
     fn shapes(bar: &Bar) -> Vec<(&str, u64, u64)> {

@@ -1,25 +1,13 @@
 //! Numbers, durations and times as people read them.
 
 use graticule_node_base::utc;
+use graticule_node_base::words::{grouped, inflected};
 
 use crate::view::Names;
 
-/// Returns a number such as `12,345`.
-pub(super) fn number(value: u64) -> String {
-    let digits = value.to_string();
-    let mut grouped = String::new();
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    grouped
-}
-
 /// Returns a number with a noun whose plural ends in `s`.
 pub(super) fn counted(count: u64, noun: &str) -> String {
-    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
+    format!("{} {}", grouped(count), inflected(noun, count as usize))
 }
 
 /// Returns a share such as `2.5%`. One that is not zero never looks like zero.
@@ -57,8 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_grouped_and_rounded() {
-        assert_eq!([0, 999, 1_000, 1_234_567].map(number), ["0", "999", "1,000", "1,234,567"]);
+    fn shares_and_durations_are_rounded() {
         assert_eq!(
             [percent(0, 0), percent(1, 40), percent(1, 5_000), percent(3, 3)],
             ["0%", "2.5%", "<0.1%", "100%"]

@@ -7,6 +7,7 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::tenants::LocationRow;
 use graticule_node_base::utc;
+use graticule_node_base::words::grouped;
 
 use super::chart::{Chart, Point};
 use super::controls::{Choice, Input};
@@ -56,7 +57,7 @@ impl LocationsPage<'_> {
                 Cell::text(&row.day),
                 Cell::text(receiving),
                 Cell::text(serving),
-                Cell::text(format::number(row.requests)),
+                Cell::text(grouped(row.requests)),
             ]
         });
         let html = LocationsHtml {
@@ -90,12 +91,7 @@ impl LocationsPage<'_> {
         let total = sums.iter().map(|(_, requests)| *requests).fold(0, u64::saturating_add);
         let rows = sums.into_iter().map(|((receiving, serving), requests)| {
             let share = format::percent(requests, total);
-            vec![
-                Cell::text(receiving),
-                Cell::text(serving),
-                Cell::text(format::number(requests)),
-                Cell::text(share),
-            ]
+            vec![Cell::text(receiving), Cell::text(serving), Cell::text(grouped(requests)), Cell::text(share)]
         });
         Table::new("By country", COLUMNS, rows)
     }
@@ -107,7 +103,7 @@ impl LocationsPage<'_> {
         let days: Vec<_> = days.collect();
         let points =
             days.iter().map(|day| Point { day, values: vec![sums.get(day.as_str()).copied().unwrap_or(0)] });
-        Chart::new("Requests by day", &[], &points.collect::<Vec<_>>(), format::number)
+        Chart::new("Requests by day", &[], &points.collect::<Vec<_>>(), grouped)
     }
 
     fn sums<'s, K: Ord>(&'s self, key: impl Fn(&'s LocationRow) -> K) -> BTreeMap<K, u64> {

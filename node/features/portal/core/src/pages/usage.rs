@@ -4,6 +4,7 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::QuotaUsage;
 use graticule_node_api::tenants::{Figures, UsageRow};
+use graticule_node_base::words::grouped;
 
 use super::chart::{Chart, Point};
 use super::controls::Input;
@@ -128,9 +129,9 @@ fn cells(name: Cell, row: &UsageRow) -> Vec<Cell> {
     let figures = &row.figures;
     vec![
         name,
-        Cell::text(format::number(figures.requests)),
-        Cell::text(format::number(figures.client_errors)),
-        Cell::text(format::number(figures.server_errors)),
+        Cell::text(grouped(figures.requests)),
+        Cell::text(grouped(figures.client_errors)),
+        Cell::text(grouped(figures.server_errors)),
         Cell::text(format::duration(figures.latency_p50_us)),
         Cell::text(format::duration(figures.latency_p95_us)),
     ]
@@ -153,8 +154,8 @@ fn totals(total: &Figures, days: &[UsageRow]) -> [Total; 3] {
         Total {
             id: "requests",
             label: "Requests",
-            value: format::number(total.requests),
-            detail: format!("{} today", format::number(days.last().map_or(0, |row| row.figures.requests))),
+            value: grouped(total.requests),
+            detail: format!("{} today", grouped(days.last().map_or(0, |row| row.figures.requests))),
             trend: trend(days, &requests),
         },
         Total {
@@ -201,12 +202,12 @@ fn charts(days: &[UsageRow]) -> [Chart; 3] {
             .collect()
     };
     [
-        Chart::new("Requests by day", &[], &points(|day| vec![day.requests]), format::number),
+        Chart::new("Requests by day", &[], &points(|day| vec![day.requests]), grouped),
         Chart::new(
             "Errors by day",
             ERRORS,
             &points(|day| vec![day.client_errors, day.server_errors]),
-            format::number,
+            grouped,
         ),
         Chart::new(
             "Latency by day (95th percentile)",
@@ -231,7 +232,7 @@ impl Quota {
         let unit = quota.unit.as_deref().unwrap_or("requests");
         let (left, limit) = match &quota.cost {
             Some(cost) => (cost.remaining.clone(), cost.limit.clone()),
-            None => (format::number(quota.remaining), format!("{} {unit}", format::number(quota.limit))),
+            None => (grouped(quota.remaining), format!("{} {unit}", grouped(quota.limit))),
         };
         Self {
             name: quota.budget.clone(),
