@@ -20,6 +20,7 @@ pub mod retry_after;
 mod revocation;
 pub mod shares;
 pub mod signer_key;
+mod step_limit;
 pub mod template;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -33,6 +34,7 @@ pub mod words;
 pub use refusal::Reason;
 pub use region_set::{RegionIndex, RegionSet};
 pub use revocation::Revocation;
+pub use step_limit::StepLimit;
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;

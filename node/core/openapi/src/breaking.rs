@@ -6,10 +6,10 @@ use crate::description::Description;
 use crate::operation::Operation;
 use crate::template::{Segment, Template};
 
-mod budget;
 mod change;
 mod constraints;
 mod operation;
+mod references;
 mod schemas;
 mod security;
 mod value;

@@ -5,6 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use graticule_node_base::StepLimit;
+
 use crate::operation::Methods;
 use crate::template::{Pattern, Segment, decode};
 
@@ -61,8 +63,8 @@ impl Router {
 
     /// Returns the position of the operation, and the values of its variables. `path` lacks its first `/`.
     pub(crate) fn find<'p>(&self, method: &str, path: &'p str) -> Result<(usize, Vec<&'p str>), Mismatch> {
-        let mut search =
-            Search { method, values: Vec::new(), allowed: Methods::default(), budget: SEARCH_BYTES_MAX };
+        let bytes = StepLimit::new(SEARCH_BYTES_MAX);
+        let mut search = Search { method, values: Vec::new(), allowed: Methods::default(), bytes };
         match search.descend(self, Some(path)) {
             Some(index) => Ok((index, search.values)),
             None if search.allowed.is_empty() => Err(Mismatch::Path),
@@ -80,7 +82,7 @@ struct Search<'m, 'p> {
     values: Vec<&'p str>,
     /// The methods of the templates that have matched.
     allowed: Methods,
-    budget: usize,
+    bytes: StepLimit,
 }
 
 impl<'p> Search<'_, 'p> {
@@ -133,13 +135,12 @@ impl<'p> Search<'_, 'p> {
         found
     }
 
-    fn spend(&mut self, bytes: usize) -> Option<()> {
-        self.budget = self.budget.saturating_sub(bytes + STEP_BYTES);
-        (self.budget > 0).then_some(())
+    fn spend(&self, bytes: usize) -> Option<()> {
+        self.bytes.spend(bytes + STEP_BYTES)
     }
 }
 
 /// The bytes that one search may compare. A path that needs more has no operation.
-const SEARCH_BYTES_MAX: usize = 256 * 1024;
+const SEARCH_BYTES_MAX: u64 = 256 * 1024;
 /// What a step costs in addition to the bytes that it compares.
 const STEP_BYTES: usize = 32;

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::budget::Budget;
+use graticule_node_base::StepLimit;
+
 use super::change::{Breakage, Difference, Part};
+use super::references::resolve;
 use super::schemas::Comparison;
 use super::security;
 use super::value::{Flow, Pair};
@@ -29,7 +31,7 @@ pub(super) fn compare(
     review.found
 }
 
-/// Its methods return `None` once the budget is used up.
+/// Its methods return `None` once the limit of steps is used up.
 struct Review<'c, 'd> {
     comparison: &'c mut Comparison<'d>,
     found: BTreeSet<Breakage>,
@@ -72,9 +74,9 @@ impl<'d> Review<'_, 'd> {
     }
 
     /// Returns whether a schema of the old description permits arrays or objects.
-    fn is_compound(&mut self, schema: Option<&'d Json>) -> bool {
+    fn is_compound(&self, schema: Option<&'d Json>) -> bool {
         let variants =
-            Variant::all(self.comparison.old, schema.as_slice(), "readOnly", &mut self.comparison.budget);
+            Variant::all(self.comparison.old, schema.as_slice(), "readOnly", &self.comparison.steps);
         variants.iter().flatten().any(Variant::is_compound)
     }
 
@@ -103,9 +105,9 @@ impl<'d> Review<'_, 'd> {
     }
 
     fn security_and_responses(&mut self, before: &Operation, after: &Operation) -> Option<()> {
-        let Comparison { old, new, budget, .. } = &mut *self.comparison;
-        let (before, after) = (written(old, before, budget)?, written(new, after, budget)?);
-        if security::demands_more(old, before, new, after, budget)? {
+        let Comparison { old, new, steps, .. } = &*self.comparison;
+        let (before, after) = (written(old, before, steps)?, written(new, after, steps)?);
+        if security::demands_more(old, before, new, after, steps)? {
             self.found.insert(Breakage::Security);
         }
         self.responses(&before["responses"], &after["responses"])
@@ -113,8 +115,8 @@ impl<'d> Review<'_, 'd> {
 
     fn responses(&mut self, before: &'d Json, after: &'d Json) -> Option<()> {
         let Comparison { old, new, .. } = *self.comparison;
-        let old_responses = entries(old, before, &mut self.comparison.budget)?;
-        let new_responses = entries(new, after, &mut self.comparison.budget)?;
+        let old_responses = entries(old, before, &self.comparison.steps)?;
+        let new_responses = entries(new, after, &self.comparison.steps)?;
         for (status, before) in &old_responses {
             let class = status.get(..1).unwrap_or_default();
             let successor = new_responses.get(status).or_else(|| new_responses.get(&format!("{class}xx")));
@@ -134,18 +136,14 @@ impl<'d> Review<'_, 'd> {
     }
 
     fn response(&mut self, status: &str, before: &'d Json, after: &'d Json) -> Option<()> {
-        let Comparison { old, new, budget, .. } = &mut *self.comparison;
-        let old_headers = entries(old, &before["headers"], budget)?;
-        let new_headers = entries(new, &after["headers"], budget)?;
+        let Comparison { old, new, steps, .. } = &*self.comparison;
+        let old_headers = entries(old, &before["headers"], steps)?;
+        let new_headers = entries(new, &after["headers"], steps)?;
         let [old_forms, new_forms] =
-            [entries(old, &before["content"], budget)?, entries(new, &after["content"], budget)?].map(
-                |all| {
-                    let essence = |name: &str| name.split(';').next().unwrap_or_default().trim().to_owned();
-                    all.into_iter()
-                        .map(|(name, form)| (essence(&name), form.get("schema")))
-                        .collect::<Vec<_>>()
-                },
-            );
+            [entries(old, &before["content"], steps)?, entries(new, &after["content"], steps)?].map(|all| {
+                let essence = |name: &str| name.split(';').next().unwrap_or_default().trim().to_owned();
+                all.into_iter().map(|(name, form)| (essence(&name), form.get("schema"))).collect::<Vec<_>>()
+            });
         for (name, before) in old_headers {
             let part = Part::ResponseHeader { status: status.to_owned(), name: Fault::excerpt(&name) };
             let after = new_headers.get(&name);
@@ -161,7 +159,7 @@ impl<'d> Review<'_, 'd> {
 
     fn content(&mut self, part: &Part, old: &[Form<'d>], new: &[Form<'d>]) -> Option<()> {
         for (at, (name, schema)) in old.iter().enumerate() {
-            self.comparison.budget.spend((old.len() + new.len()) * (1 + name.len() / 64))?;
+            self.comparison.steps.spend((old.len() + new.len()) * (1 + name.len() / 64))?;
             // Types that differ only in parameters, such as a version, are compared in their order.
             let version = old[..at].iter().filter(|(own, _)| own == name).count();
             let same = new.iter().filter(|(own, _)| own == name).take(version + 1).last();
@@ -212,23 +210,23 @@ fn identity(operation: &Operation, parameter: &Parameter) -> (Location, String) 
 }
 
 /// Returns an operation as its description has it.
-fn written<'d>(document: &'d Document, operation: &Operation, budget: &mut Budget) -> Option<&'d Json> {
-    let item = &budget.resolve(document, &document.root()["paths"])?[operation.path.as_str()];
+fn written<'d>(document: &'d Document, operation: &Operation, steps: &StepLimit) -> Option<&'d Json> {
+    let item = &resolve(document, &document.root()["paths"], steps)?[operation.path.as_str()];
     let method = operation.method.to_ascii_lowercase();
-    let written = item.get(&method).unwrap_or(&budget.resolve(document, item)?[method.as_str()]);
-    budget.resolve(document, written)
+    let written = item.get(&method).unwrap_or(&resolve(document, item, steps)?[method.as_str()]);
+    resolve(document, written, steps)
 }
 
 /// Returns the resolved members of an object by their names in lower case.
 fn entries<'d>(
     document: &'d Document,
     object: &'d Json,
-    budget: &mut Budget,
+    steps: &StepLimit,
 ) -> Option<BTreeMap<String, &'d Json>> {
-    let members = budget.resolve(document, object)?.members();
+    let members = resolve(document, object, steps)?.members();
     let entry = |(name, value): (&str, &'d Json)| {
-        budget.read(name)?;
-        Some((name.to_ascii_lowercase(), budget.resolve(document, value)?))
+        steps.read(name)?;
+        Some((name.to_ascii_lowercase(), resolve(document, value, steps)?))
     };
     members.map(entry).collect()
 }

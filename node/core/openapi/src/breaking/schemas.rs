@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::{mem, ptr};
 
-use super::budget::Budget;
+use graticule_node_base::StepLimit;
+
 use super::change::Difference;
+use super::references::follow;
 use super::value::{self, Flow, Pair};
 use super::variant::Variant;
 use crate::document::Document;
@@ -12,11 +14,11 @@ use crate::invalid::Fault;
 use crate::pointer;
 use crate::tree::Json;
 
-/// Compares schemas of two descriptions, with one budget for all of them.
+/// Compares schemas of two descriptions, with one limit of steps for all of them.
 pub(super) struct Comparison<'d> {
     pub(super) old: &'d Document,
     pub(super) new: &'d Document,
-    pub(super) budget: Budget,
+    pub(super) steps: StepLimit,
     nodes: Vec<Node<'d>>,
     /// The position of each pair, by the addresses of its schemas.
     positions: BTreeMap<(Flow, [Vec<usize>; 2]), usize>,
@@ -49,7 +51,8 @@ struct Visit<'d> {
 
 impl<'d> Comparison<'d> {
     pub(super) fn new(old: &'d Document, new: &'d Document) -> Self {
-        Self { old, new, budget: Budget::new(), nodes: Vec::new(), positions: BTreeMap::new(), walks: 0 }
+        let steps = StepLimit::new(STEPS_MAX);
+        Self { old, new, steps, nodes: Vec::new(), positions: BTreeMap::new(), walks: 0 }
     }
 
     /// Adds differences with their pointers to `found`, the shallowest first. Returns `None` beyond a limit of the work.
@@ -74,7 +77,7 @@ impl<'d> Comparison<'d> {
                 known => known,
             };
             if let State::Compared { differences, children } = &state {
-                self.budget.spend(children.len() / 8)?;
+                self.steps.spend(children.len() / 8)?;
                 for (member, difference) in differences {
                     found.push((self.pointer(&visits, at, *member)?, difference.clone()));
                 }
@@ -92,15 +95,15 @@ impl<'d> Comparison<'d> {
                 self.nodes[visit.node].state = State::Compatible;
             }
         }
-        self.budget.spend(visits.len() / 8)
+        self.steps.spend(visits.len() / 8)
     }
 
     fn compare(&mut self, flow: Flow, pair: &Pair<'d>) -> Option<State<'d>> {
         let [sender, receiver] = self.sender_and_receiver(flow);
         let hidden = if flow.is_request { "readOnly" } else { "writeOnly" };
-        let sent = Variant::all(sender, &pair.sent, hidden, &mut self.budget)?;
-        let expected = Variant::all(receiver, &pair.expected, hidden, &mut self.budget)?;
-        let findings = value::compare(flow, &sent, &expected, &mut self.budget)?;
+        let sent = Variant::all(sender, &pair.sent, hidden, &self.steps)?;
+        let expected = Variant::all(receiver, &pair.expected, hidden, &self.steps)?;
+        let findings = value::compare(flow, &sent, &expected, &self.steps)?;
         let differences: Vec<_> = findings.differences.into_iter().take(DIFFERENCES_MAX).collect();
         let children =
             findings.children.into_iter().map(|(name, pair)| Some((name, self.position(flow, pair)?)));
@@ -121,20 +124,20 @@ impl<'d> Comparison<'d> {
     }
 
     /// Returns what identifies schemas. One that is only a reference is its target.
-    fn addresses(&mut self, document: &'d Document, schemas: &[&'d Json]) -> Option<Vec<usize>> {
+    fn addresses(&self, document: &'d Document, schemas: &[&'d Json]) -> Option<Vec<usize>> {
         let says_more =
             |schema: &Json| schema.members().any(|(key, _)| !matches!(key, "$ref" | "description"));
         let address =
-            |schema: &&'d Json| Some(ptr::from_ref(self.budget.follow(document, schema, says_more)?).addr());
+            |schema: &&'d Json| Some(ptr::from_ref(follow(document, schema, &self.steps, says_more)?).addr());
         schemas.iter().map(address).collect()
     }
 
-    fn pointer(&mut self, visits: &[Visit<'d>], at: usize, member: Option<&'d str>) -> Option<String> {
+    fn pointer(&self, visits: &[Visit<'d>], at: usize, member: Option<&'d str>) -> Option<String> {
         let parents = std::iter::successors(visits[at].parent, |(parent, _)| visits[*parent].parent);
         let names: Vec<_> = member.into_iter().chain(parents.map(|(_, name)| name)).collect();
-        self.budget.spend(STEPS_PER_DIFFERENCE)?;
+        self.steps.spend(STEPS_PER_DIFFERENCE)?;
         names.iter().rev().try_fold(String::new(), |parent, name| {
-            self.budget.read(name)?;
+            self.steps.read(name)?;
             Some(Fault::excerpt(&pointer::child(&parent, name)))
         })
     }
@@ -142,4 +145,6 @@ impl<'d> Comparison<'d> {
 
 /// A walk ends once it has found this many.
 const DIFFERENCES_MAX: usize = 64;
+/// A step is a schema, a member, or 64 bytes of text.
+const STEPS_MAX: u64 = 12_000_000;
 const STEPS_PER_DIFFERENCE: usize = 16;

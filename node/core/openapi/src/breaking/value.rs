@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_base::StepLimit;
 use graticule_node_base::words::{inflected, listed};
 
-use super::budget::Budget;
 use super::change::Difference;
 use super::constraints;
 use super::variant::Variant;
@@ -34,29 +34,29 @@ pub(super) struct Findings<'d> {
     pub(super) children: Vec<(&'d str, Pair<'d>)>,
 }
 
-/// Compares each variant of the sender with the most similar one of the receiver. Returns `None` beyond the budget.
+/// Compares each variant of the sender with the most similar one of the receiver. Returns `None` beyond the limit of steps.
 pub(super) fn compare<'d>(
     flow: Flow,
     sent: &[Variant<'d>],
     expected: &[Variant<'d>],
-    budget: &mut Budget,
+    steps: &StepLimit,
 ) -> Option<Findings<'d>> {
     let mut findings = Findings::default();
     let mut types = BTreeSet::new();
     let mut values = BTreeSet::new();
     for (position, own) in sent.iter().enumerate() {
         for kind in own.types.iter().copied().filter(|kind| !flow.is_text || *kind != "null") {
-            budget.spend(expected.len() / 8)?;
+            steps.spend(expected.len() / 8)?;
             let mut candidates: Vec<_> =
                 expected.iter().enumerate().filter(|(_, one)| one.types.contains(&kind)).collect();
             if candidates.is_empty() {
-                if flow.is_text && is_read_from_text(own, kind, expected, budget)? {
+                if flow.is_text && is_read_from_text(own, kind, expected, steps)? {
                     continue;
                 }
                 if flow.is_text
                     && let Some(list) = list_for_scalar(own, expected)
                 {
-                    budget.spend((own.schemas.len() + list.schemas.len()) * STEPS_PER_KEPT_SCHEMA)?;
+                    steps.spend((own.schemas.len() + list.schemas.len()) * STEPS_PER_KEPT_SCHEMA)?;
                     findings.add_child("*", own.schemas.clone(), list.keyword("items").collect());
                 } else {
                     types.insert(kind);
@@ -69,7 +69,7 @@ pub(super) fn compare<'d>(
             if candidates.iter().any(|(_, one)| is_namesake(own, one)) {
                 candidates.retain(|(_, one)| is_namesake(own, one));
             }
-            budget.spend(candidates.iter().map(|(_, one)| (own.size + one.size) / 4).sum())?;
+            steps.spend(candidates.iter().map(|(_, one)| (own.size + one.size) / 4).sum())?;
             let unlisted = unlisted_values(own, kind, &candidates);
             candidates.retain(|(_, one)| one.values.is_none());
             let best = match &candidates[..] {
@@ -84,7 +84,7 @@ pub(super) fn compare<'d>(
                     Some(name) if kind == "object" => {
                         findings.add_unexpected(&format!("the alternative `{name}`"));
                     }
-                    _ => findings.add_variant(flow, kind, own, best, budget)?,
+                    _ => findings.add_variant(flow, kind, own, best, steps)?,
                 },
             }
         }
@@ -114,7 +114,7 @@ impl<'d> Findings<'d> {
         kind: &str,
         sent: &Variant<'d>,
         expected: &Variant<'d>,
-        budget: &mut Budget,
+        steps: &StepLimit,
     ) -> Option<()> {
         let before = self.children.len();
         self.differences
@@ -125,7 +125,7 @@ impl<'d> Findings<'d> {
             _ => {}
         }
         let schemas = self.children[before..].iter().map(|(_, pair)| pair.sent.len() + pair.expected.len());
-        budget.spend(schemas.sum::<usize>() * STEPS_PER_KEPT_SCHEMA)
+        steps.spend(schemas.sum::<usize>() * STEPS_PER_KEPT_SCHEMA)
     }
 
     /// What a new optional member requires within itself breaks nobody, because no client knows that member.
@@ -175,9 +175,9 @@ fn is_read_from_text(
     sent: &Variant<'_>,
     kind: &str,
     expected: &[Variant<'_>],
-    budget: &mut Budget,
+    steps: &StepLimit,
 ) -> Option<bool> {
-    budget.spend(expected.iter().map(|one| sent.size + one.size).sum())?;
+    steps.spend(expected.iter().map(|one| sent.size + one.size).sum())?;
     let is_free = |one: &Variant<'_>| {
         one.types.contains(&"string")
             && one.values.is_none()
@@ -244,5 +244,5 @@ fn distance(kind: &str, sent: &Variant<'_>, expected: &Variant<'_>) -> [usize; 5
 const LISTED_MAX: usize = 6;
 /// The items of a tuple that are compared.
 const POSITIONS: [&str; 10] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
-/// Lets the budget limit memory too.
+/// Lets the steps limit memory too.
 const STEPS_PER_KEPT_SCHEMA: usize = 16;

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 
-use super::budget::Budget;
+use graticule_node_base::StepLimit;
+
+use super::references::{follow, resolve};
 use crate::document::{Document, reference};
 use crate::tree::Json;
 
@@ -43,27 +45,27 @@ impl<'d> Variant<'d> {
         document: &'d Document,
         schemas: &[&'d Json],
         hidden: &str,
-        budget: &mut Budget,
+        steps: &StepLimit,
     ) -> Option<Vec<Self>> {
         let name = schemas.first().and_then(|schema| name_of(schema));
         let mut drafts = vec![Draft { name, unread: schemas.to_vec(), ..Draft::default() }];
         let mut variants = Vec::new();
-        let before = budget.left();
+        let before = steps.left();
         while let Some(mut draft) = drafts.pop() {
-            if before - budget.left() > SIZE_MAX {
+            if before - steps.left() > SIZE_MAX {
                 return None;
             }
-            draft.read(document, budget)?;
+            draft.read(document, steps)?;
             let Some(choice) = draft.choices.pop() else {
-                variants.push(Self::of(document, draft, hidden, budget)?);
+                variants.push(Self::of(document, draft, hidden, steps)?);
                 continue;
             };
             if variants.len() + drafts.len() + choice.len() > VARIANTS_MAX {
                 return None;
             }
-            budget.spend(choice.len() * draft.schemas.len())?;
+            steps.spend(choice.len() * draft.schemas.len())?;
             let targets =
-                choice.iter().map(|one| budget.resolve(document, one)).collect::<Option<Vec<_>>>()?;
+                choice.iter().map(|one| resolve(document, one, steps)).collect::<Option<Vec<_>>>()?;
             // A child has made the choice of a parent that lists its children.
             if targets.into_iter().any(|target| draft.has(target)) {
                 drafts.push(draft);
@@ -92,22 +94,22 @@ impl<'d> Variant<'d> {
         others.any(|schema| schema.as_bool() == Some(false))
     }
 
-    fn of(document: &'d Document, draft: Draft<'d>, hidden: &str, budget: &mut Budget) -> Option<Self> {
-        let before = budget.left();
+    fn of(document: &'d Document, draft: Draft<'d>, hidden: &str, steps: &StepLimit) -> Option<Self> {
+        let before = steps.left();
         let mut variant = Self { name: draft.name, types: TYPES.to_vec(), ..Self::default() };
         let mut hidden_names = Vec::new();
         for schema in draft.schemas {
-            variant.add(schema, budget)?;
+            variant.add(schema, steps)?;
             for (name, member) in schema["properties"].members() {
-                budget.read(name)?;
-                let target = budget.follow(document, member, |one| one[hidden].is_true())?;
+                steps.read(name)?;
+                let target = follow(document, member, steps, |one| one[hidden].is_true())?;
                 if target[hidden].is_true() {
                     hidden_names.push(name);
                 }
                 if let (Json::String(tag), _) | (_, [Json::String(tag)]) =
                     (&target["const"], target["enum"].items())
                 {
-                    budget.read(tag)?;
+                    steps.read(tag)?;
                     variant.tags.insert(name, tag);
                 }
                 variant.members.entry(name).or_default().push(member);
@@ -118,21 +120,21 @@ impl<'d> Variant<'d> {
             variant.required.remove(name);
         }
         variant.infer_types();
-        variant.size = before - budget.left();
+        variant.size = (before - steps.left()) as usize;
         Some(variant)
     }
 
-    fn add(&mut self, schema: &'d Json, budget: &mut Budget) -> Option<()> {
+    fn add(&mut self, schema: &'d Json, steps: &StepLimit) -> Option<()> {
         self.schemas.push(schema);
         for keyword in ["pattern", "format"] {
-            budget.read(schema[keyword].as_str().unwrap_or_default())?;
+            steps.read(schema[keyword].as_str().unwrap_or_default())?;
         }
         for keyword in RULES {
             if let Some(rule) = schema.get(keyword)
                 && rule.as_bool().is_none()
             {
                 let text = rule.to_string();
-                budget.spend(1 + text.len() / 8)?;
+                steps.spend(1 + text.len() / 8)?;
                 self.rules.insert((keyword, text));
             }
         }
@@ -150,7 +152,7 @@ impl<'d> Variant<'d> {
             let mut values = BTreeMap::new();
             for value in list {
                 let text = value.to_string();
-                budget.spend(1 + text.len() / 8)?;
+                steps.spend(1 + text.len() / 8)?;
                 let text = text.strip_suffix(".0").unwrap_or(&text);
                 if self.values.as_ref().is_none_or(|known| known.contains_key(text)) {
                     values.insert(text.to_owned(), type_of(value));
@@ -159,7 +161,7 @@ impl<'d> Variant<'d> {
             self.values = Some(values);
         }
         for name in schema["required"].items() {
-            budget.read(name.as_str().unwrap_or_default())?;
+            steps.read(name.as_str().unwrap_or_default())?;
             self.required.extend(name.as_str());
         }
         Some(())
@@ -180,9 +182,9 @@ impl<'d> Variant<'d> {
 }
 
 impl<'d> Draft<'d> {
-    fn read(&mut self, document: &'d Document, budget: &mut Budget) -> Option<()> {
+    fn read(&mut self, document: &'d Document, steps: &StepLimit) -> Option<()> {
         while let Some(schema) = self.unread.pop() {
-            budget.read(reference(schema).unwrap_or_default())?;
+            steps.read(reference(schema).unwrap_or_default())?;
             if self.has(schema) {
                 continue;
             }
@@ -245,4 +247,4 @@ const VARIANTS_MAX: usize = 1_000;
 /// The most schemas of one variant.
 const SCHEMAS_MAX: usize = 256;
 /// The most steps for all variants of one value, which are in memory together.
-const SIZE_MAX: usize = 200_000;
+const SIZE_MAX: u64 = 200_000;

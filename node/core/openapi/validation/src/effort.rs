@@ -2,6 +2,8 @@
 
 use std::cell::Cell;
 
+use graticule_node_base::StepLimit;
+
 /// How much work the caller can afford.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effort {
@@ -28,8 +30,7 @@ pub(crate) struct Prices {
 #[derive(Debug, Clone)]
 pub(crate) struct Meter {
     pub(crate) effort: Effort,
-    /// Zero once the work has to end.
-    steps: Cell<u64>,
+    pub(crate) steps: StepLimit,
     /// The errors that may still be made. Each takes memory.
     errors: Cell<u32>,
     steps_per_value: u64,
@@ -54,7 +55,7 @@ impl Meter {
         };
         Self {
             effort,
-            steps: Cell::new(steps),
+            steps: StepLimit::new(steps),
             errors: Cell::new(u32::MAX),
             steps_per_value: 1 + prices.idle_schemas / 2,
             steps_per_text,
@@ -64,40 +65,24 @@ impl Meter {
         }
     }
 
-    /// Returns whether the work may go on after these steps.
-    #[inline]
-    pub(crate) fn spend(&self, steps: u64) -> bool {
-        self.steps.set(self.steps.get().saturating_sub(steps));
-        !self.is_exhausted()
-    }
-
     /// Pays for applying a schema to an item or member.
     #[inline]
     pub(crate) fn descend(&self) -> bool {
         if self.stack_start.abs_diff(stack_position()) > self.stack_bytes_max {
-            self.steps.set(0);
+            self.steps.lower_to(0);
         }
-        self.spend(self.steps_per_value)
+        self.steps.afford(self.steps_per_value)
     }
 
     #[inline]
     pub(crate) fn read_text(&self, bytes: usize) -> bool {
-        self.spend(1 + bytes as u64 * self.steps_per_text / 16)
+        self.steps.afford(1 + bytes as u64 * self.steps_per_text / 16)
     }
 
     #[inline]
     pub(crate) fn read_name(&self, bytes: usize) -> bool {
-        self.spend(bytes as u64 / 32 + self.name_schemas * (1 + bytes as u64 * self.steps_per_text / 16))
-    }
-
-    #[inline]
-    pub(crate) fn is_exhausted(&self) -> bool {
-        self.steps.get() == 0
-    }
-
-    /// Leaves at most `steps`.
-    pub(crate) fn limit(&self, steps: u64) {
-        self.steps.set(self.steps.get().min(steps));
+        self.steps
+            .afford(bytes as u64 / 32 + self.name_schemas * (1 + bytes as u64 * self.steps_per_text / 16))
     }
 
     pub(crate) fn limit_errors(&self, errors: u32) {
@@ -106,11 +91,7 @@ impl Meter {
 
     pub(crate) fn make_error(&self) -> bool {
         self.errors.set(self.errors.get().saturating_sub(1));
-        self.spend(if self.errors.get() == 0 { u64::MAX } else { STEPS_PER_ERROR })
-    }
-
-    pub(crate) fn left(&self) -> u64 {
-        self.steps.get()
+        self.steps.afford(if self.errors.get() == 0 { u64::MAX } else { STEPS_PER_ERROR })
     }
 }
 
@@ -119,7 +100,7 @@ impl Default for Meter {
     fn default() -> Self {
         Self {
             effort: Effort::Long,
-            steps: Cell::new(u64::MAX),
+            steps: StepLimit::new(u64::MAX),
             errors: Cell::new(u32::MAX),
             steps_per_value: 0,
             steps_per_text: 0,

@@ -219,7 +219,7 @@ impl Validator {
             let mistakes = Mistakes::new(&self.summary.names);
             let check = Check { validator: self, meter, mistakes };
             match check.operation(operation, &found.values, request, body) {
-                _ if meter.is_exhausted() => return Verdict::Undecided,
+                _ if meter.steps.left() == 0 => return Verdict::Undecided,
                 Ok(()) => return Verdict::Valid,
                 Err(refusal) => first = first.or(Some(refusal)),
             }
@@ -296,7 +296,7 @@ impl Check<'_> {
         for (parameter, entry) in operation.parameters.iter().zip(entries) {
             let is_object = entry.as_ref().is_some_and(|entry| entry.shape.is_object());
             let comparisons = parameters.count() * if is_object { operation.parameters.len() } else { 1 };
-            if self.mistakes.is_full() || !self.meter.spend(comparisons as u64) {
+            if self.mistakes.is_full() || !self.meter.steps.afford(comparisons as u64) {
                 break;
             }
             self.parameter(&parameters, parameter, entry.as_deref());
@@ -370,7 +370,7 @@ impl Check<'_> {
     }
 
     fn json(&mut self, part: &dyn Fn() -> String, entry: &Entry, text: &[u8]) {
-        if !self.meter.spend(text.len() as u64 / 2) {
+        if !self.meter.steps.afford(text.len() as u64 / 2) {
             return;
         }
         match Tree::parse(&entry.name, text) {
@@ -384,10 +384,10 @@ impl Check<'_> {
     }
 
     fn is_valid(&self, entry: &Entry, tree: &mut Tree) -> bool {
-        self.meter.spend(STEPS_PER_TREE);
+        self.meter.steps.afford(STEPS_PER_TREE);
         tree.meter = self.meter.clone();
         let is_valid = entry.compiled.is_valid(Node::root(tree));
-        self.meter.limit(tree.meter.left());
+        self.meter.steps.lower_to(tree.meter.steps.left());
         is_valid
     }
 
@@ -405,15 +405,15 @@ impl Check<'_> {
         tree.meter = self.meter.clone();
         tree.meter.limit_errors(ERRORS_MAX);
         // Half is left for the rest of the request.
-        let steps = (self.meter.left() / 2).min(EXPLAINING_STEPS_MAX);
-        tree.meter.limit(steps);
+        let steps = (self.meter.steps.left() / 2).min(EXPLAINING_STEPS_MAX);
+        tree.meter.steps.lower_to(steps);
         for error in entry.compiled.iter_errors(Node::root(&tree)) {
             self.mistakes.add_error(part, &error);
         }
-        self.meter.spend(steps - tree.meter.left());
+        self.meter.steps.afford(steps - tree.meter.steps.left());
         if self.mistakes.list.len() == known {
-            if self.meter.effort == Effort::Short && tree.meter.is_exhausted() {
-                self.meter.limit(0);
+            if self.meter.effort == Effort::Short && tree.meter.steps.left() == 0 {
+                self.meter.steps.lower_to(0);
             }
             self.mistakes.add(part, "", MISMATCH);
         }

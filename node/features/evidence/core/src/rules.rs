@@ -16,7 +16,7 @@ mod effort;
 mod evaluation;
 
 pub(crate) use comparison::Judgement;
-pub(crate) use effort::{Budget, Effort, sum};
+pub(crate) use effort::{Effort, STEPS_MAX, sum};
 
 /// The rules of a tenant in a fleet. Cheap to clone and to compare.
 #[derive(Debug, Clone)]

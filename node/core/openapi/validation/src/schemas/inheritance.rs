@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 
+use graticule_node_base::StepLimit;
 use graticule_node_openapi::{Document, Json};
 
 pub(super) struct Inheritance<'d> {
@@ -10,12 +11,13 @@ pub(super) struct Inheritance<'d> {
     /// The members of the parents and children of each schema that forbids other members, by its address.
     related_members: BTreeMap<usize, BTreeSet<&'d str>>,
     /// Once these are used up, nothing more is inherited.
-    steps: usize,
+    steps: StepLimit,
 }
 
 impl<'d> Inheritance<'d> {
     pub(super) fn new(document: &'d Document) -> Self {
-        let mut inheritance = Self { document, related_members: BTreeMap::new(), steps: STEPS_MAX };
+        let steps = StepLimit::new(STEPS_MAX);
+        let mut inheritance = Self { document, related_members: BTreeMap::new(), steps };
         for (_, schema) in document.root()["components"]["schemas"].members() {
             if schema.get("allOf").is_some() {
                 inheritance.add_child(schema);
@@ -31,7 +33,7 @@ impl<'d> Inheritance<'d> {
     }
 
     /// Returns the nearest discriminator that all references among `alternatives` have or inherit.
-    pub(super) fn common_discriminator(&mut self, alternatives: &'d [Json]) -> Option<&'d Json> {
+    pub(super) fn common_discriminator(&self, alternatives: &'d [Json]) -> Option<&'d Json> {
         let mut references = alternatives.iter().filter(|one| one.get("$ref").is_some());
         let mut parents = self.lineage(references.next()?);
         parents.retain(|parent| parent.get("discriminator").is_some());
@@ -54,7 +56,7 @@ impl<'d> Inheritance<'d> {
         for closed in lineage.iter().filter(|one| one["additionalProperties"].as_bool() == Some(false)) {
             let members = lineage.iter().flat_map(|one| one["properties"].members()).map(|(name, _)| name);
             for name in members.chain(tags.iter().copied()) {
-                if !self.spend(name) {
+                if self.steps.read(name).is_none() {
                     return;
                 }
                 self.related_members.entry(ptr::from_ref(*closed).addr()).or_default().insert(name);
@@ -63,11 +65,11 @@ impl<'d> Inheritance<'d> {
     }
 
     /// Returns `schema` and all that always apply with it, the nearest first.
-    fn lineage(&mut self, schema: &'d Json) -> Vec<&'d Json> {
+    fn lineage(&self, schema: &'d Json) -> Vec<&'d Json> {
         let mut lineage = vec![schema];
         let mut next = 0;
         while let Some(schema) = lineage.get(next).copied()
-            && self.spend(schema["$ref"].as_str().unwrap_or_default())
+            && self.steps.read(schema["$ref"].as_str().unwrap_or_default()).is_some()
         {
             let target = schema["$ref"].as_str().and_then(|to| self.document.target(to));
             lineage
@@ -76,12 +78,7 @@ impl<'d> Inheritance<'d> {
         }
         lineage
     }
-
-    fn spend(&mut self, text: &str) -> bool {
-        self.steps = self.steps.saturating_sub(1 + text.len() / 64);
-        self.steps > 0
-    }
 }
 
 const LINEAGE_MAX: usize = 64;
-const STEPS_MAX: usize = 1_000_000;
+const STEPS_MAX: u64 = 1_000_000;

@@ -68,7 +68,7 @@ impl<'t> Node<'t> {
 
     #[inline]
     fn kind(self) -> &'t Kind {
-        self.tree.meter.spend(1);
+        self.tree.meter.steps.afford(1);
         &self.token().kind
     }
 
@@ -88,7 +88,7 @@ impl<'t> Node<'t> {
             (Kind::Boolean(own), Value::Bool(other)) => own == other,
             (Kind::Number(own), Value::Number(other)) => cmp::equal_numbers(&own, other),
             (Kind::String(own), Value::String(other)) => {
-                self.tree.meter.spend(other.len() as u64 / 64) && self.tree.text(*own) == other
+                self.tree.meter.steps.afford(other.len() as u64 / 64) && self.tree.text(*own) == other
             }
             (Kind::Array(count), Value::Array(items)) => {
                 *count as usize == items.len()
@@ -105,7 +105,7 @@ impl<'t> Node<'t> {
     /// Appends bytes that are the same exactly for the values that JSON Schema calls equal.
     fn write_canonical(self, out: &mut Vec<u8>) {
         let write_text = |text: &str, out: &mut Vec<u8>| {
-            self.tree.meter.spend(text.len() as u64 / 32);
+            self.tree.meter.steps.afford(text.len() as u64 / 32);
             out.extend((text.len() as u32).to_le_bytes());
             out.extend(text.as_bytes());
         };
@@ -147,7 +147,7 @@ impl<'t> Node<'t> {
     }
 
     fn compare(self, left: impl AsRef<[u8]>, right: impl AsRef<[u8]>) -> Ordering {
-        self.tree.meter.spend(1);
+        self.tree.meter.steps.afford(1);
         left.as_ref().cmp(right.as_ref())
     }
 }
@@ -205,7 +205,8 @@ impl<'t> json::Node<'t, Metered> for Node<'t> {
     fn string_length(&self) -> Option<u64> {
         let Kind::String(span) = self.kind() else { return None };
         let text = self.tree.text(*span);
-        Some(if self.tree.meter.spend(text.len() as u64 / 32) { text.chars().count() as u64 } else { 0 })
+        let is_afforded = self.tree.meter.steps.afford(text.len() as u64 / 32);
+        Some(if is_afforded { text.chars().count() as u64 } else { 0 })
     }
 
     fn equals_value(&self, expected: &Value) -> bool {

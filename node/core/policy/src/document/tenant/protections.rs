@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
+use graticule_node_base::StepLimit;
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Cause, Located, Location};
 use graticule_node_reader::table_reader::Table;
@@ -79,7 +80,7 @@ struct Analysis<'d> {
     /// The routes of the gate in their order, and then the tenant's own tables.
     routes: Vec<Layer<'d>>,
     rules: Vec<Layer<'d>>,
-    steps_left: Cell<usize>,
+    steps: StepLimit,
     warnings_left: Cell<usize>,
     /// What was reported, with the place of the table that lacks it.
     reported: RefCell<BTreeSet<(Location, Loss)>>,
@@ -146,15 +147,14 @@ impl<'d> Analysis<'d> {
             gate,
             routes: layers,
             rules: rules.collect(),
-            steps_left: Cell::new(STEPS_MAX),
+            steps: StepLimit::new(STEPS_MAX),
             warnings_left: Cell::new(WARNINGS_MAX),
             reported: RefCell::default(),
         }
     }
 
     fn spend(&self, steps: usize) -> Result<(), Limit> {
-        self.steps_left.set(self.steps_left.get().checked_sub(steps).ok_or(Limit::Steps)?);
-        Ok(())
+        self.steps.spend(steps).ok_or(Limit::Steps)
     }
 
     /// Reports those losses of `layer` that it does not lift, and that are new.
@@ -262,7 +262,7 @@ fn size(node: &Node) -> usize {
 }
 
 /// A step is about one comparison of two prefixes or values.
-const STEPS_MAX: usize = 2_000_000;
+const STEPS_MAX: u64 = 2_000_000;
 /// The cost of a layer without any policy.
 const LAYER_STEPS: usize = 8;
 const WARNINGS_MAX: usize = 16;

@@ -1,5 +1,7 @@
 //! Estimates from above how long rules take to evaluate and to describe. Whoever has a node's key can sign any rules.
 
+use graticule_node_base::StepLimit;
+
 use super::{Permission, Rules, RulesText, Table};
 use crate::event::{Destination, Event, Rule};
 
@@ -15,49 +17,25 @@ pub(crate) struct Effort {
     name: u64,
 }
 
-/// The steps that a verification has taken. Once they exceed the limit, its results are incomplete and must be discarded.
-#[derive(Default)]
-pub(crate) struct Budget {
-    spent: u64,
-}
-
-impl Budget {
-    /// Returns whether the steps may be taken.
-    pub(crate) fn spend(&mut self, steps: u64) -> bool {
-        self.spent = self.spent.saturating_add(steps);
-        !self.is_exceeded()
-    }
-
-    /// Returns whether [`Rules::judge`] may be called with these arguments.
-    pub(crate) fn spend_on_comparison(
-        &mut self,
-        newer: &Rules,
-        own: &Rules,
-        rule: Rule,
-        event: &Event,
-    ) -> bool {
-        if self.is_exceeded() {
+impl Rules {
+    /// Spends the steps for a call of [`Rules::judge`] with these arguments, and returns whether it may be made.
+    pub(crate) fn afford_comparison(&self, own: &Self, rule: Rule, event: &Event, steps: &StepLimit) -> bool {
+        if steps.left() == 0 {
             return false;
         }
         let size =
-            |rules: &Rules| sum(rules.text().tables.iter().map(|table| table.places().count() as u64 + 1));
-        let (effort, own_effort) = (newer.effort(), own.effort());
+            |rules: &Self| sum(rules.text().tables.iter().map(|table| table.places().count() as u64 + 1));
+        let (effort, own_effort) = (self.effort(), own.effort());
         let of_spelling = |(rule, earlier): (Rule, Option<Rule>)| {
             sum([effort.of_row(rule, event), earlier.map_or(0, |earlier| own_effort.of_row(earlier, event))])
         };
-        let pairs = size(newer).saturating_mul(sum([size(own), newer.text().tables.len() as u64]));
-        self.spend(sum([pairs, effort.location, own_effort.location]))
-            && self.spend(sum(newer.for_spellings(own, rule).into_iter().map(of_spelling)))
-            && self
-                .spend(sum(newer.counterparts(own, rule).into_iter().map(|rule| effort.of_row(rule, event))))
+        let of_counterpart = |rule| effort.of_row(rule, event);
+        let pairs = size(self).saturating_mul(sum([size(own), self.text().tables.len() as u64]));
+        steps.afford(sum([pairs, effort.location, own_effort.location]))
+            && steps.afford(sum(self.for_spellings(own, rule).into_iter().map(of_spelling)))
+            && steps.afford(sum(self.counterparts(own, rule).into_iter().map(of_counterpart)))
     }
 
-    pub(crate) fn is_exceeded(&self) -> bool {
-        self.spent > STEPS_MAX
-    }
-}
-
-impl Rules {
     pub(crate) fn effort(&self) -> Effort {
         let text = self.text();
         let tables = text.table_efforts();
@@ -131,7 +109,9 @@ pub(crate) fn sum(steps: impl IntoIterator<Item = u64>) -> u64 {
     steps.into_iter().fold(0, u64::saturating_add)
 }
 
+/// For one verification, whose results are incomplete and must be discarded once no step is left.
+///
 /// A few seconds. A tenant with 100 routes at 50 nodes in 20 regions needs a few percent of it.
-const STEPS_MAX: u64 = 1 << 30;
+pub(crate) const STEPS_MAX: u64 = 1 << 30;
 /// Text stays in memory until it is printed.
 const STEPS_PER_WRITTEN_BYTE: u64 = 16;

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_base::StepLimit;
+
 use super::authenticity::AuthenticChain;
 use super::contacts::Contacts;
 use super::lateness::Occurrence;
@@ -11,19 +13,18 @@ use super::timeline::Timeline;
 use crate::event::Event;
 use crate::period::Period;
 use crate::record::{Ending, Record};
-use crate::rules::Budget;
 use crate::stamp::{deadline_ms, millis};
 
 pub(super) struct Borders<'a, 't> {
     pub(super) chains: &'a [AuthenticChain<'a>],
     pub(super) contacts: &'t Contacts,
     pub(super) period: Period,
-    pub(super) budget: &'t mut Budget,
+    pub(super) steps: &'t StepLimit,
 }
 
 impl<'a> Borders<'a, '_> {
     /// Returns the records with requests that may belong to an earlier or a later period.
-    pub(super) fn strays(&mut self, occurrences: &[Occurrence<'a>]) -> Vec<&'a Record> {
+    pub(super) fn strays(&self, occurrences: &[Occurrence<'a>]) -> Vec<&'a Record> {
         let (first_sequences, until_ms) = (self.first_sequences_after_start(), self.before_end_ms());
         let is_stray = |occurrence: &&Occurrence<'a>| {
             let Occurrence { authentic, row, chain, .. } = **occurrence;
@@ -40,16 +41,16 @@ impl<'a> Borders<'a, '_> {
     /// Returns the first record from the period on of each chain whose earlier records may belong to the period.
     ///
     /// Their rules and counts are unknown, so they have to precede each change of the rules, or else the period.
-    pub(super) fn after_hidden(&mut self, timeline: &Timeline<'a>) -> Vec<&'a Record> {
+    pub(super) fn after_hidden(&self, timeline: &Timeline<'a>) -> Vec<&'a Record> {
         let from = self.period.from;
         let mut deadlines_ms = BTreeMap::new();
         for alike in timeline.series.chunk_by(|one, next| one[0].rules == next[0].rules) {
-            for (chain, since_ms) in timeline.adopters(&alike[0][0], self.budget) {
+            for (chain, since_ms) in timeline.adopters(&alike[0][0], self.steps) {
                 let earliest_ms = deadlines_ms.entry(chain).or_insert(u64::MAX);
                 *earliest_ms = deadline_ms(since_ms.max(millis(from))).min(*earliest_ms);
             }
         }
-        let confirmed_ms = self.contacts.before_all_ms(deadlines_ms, self.budget);
+        let confirmed_ms = self.contacts.before_all_ms(deadlines_ms, self.steps);
         let mut found = Vec::new();
         for (chain, confirmed_ms) in self.chains.iter().zip(confirmed_ms) {
             let records = || chain.records.iter().map(|own| own.record);
@@ -67,7 +68,7 @@ impl<'a> Borders<'a, '_> {
     }
 
     /// Returns for each chain the sequence from which its records certainly followed the start of the period.
-    fn first_sequences_after_start(&mut self) -> Vec<u64> {
+    fn first_sequences_after_start(&self) -> Vec<u64> {
         let (chains, from) = (self.chains, self.period.from);
         let is_running = |chain: &AuthenticChain<'_>| {
             let first = chain.records.iter().find(|own| own.contents.is_some());
@@ -83,7 +84,7 @@ impl<'a> Borders<'a, '_> {
             let mut stretches = chain.records.chunk_by(|one, next| one.record.is_continued_by(next.record));
             let first = stretches.find(|stretch| {
                 let end_ms = stretch.last().map_or(0, |last| millis(last.record.end));
-                let confirmed_ms = self.contacts.before_any_ms(&[(index, end_ms)], self.budget);
+                let confirmed_ms = self.contacts.before_any_ms(&[(index, end_ms)], self.steps);
                 running.iter().any(|at| confirmed_ms[*at] >= millis(from))
             });
             sequences.push(first.map_or(u64::MAX, |stretch| stretch[0].record.sequence));
@@ -92,7 +93,7 @@ impl<'a> Borders<'a, '_> {
     }
 
     /// Returns for each chain the time until which its events certainly preceded the end of the period.
-    fn before_end_ms(&mut self) -> Vec<u64> {
+    fn before_end_ms(&self) -> Vec<u64> {
         let (chains, to) = (self.chains, self.period.to);
         let is_running = |chain: &AuthenticChain<'_>| {
             let last = chain.records.iter().rfind(|own| own.contents.is_some());
@@ -103,6 +104,6 @@ impl<'a> Borders<'a, '_> {
         if running.is_empty() {
             return vec![u64::MAX; chains.len()];
         }
-        self.contacts.before_any_ms(&running, self.budget)
+        self.contacts.before_any_ms(&running, self.steps)
     }
 }

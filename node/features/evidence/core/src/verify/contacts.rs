@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
+use graticule_node_base::StepLimit;
+
 use super::authenticity::{AuthenticChain, AuthenticRecord};
 use crate::period::Period;
 use crate::record::{Ending, Sighting};
-use crate::rules::Budget;
 use crate::stamp::millis;
 
 /// The index of a chain, and a time in milliseconds by the clock of its node.
@@ -32,13 +33,13 @@ struct Contact {
 struct Runs<'r>(BTreeMap<(&'r str, u64), usize>);
 
 impl Contacts {
-    pub(super) fn of(chains: &[AuthenticChain<'_>], period: Period, budget: &mut Budget) -> Self {
+    pub(super) fn of(chains: &[AuthenticChain<'_>], period: Period, limit: &StepLimit) -> Self {
         let runs = Runs::of(chains);
         // Each has a chain, the chain of a peer that its node saw until it stopped, and the time of the stop.
         let mut stops = BTreeSet::new();
         for (index, chain) in chains.iter().enumerate() {
             for AuthenticRecord { record, seen, .. } in &chain.records {
-                if record.ending == Ending::Stop && budget.spend(seen.len() as u64 * SIGHTING_STEPS) {
+                if record.ending == Ending::Stop && limit.afford(seen.len() as u64 * SIGHTING_STEPS) {
                     stops.extend(runs.chains_of(seen).into_iter().map(|peer| (index, peer, record.end)));
                 }
             }
@@ -47,20 +48,20 @@ impl Contacts {
         for (index, chain) in chains.iter().enumerate() {
             let records: Vec<_> = chain.records.iter().filter(|own| own.record.start < period.to).collect();
             for stretch in records.chunk_by(|one, next| one.record.is_continued_by(next.record)) {
-                contacts.add_stretch(index, stretch, &runs, &stops, budget);
+                contacts.add_stretch(index, stretch, &runs, &stops, limit);
             }
         }
         contacts
     }
 
     /// Returns for each chain the time until which its events certainly preceded one of the `instants`, or 0.
-    pub(super) fn before_any_ms(&self, instants: &[ChainTime], budget: &mut Budget) -> Vec<u64> {
+    pub(super) fn before_any_ms(&self, instants: &[ChainTime], limit: &StepLimit) -> Vec<u64> {
         let mut confirmed_ms = vec![0; self.by_peer.len()];
         // The latest time comes first, so each chain is followed once.
         let mut pending: BinaryHeap<_> = instants.iter().map(|&(chain, time_ms)| (time_ms, chain)).collect();
         while let Some((time_ms, chain)) = pending.pop() {
             let contacts = &self.by_peer[chain];
-            if confirmed_ms[chain] < time_ms && budget.spend((contacts.len() + self.by_peer.len()) as u64) {
+            if confirmed_ms[chain] < time_ms && limit.afford((contacts.len() + self.by_peer.len()) as u64) {
                 confirmed_ms[chain] = time_ms;
                 let begun = contacts.iter().filter(|contact| contact.since_ms < time_ms);
                 let confirmed = begun.map(|contact| (contact.until_ms.min(time_ms), contact.chain));
@@ -74,11 +75,11 @@ impl Contacts {
     pub(super) fn before_all_ms(
         &self,
         instants: impl IntoIterator<Item = ChainTime>,
-        budget: &mut Budget,
+        limit: &StepLimit,
     ) -> Vec<u64> {
         let mut by_all_ms = vec![u64::MAX; self.by_peer.len()];
         for instant in instants {
-            for (all_ms, one_ms) in by_all_ms.iter_mut().zip(self.before_any_ms(&[instant], budget)) {
+            for (all_ms, one_ms) in by_all_ms.iter_mut().zip(self.before_any_ms(&[instant], limit)) {
                 *all_ms = one_ms.min(*all_ms);
             }
         }
@@ -92,13 +93,13 @@ impl Contacts {
         stretch: &[&AuthenticRecord<'r>],
         runs: &Runs<'r>,
         stops: &BTreeSet<(usize, usize, u64)>,
-        budget: &mut Budget,
+        limit: &StepLimit,
     ) {
         let mut open_since_s = BTreeMap::<usize, u64>::new();
         let mut ended = Vec::new();
         for alike in stretch.chunk_by(|one, next| one.record.seen == next.record.seen) {
             let (start_s, seen) = (alike[0].record.start, alike[0].seen);
-            if !budget.spend(seen.len() as u64 * SIGHTING_STEPS) {
+            if !limit.afford(seen.len() as u64 * SIGHTING_STEPS) {
                 return;
             }
             let since_s = |peer: usize| open_since_s.get(&peer).copied().unwrap_or(start_s);

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use graticule_node_base::StepLimit;
+
 use super::authenticity::{AuthenticChain, AuthenticRecord};
 use super::contacts::{ChainTime, Contacts};
 use super::timeline::{FirstUse, Timeline};
 use crate::activity::{Row, RowKind};
 use crate::event::{Clients, Event, KeyChange, Rule};
-use crate::rules::{Budget, Judgement, Rules};
+use crate::rules::{Judgement, Rules};
 use crate::stamp::{Interval, deadline_ms, millis};
 
 /// Events that newer rules do not permit, or may not permit, after their grace period.
@@ -42,7 +44,7 @@ pub(super) struct Occurrence<'a> {
 pub(super) struct Judge<'a, 't> {
     timeline: &'t Timeline<'a>,
     contacts: &'t Contacts,
-    budget: &'t mut Budget,
+    steps: &'t StepLimit,
     /// By the newer rules and the region.
     judgements: BTreeMap<(&'a Rules, &'a str, RowKind), Judgement>,
     /// For each chain, until when its events certainly occurred before a publication became binding.
@@ -84,8 +86,8 @@ pub(super) fn occurrences<'a>(index: usize, chain: &'a AuthenticChain<'a>) -> Ve
 }
 
 impl<'a, 't> Judge<'a, 't> {
-    pub(super) fn new(timeline: &'t Timeline<'a>, contacts: &'t Contacts, budget: &'t mut Budget) -> Self {
-        Self { timeline, contacts, budget, judgements: BTreeMap::new(), confirmed_ms: BTreeMap::new() }
+    pub(super) fn new(timeline: &'t Timeline<'a>, contacts: &'t Contacts, steps: &'t StepLimit) -> Self {
+        Self { timeline, contacts, steps, judgements: BTreeMap::new(), confirmed_ms: BTreeMap::new() }
     }
 
     /// Returns `None` if all rules that were binding at the time permit the row.
@@ -108,7 +110,7 @@ impl<'a, 't> Judge<'a, 't> {
     /// judgement that it supports.
     fn successors(&mut self, occurrence: &Occurrence<'a>) -> Vec<(&'t FirstUse<'a>, Judgement)> {
         let timeline = self.timeline;
-        if !self.budget.spend(timeline.series.len() as u64) {
+        if !self.steps.afford(timeline.series.len() as u64) {
             return Vec::new();
         }
         let revision = occurrence.row.revision();
@@ -140,7 +142,7 @@ impl<'a, 't> Judge<'a, 't> {
         }
         // Each of these instants ends the binding.
         let mut ends: Vec<ChainTime> = match self.rollback(occurrence, newer, by_rules) {
-            Some(rollback) => self.timeline.adopters(rollback, self.budget),
+            Some(rollback) => self.timeline.adopters(rollback, self.steps),
             None => Vec::new(),
         };
         ends.extend(self.closed_ms(occurrence, newer).map(|time_ms| (occurrence.chain, time_ms)));
@@ -148,7 +150,7 @@ impl<'a, 't> Judge<'a, 't> {
             return false;
         }
         let before_row_ms =
-            self.contacts.before_any_ms(&[(occurrence.chain, occurrence.time.first_ms)], self.budget);
+            self.contacts.before_any_ms(&[(occurrence.chain, occurrence.time.first_ms)], self.steps);
         ends.into_iter()
             .any(|(chain, time_ms)| time_ms <= self.unbound_ms(newer, chain).max(before_row_ms[chain]))
     }
@@ -158,10 +160,10 @@ impl<'a, 't> Judge<'a, 't> {
         let (timeline, contacts) = (self.timeline, self.contacts);
         let confirmed_ms = self.confirmed_ms.entry(newer).or_insert_with(|| {
             // The first node by the stated times need not have been the first.
-            let adopters = timeline.adopters(newer, self.budget).into_iter();
+            let adopters = timeline.adopters(newer, self.steps).into_iter();
             contacts.before_all_ms(
                 adopters.map(|(adopter, since_ms)| (adopter, deadline_ms(since_ms))),
-                self.budget,
+                self.steps,
             )
         });
         confirmed_ms[chain]
@@ -171,7 +173,7 @@ impl<'a, 't> Judge<'a, 't> {
     pub(super) fn is_leftover(&mut self, occurrence: &Occurrence<'a>) -> bool {
         let timeline = self.timeline;
         occurrence.is_brief
-            && self.budget.spend(timeline.series.len() as u64 * LOOKUP_STEPS)
+            && self.steps.afford(timeline.series.len() as u64 * LOOKUP_STEPS)
             && timeline.series.iter().map(|series| &series[0]).any(|earlier| {
                 let revision = occurrence.row.revision();
                 // An upgrade changes the rules without a new revision.
@@ -191,7 +193,7 @@ impl<'a, 't> Judge<'a, 't> {
         let mut judgement = self.judgement(occurrence, newer.rules).min(occurrence.judge_time(&binding_ms));
         let Interval { first_ms, last_ms } = occurrence.time;
         if judgement == Judgement::Forbidden
-            && self.timeline.is_renumbered(occurrence.chain, newer, deadline_ms(first_ms), self.budget)
+            && self.timeline.is_renumbered(occurrence.chain, newer, deadline_ms(first_ms), self.steps)
         {
             judgement = Judgement::Undecided;
         }
@@ -227,7 +229,7 @@ impl<'a, 't> Judge<'a, 't> {
         if *occurrence.event != Event::Continued {
             return None;
         }
-        self.timeline.applied_ms(occurrence.chain, newer, self.budget)
+        self.timeline.applied_ms(occurrence.chain, newer, self.steps)
     }
 
     /// Returns the first publication that has replaced `newer` by rules that judge the row more mildly.
@@ -239,7 +241,7 @@ impl<'a, 't> Judge<'a, 't> {
     ) -> Option<&'t FirstUse<'a>> {
         let timeline = self.timeline;
         for series in &timeline.series {
-            if !self.budget.spend(LOOKUP_STEPS) {
+            if !self.steps.afford(LOOKUP_STEPS) {
                 break;
             }
             let not_behind =
@@ -252,7 +254,7 @@ impl<'a, 't> Judge<'a, 't> {
                     && timeline
                         .reset_ms
                         .is_none_or(|reset_ms| !(one.time_ms..=newer.time_ms).contains(&reset_ms))
-                    && !timeline.is_renumbered(occurrence.chain, one, newer.time_ms, self.budget)
+                    && !timeline.is_renumbered(occurrence.chain, one, newer.time_ms, self.steps)
             });
             if let Some(successor) = earlier.or(later.first())
                 && self.judgement(occurrence, successor.rules) < judgement
@@ -270,7 +272,7 @@ impl<'a, 't> Judge<'a, 't> {
         let is_open = *event == Event::Continued && rule.clients != Clients::Any;
         let event = if is_open { &Event::Served } else { event };
         *self.judgements.entry((newer, here, kind)).or_insert_with(|| {
-            if newer == rules || !self.budget.spend_on_comparison(newer, rules, rule, event) {
+            if newer == rules || !newer.afford_comparison(rules, rule, event, self.steps) {
                 return Judgement::Permitted;
             }
             if !is_open {

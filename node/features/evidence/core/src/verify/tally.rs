@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use graticule_node_base::StepLimit;
 use graticule_node_base::utc;
 
 use super::authenticity::{AuthenticChain, AuthenticRecord, Contents};
@@ -15,7 +16,7 @@ use crate::audit::{
 };
 use crate::event::{Event, Rule};
 use crate::period::Period;
-use crate::rules::{Budget, Effort, Judgement, Receive, Rules, sum};
+use crate::rules::{Effort, Judgement, Receive, Rules, STEPS_MAX, sum};
 use crate::stamp::GRACE_S;
 
 /// All rows of a report's period.
@@ -97,14 +98,14 @@ impl<'a> Tally<'a> {
                 _ => tally.spans.push(Span { rules, usage }),
             }
         }
-        let mut budget = Budget::default();
-        if budget.spend(tally.steps()) {
-            let contacts = Contacts::of(chains, period, &mut budget);
+        let steps = StepLimit::new(STEPS_MAX);
+        if steps.afford(tally.steps()) {
+            let contacts = Contacts::of(chains, period, &steps);
             let occurrences =
                 chains.iter().enumerate().flat_map(|(at, chain)| lateness::occurrences(at, chain));
             let occurrences: Vec<_> = occurrences.collect();
-            tally.judge(&occurrences, Judge::new(timeline, &contacts, &mut budget), period);
-            let mut borders = Borders { chains, contacts: &contacts, period, budget: &mut budget };
+            tally.judge(&occurrences, Judge::new(timeline, &contacts, &steps), period);
+            let borders = Borders { chains, contacts: &contacts, period, steps: &steps };
             for record in borders.strays(&occurrences) {
                 tally.note_unconfirmed(&record.node, period.clip(record.start, record.end));
             }
@@ -112,9 +113,9 @@ impl<'a> Tally<'a> {
                 tally.note_unconfirmed(&record.node, period.clip(period.from, record.end));
             }
             tally.excuse_refusals();
-            tally.changes = timeline.changes(chains, period, &mut budget);
+            tally.changes = timeline.changes(chains, period, &steps);
         }
-        (!budget.is_exceeded()).then_some(tally)
+        (steps.left() > 0).then_some(tally)
     }
 
     fn judge(&mut self, occurrences: &[Occurrence<'a>], mut judge: Judge<'a, '_>, period: Period) {

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_base::StepLimit;
+
 use super::authenticity::{AuthenticChain, AuthenticRecord};
 use crate::activity::Row;
 use crate::audit::{Adoption, RuleChange};
 use crate::event::Event;
 use crate::period::Period;
 use crate::record::Ending;
-use crate::rules::{Budget, Rules};
+use crate::rules::Rules;
 use crate::stamp::{Revision, millis};
 
 pub(super) struct Timeline<'a> {
@@ -66,9 +68,9 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns the chains that have shown a publication first or have changed to it, each with the time by its clock.
-    pub(super) fn adopters(&self, publication: &FirstUse<'_>, budget: &mut Budget) -> Vec<(usize, u64)> {
+    pub(super) fn adopters(&self, publication: &FirstUse<'_>, steps: &StepLimit) -> Vec<(usize, u64)> {
         let adoption = |(index, chain): (usize, &ChainUses<'_>)| {
-            let mut uses = chain.uses.iter().take_while(|_| budget.spend(1));
+            let mut uses = chain.uses.iter().take_while(|_| steps.afford(1));
             let own =
                 uses.find(|own| own.rules == publication.rules && own.revision == publication.revision)?;
             let is_adopter = own.time_ms == publication.time_ms || own.time_ms > chain.uses[0].time_ms;
@@ -89,7 +91,7 @@ impl<'a> Timeline<'a> {
         chain: usize,
         publication: &FirstUse<'_>,
         time_ms: u64,
-        budget: &mut Budget,
+        steps: &StepLimit,
     ) -> bool {
         let own = &self.by_chain[chain];
         let is_same =
@@ -99,7 +101,7 @@ impl<'a> Timeline<'a> {
             && self.by_chain.iter().all(|other| {
                 other.reset_ms.is_some_and(is_between)
                     || other.end_ms <= own.reset_ms.unwrap_or(own.since_ms)
-                    || (budget.spend(other.uses.len() as u64) && !other.uses.iter().any(is_same))
+                    || (steps.afford(other.uses.len() as u64) && !other.uses.iter().any(is_same))
             })
     }
 
@@ -108,11 +110,11 @@ impl<'a> Timeline<'a> {
         &self,
         chain: usize,
         publication: &FirstUse<'_>,
-        budget: &mut Budget,
+        steps: &StepLimit,
     ) -> Option<u64> {
         let uses = &self.by_chain[chain].uses;
         let current = uses.partition_point(|own| own.time_ms <= publication.time_ms).saturating_sub(1);
-        let mut later = uses[current..].iter().take_while(|_| budget.spend(1));
+        let mut later = uses[current..].iter().take_while(|_| steps.afford(1));
         let applied = later
             .find(|own| own.rules == publication.rules || own.revision.supersedes(&publication.revision));
         applied.map(|own| own.time_ms.max(publication.time_ms))
@@ -123,7 +125,7 @@ impl<'a> Timeline<'a> {
         &self,
         chains: &[AuthenticChain<'_>],
         period: Period,
-        budget: &mut Budget,
+        steps: &StepLimit,
     ) -> Vec<RuleChange> {
         let doubted = in_order(&first_times(chains, |own| !is_timely(own)));
         let mut changes = Vec::new();
@@ -133,7 +135,7 @@ impl<'a> Timeline<'a> {
             if newest.is_some_and(|newest| {
                 newest.revision.supersedes(&publication.revision)
                     && !(0..chains.len())
-                        .any(|chain| self.is_renumbered(chain, newest, publication.time_ms, budget))
+                        .any(|chain| self.is_renumbered(chain, newest, publication.time_ms, steps))
             }) {
                 continue;
             }
@@ -141,18 +143,18 @@ impl<'a> Timeline<'a> {
             if previous.is_some_and(|previous| previous.rules == publication.rules) {
                 continue;
             }
-            if !budget.spend(publication.rules.effort().description) {
+            if !steps.afford(publication.rules.effort().description) {
                 break;
             }
             let nodes = if previous.is_some() {
-                self.adoptions(chains, publication, period, budget)
+                self.adoptions(chains, publication, period, steps)
             } else {
                 Vec::new()
             };
             let last_ms = nodes
                 .iter()
                 .try_fold(publication.time_ms, |last_ms, node| Some(last_ms.max(node.applied_ms?)));
-            let may_be_older = doubted.iter().take_while(|_| budget.spend(1)).any(|one| {
+            let may_be_older = doubted.iter().take_while(|_| steps.afford(1)).any(|one| {
                 one.time_ms < publication.time_ms
                     && one.rules == publication.rules
                     && previous.is_none_or(|previous| one.revision.supersedes(&previous.revision))
@@ -174,18 +176,18 @@ impl<'a> Timeline<'a> {
         chains: &[AuthenticChain<'_>],
         publication: &FirstUse<'_>,
         period: Period,
-        budget: &mut Budget,
+        steps: &StepLimit,
     ) -> Vec<Adoption> {
         let time_s = (publication.time_ms / 1_000).max(period.from);
         let adoption = |(index, chain): (usize, &AuthenticChain<'_>)| {
             let next_starts = chain.records.iter().skip(1).map(|next| next.record.start).chain([0]);
-            let mut records = chain.records.iter().zip(next_starts).take_while(|_| budget.spend(1));
+            let mut records = chain.records.iter().zip(next_starts).take_while(|_| steps.afford(1));
             let (running, _) = records.find(|(own, next_s)| {
                 // A node also runs in the time that its clock skips.
                 (own.record.start..=own.record.end).contains(&time_s)
                     || (own.record.ending == Ending::Continued && (own.record.end..*next_s).contains(&time_s))
             })?;
-            let applied_ms = self.applied_ms(index, publication, budget);
+            let applied_ms = self.applied_ms(index, publication, steps);
             // In version 1, an idle node says nothing about its rules.
             if applied_ms.is_none() && !running.record.is_version_2() {
                 return None;

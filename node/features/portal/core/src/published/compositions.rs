@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_base::StepLimit;
 use graticule_node_openapi::{Document, Json, VALUES_MAX};
 
 use super::components::address;
@@ -10,16 +11,16 @@ use super::strings;
 pub(super) struct Compositions<'d> {
     document: &'d Document,
     /// Many schemas may extend one long chain. Once these are used up, nothing more is found.
-    spare_steps: usize,
+    steps: StepLimit,
 }
 
 impl<'d> Compositions<'d> {
     pub(super) fn new(document: &'d Document) -> Self {
-        Self { document, spare_steps: VALUES_MAX }
+        Self { document, steps: StepLimit::new(VALUES_MAX as u64) }
     }
 
     /// Returns the properties that `schema` needs and its parts hide.
-    pub(super) fn missing_properties(&mut self, schema: &'d Json) -> Option<Vec<(&'d str, &'d Json)>> {
+    pub(super) fn missing_properties(&self, schema: &'d Json) -> Option<Vec<(&'d str, &'d Json)>> {
         let mut pending = vec![schema];
         let mut seen = BTreeSet::new();
         let mut required: BTreeSet<&str> = BTreeSet::new();
@@ -30,8 +31,8 @@ impl<'d> Compositions<'d> {
             }
             let (parts, properties) = (part["allOf"].items(), &part["properties"]);
             let reference = part["$ref"].as_str();
-            self.spend(1 + parts.len() + part["required"].items().len() + reference.map_or(0, str::len))?;
-            self.spend(properties.members().count())?;
+            self.steps.spend(1 + parts.len() + reference.map_or(0, str::len))?;
+            self.steps.spend(part["required"].items().len() + properties.members().count())?;
             let own: BTreeSet<&str> = strings(&part["required"]).collect();
             hidden.extend(
                 properties.members().filter(|(name, value)| value.is_internal() && !own.contains(*name)),
@@ -42,10 +43,5 @@ impl<'d> Compositions<'d> {
         }
         hidden.retain(|(name, _)| required.contains(name));
         Some(hidden)
-    }
-
-    fn spend(&mut self, steps: usize) -> Option<()> {
-        self.spare_steps = self.spare_steps.saturating_sub(steps);
-        (self.spare_steps > 0).then_some(())
     }
 }

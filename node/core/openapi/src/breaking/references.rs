@@ -1,0 +1,30 @@
+//! Follows the references of a description, and pays for each with steps. Functions return `None` once none is left.
+
+use graticule_node_base::StepLimit;
+
+use crate::document::{Document, reference};
+use crate::tree::Json;
+
+/// Follows `$ref` to the first value that has none.
+pub(super) fn resolve<'d>(document: &'d Document, value: &'d Json, steps: &StepLimit) -> Option<&'d Json> {
+    follow(document, value, steps, |_| false)
+}
+
+/// Like [`resolve`], but stops at a value for which `is_target` is true.
+pub(super) fn follow<'d>(
+    document: &'d Document,
+    value: &'d Json,
+    steps: &StepLimit,
+    is_target: impl Fn(&Json) -> bool,
+) -> Option<&'d Json> {
+    steps.spend(0)?;
+    let mut last = value;
+    for link in document.chain(value) {
+        steps.read(reference(link).unwrap_or_default())?;
+        last = link;
+        if is_target(link) {
+            break;
+        }
+    }
+    Some(last)
+}
