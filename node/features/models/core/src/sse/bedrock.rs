@@ -2,6 +2,8 @@
 //!
 //! A frame has its length, the length of its headers and a CRC of both, then headers, payload and a CRC of all.
 
+use aws_smithy_eventstream::frame::{DecodedFrame, MessageFrameDecoder};
+use aws_smithy_types::event_stream::Message;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -24,21 +26,16 @@ impl Frames {
     ) -> Result<(), ApiError> {
         self.partial.extend_from_slice(input);
         let mut start = 0;
-        while let Some(prelude) = self.partial[start..].first_chunk::<PRELUDE_BYTES>() {
-            let [length, header_bytes, _] = [0, 4, 8].map(|at| number(&prelude[at..at + 4]));
-            let is_valid = has_valid_crc(prelude)
-                && length <= FRAME_BYTES_MAX
-                && length.checked_sub(PRELUDE_BYTES + CRC_BYTES).is_some_and(|rest| header_bytes <= rest);
-            if !is_valid {
+        while let Some(length) = self.partial[start..].first_chunk() {
+            if u32::from_be_bytes(*length) > FRAME_BYTES_MAX {
                 return Err(damaged());
             }
-            let Some(frame) = self.partial.get(start..start + length) else { break };
-            if !has_valid_crc(frame) {
-                return Err(damaged());
-            }
-            let (headers, payload) = frame[PRELUDE_BYTES..length - CRC_BYTES].split_at(header_bytes);
-            read(headers, &String::from_utf8_lossy(payload), &mut handle)?;
-            start += length;
+            // The decoder's own limit bounds the memory for headers. It is new each time, so that it keeps no bytes.
+            let mut rest = &self.partial[start..];
+            let frame = MessageFrameDecoder::new_with_size_limits().decode_frame(&mut rest);
+            let DecodedFrame::Complete(frame) = frame.map_err(|_| damaged())? else { break };
+            read(&frame, &mut handle)?;
+            start = self.partial.len() - rest.len();
         }
         self.partial.drain(..start);
         Ok(())
@@ -50,12 +47,12 @@ impl Frames {
 }
 
 fn read(
-    headers: &[u8],
-    payload: &str,
+    frame: &Message,
     handle: &mut impl FnMut(&str, &str) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
-    let fields = Object::parse(payload).unwrap_or_default();
-    let exception = match (header(headers, ":message-type"), header(headers, ":event-type")) {
+    let payload = String::from_utf8_lossy(frame.payload());
+    let fields = Object::parse(&payload).unwrap_or_default();
+    let exception = match (header(frame, ":message-type"), header(frame, ":event-type")) {
         (Some("event"), Some("chunk")) => {
             let data = STANDARD.decode(fields.get("bytes").text().as_bytes()).map_err(|_| damaged())?;
             let data = String::from_utf8_lossy(&data);
@@ -64,49 +61,21 @@ fn read(
         }
         (Some("event"), Some(name)) if name.ends_with("Exception") => name,
         (Some("event"), _) => return Ok(()),
-        (Some("exception"), _) => header(headers, ":exception-type").unwrap_or_default(),
-        (Some("error"), _) => header(headers, ":error-code").unwrap_or_default(),
+        (Some("exception"), _) => header(frame, ":exception-type").unwrap_or_default(),
+        (Some("error"), _) => header(frame, ":error-code").unwrap_or_default(),
         _ => return Err(damaged()),
     };
     let known = EXCEPTIONS.iter().find(|(name, _)| name.eq_ignore_ascii_case(exception));
     let message = fields.get("message").or(fields.get("Message").raw()).text();
     let error = ObjectWriter::of_kind(known.map_or("api_error", |(_, kind)| *kind))
-        .with("message", Quoted(header(headers, ":error-message").unwrap_or(&message)));
+        .with("message", Quoted(header(frame, ":error-message").unwrap_or(&message)));
     handle("error", &ObjectWriter::of_kind("error").with("error", error).finish())
 }
 
 /// Returns the value of a header whose type is string.
-fn header<'h>(mut headers: &'h [u8], wanted: &str) -> Option<&'h str> {
-    loop {
-        let (name_bytes, rest) = headers.split_first()?;
-        let (name, rest) = rest.split_at_checked(usize::from(*name_bytes))?;
-        let (kind, rest) = rest.split_first()?;
-        let (value, rest) = match kind {
-            0 | 1 => rest.split_at(0),
-            2 => rest.split_at_checked(1)?,
-            3 => rest.split_at_checked(2)?,
-            4 => rest.split_at_checked(4)?,
-            5 | 8 => rest.split_at_checked(8)?,
-            9 => rest.split_at_checked(16)?,
-            6 | 7 => rest.get(2..)?.split_at_checked(number(rest.get(..2)?))?,
-            _ => return None,
-        };
-        if name == wanted.as_bytes() {
-            return str::from_utf8(value).ok();
-        }
-        headers = rest;
-    }
-}
-
-/// Returns whether `bytes` end with the CRC of what precedes it.
-fn has_valid_crc(bytes: &[u8]) -> bool {
-    bytes
-        .split_last_chunk::<CRC_BYTES>()
-        .is_some_and(|(covered, crc)| crc32fast::hash(covered).to_be_bytes() == *crc)
-}
-
-fn number(big_endian: &[u8]) -> usize {
-    big_endian.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte))
+fn header<'f>(frame: &'f Message, name: &str) -> Option<&'f str> {
+    let found = frame.headers().iter().find(|header| header.name().as_str() == name)?;
+    Some(found.value().as_string().ok()?.as_str())
 }
 
 fn damaged() -> ApiError {
@@ -121,10 +90,8 @@ const EXCEPTIONS: [(&str, &str); 5] = [
     ("throttlingException", "rate_limit_error"),
     ("validationException", "invalid_request_error"),
 ];
-const PRELUDE_BYTES: usize = 12;
-const CRC_BYTES: usize = 4;
 /// Below 16 MiB, the first byte of a frame is 0, with which no text begins.
-const FRAME_BYTES_MAX: usize = 8 << 20;
+const FRAME_BYTES_MAX: u32 = 8 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -170,6 +137,18 @@ mod tests {
             })?;
         }
         Ok(events)
+    }
+
+    #[test]
+    fn long_frame_and_long_headers_are_refused_before_they_arrive() {
+        let begun = |frame_bytes: u32, header_bytes: u32| {
+            let mut prelude = [frame_bytes, header_bytes].map(u32::to_be_bytes).concat();
+            prelude.extend(crc32fast::hash(&prelude).to_be_bytes());
+            events(&prelude, 5)
+        };
+        assert!(begun(FRAME_BYTES_MAX, 0).is_ok());
+        assert!(begun(FRAME_BYTES_MAX + 1, 0).is_err());
+        assert!(begun(FRAME_BYTES_MAX, 1 << 20).is_err());
     }
 
     proptest! {
