@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_cache_core::{Absences, Arena, Extent, Memory, Secret, Store, Sweep};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::{Chance, Clock};
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rand::RngExt;
 use tokio::sync::watch;
 
@@ -50,7 +50,7 @@ impl ResponseCache {
     /// Shrinks the arena if the store's tables need its part of the limit, as they do for many small entries.
     pub fn trim(&self) {
         let spare_bytes = self.read().spare_bytes();
-        self.arena.lock().trim(spare_bytes);
+        self.arena.0.lock().trim(spare_bytes);
     }
 
     /// Returns the key of all hashes, which the first request on a route with a cache generates.
@@ -85,25 +85,19 @@ impl ResponseCache {
         }
         let mut position = Some(0);
         while let Some(from) = position {
-            position = self.arena.lock().wipe(from);
+            position = self.arena.0.lock().wipe(from);
             tokio::task::yield_now().await;
         }
     }
 }
 
-impl SharedArena {
-    fn lock(&self) -> MutexGuard<'_, Arena> {
-        self.0.lock()
-    }
-}
-
 impl Memory for SharedArena {
     fn take(&self, bytes: usize) -> Extent {
-        self.lock().take(bytes)
+        self.0.lock().take(bytes)
     }
 
     fn give_back(&self, extent: Extent) {
-        self.lock().give_back(extent);
+        self.0.lock().give_back(extent);
     }
 }
 

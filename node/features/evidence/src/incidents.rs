@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use graticule_node_evidence_core::{CLOCK_TOLERANCE_S, Subject};
 use graticule_node_state::NodeState;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::period::OpenPeriod;
@@ -40,7 +40,7 @@ impl Incidents {
 
     /// `time_s` is in seconds since 1970. Beyond the limit, further tenants are not named.
     pub(crate) fn note(&self, incident: Incident, time_s: u64) {
-        let mut table = self.table();
+        let mut table = self.0.lock();
         if table.len() < INCIDENTS_MAX || incident == Incident::Shift || table.contains_key(&incident) {
             table.insert(incident, time_s);
         }
@@ -48,7 +48,7 @@ impl Incidents {
 
     /// Adds those of an earlier process, unless this one has noticed them again.
     pub fn restore(&self, saved: &[(Incident, u64)]) {
-        let mut table = self.table();
+        let mut table = self.0.lock();
         for (incident, time_s) in saved.iter().take(INCIDENTS_MAX) {
             table.entry(incident.clone()).or_insert(*time_s);
         }
@@ -58,7 +58,7 @@ impl Incidents {
     pub fn current(&self, shared: &NodeState, now_s: u64) -> Vec<(Incident, u64)> {
         let erased = shared.erased_lives();
         let passed_s = shared.time.passed_s();
-        let mut table = self.table();
+        let mut table = self.0.lock();
         table.retain(|incident, time_s| {
             // Otherwise, what was noticed by a clock that was ahead would last for that much longer.
             if passed_s > 0 {
@@ -73,11 +73,6 @@ impl Incidents {
             !is_erased && passed_s.saturating_sub(*time_s) < AGE_S_MAX
         });
         table.iter().map(|(incident, time_s)| (incident.clone(), *time_s)).collect()
-    }
-
-    fn table(&self) -> MutexGuard<'_, BTreeMap<Incident, u64>> {
-        // Every change of the table is complete.
-        self.0.lock()
     }
 }
 

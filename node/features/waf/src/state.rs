@@ -17,7 +17,7 @@ use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Net, World};
 use graticule_node_waf_core::protocol::Reply;
 use graticule_node_waf_core::{Block, Engine, EngineQueue, Health, RecentBlocks, Tally, Ticket};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -80,7 +80,7 @@ impl Firewall {
     ) {
         self.net.get_or_init(|| net);
         self.location.get_or_init(|| location);
-        *self.state() = State { queue, tally, ..State::default() };
+        *self.state.lock() = State { queue, tally, ..State::default() };
     }
 
     /// Returns where the engines are. They get only the requests whose residency rules permit that place.
@@ -131,7 +131,7 @@ impl Firewall {
 
     async fn check(&self, world: &World, engine: SocketAddr) -> Health {
         let (health, rules) = probe(self.net(world), engine).await;
-        if health == Health::Up && self.state().rules.insert(engine, rules.clone()) != Some(rules) {
+        if health == Health::Up && self.state.lock().rules.insert(engine, rules.clone()) != Some(rules) {
             self.health_changed.notify_one();
         }
         if self.change(world.clock.now(), |state| state.queue.set_health(engine, &health)) {
@@ -147,63 +147,63 @@ impl Firewall {
 
     /// Returns the result that all requests have while no engine is usable.
     pub fn outage(&self) -> Option<WafResult> {
-        self.state().queue.outage()
+        self.state.lock().queue.outage()
     }
 
     pub fn engines(&self) -> Vec<Engine> {
-        self.state().queue.engines().to_vec()
+        self.state.lock().queue.engines().to_vec()
     }
 
     /// Returns the rules that any engine has and tenants can skip; `None` unless an engine has named its rules.
     pub fn known_rules(&self) -> Option<BTreeSet<u32>> {
-        let rules: BTreeSet<u32> = self.state().rules.values().flatten().copied().collect();
+        let rules: BTreeSet<u32> = self.state.lock().rules.values().flatten().copied().collect();
         (!rules.is_empty()).then_some(rules)
     }
 
     pub fn remember(&self, block: Block) {
-        self.state().blocks.add(block);
+        self.state.lock().blocks.add(block);
     }
 
     /// Returns the remembered requests with this id, whatever has become of their tenants.
     pub fn blocks(&self, request_id: &[u8]) -> Vec<Arc<Block>> {
-        self.state().blocks.find(request_id)
+        self.state.lock().blocks.find(request_id)
     }
 
     pub fn waiting(&self) -> usize {
-        self.state().queue.waiting()
+        self.state.lock().queue.waiting()
     }
 
     pub fn count(&self, tenant: &TenantId, outcome: &WafOutcome) {
-        self.state().tally.count(tenant, outcome);
+        self.state.lock().tally.count(tenant, outcome);
     }
 
     /// Drops the blocks of erased lives.
     pub fn forget_blocks(&self, is_erased: impl Fn(&TenantId, &Life) -> bool) {
-        self.state().blocks.forget(is_erased);
+        self.state.lock().blocks.forget(is_erased);
     }
 
     /// Drops the counters and blocks of erased tenants without showing them again.
     pub fn forget(&self, is_erased: impl Fn(&TenantId) -> bool) {
         self.forget_blocks(|tenant, _| is_erased(tenant));
         let erased: Vec<_> =
-            self.state().tally.tenants.keys().filter(|tenant| is_erased(tenant)).cloned().collect();
+            self.state.lock().tally.tenants.keys().filter(|tenant| is_erased(tenant)).cloned().collect();
         for tenant in &erased {
-            self.state().tally.remove(tenant);
+            self.state.lock().tally.remove(tenant);
         }
     }
 
     /// Returns the counters, for the last time those of tenants that `policy` lacks.
     pub fn tally(&self, policy: &Policy) -> Tally {
-        let tally = self.state().tally.clone();
+        let tally = self.state.lock().tally.clone();
         for removed in tally.tenants.keys().filter(|tenant| policy.tenant_by_id(tenant).is_none()) {
-            self.state().tally.remove(removed);
+            self.state.lock().tally.remove(removed);
         }
         tally
     }
 
     /// Changes the state, and wakes the requests whose turn it is then.
     fn change<T>(&self, now: Moment, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let result = change(&mut state);
         while let Some((waiter, engine)) = state.queue.start_next(now) {
             // A request that has just given up frees the slot with its place.
@@ -214,10 +214,6 @@ impl Firewall {
 
     fn net<'a>(&'a self, world: &'a World) -> &'a dyn Net {
         &**self.net.get().unwrap_or(&world.net)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

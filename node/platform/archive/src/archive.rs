@@ -11,7 +11,7 @@ use graticule_geo::Country;
 use graticule_node_config::config::ArchiveConfig;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::bundle::{Bundle, Lookup};
 use crate::cipher::Secret;
@@ -235,7 +235,7 @@ impl Archive {
         &self,
         erase: impl Fn(Self, Arc<BTreeSet<String>>) -> F + Send + Sync + 'static,
     ) {
-        self.erasers().push(Arc::new(move |archive, ids| Box::pin(erase(archive, ids))));
+        self.0.erasers.lock().push(Arc::new(move |archive, ids| Box::pin(erase(archive, ids))));
     }
 
     /// Succeeds when nothing of the erased lives of these ids is left. `confirming` is as for [`sweep`](Self::sweep).
@@ -245,7 +245,7 @@ impl Archive {
         confirming: impl Future<Output = Result<Outdated>>,
     ) -> Result<()> {
         self.sweep(Scope::Ids(Arc::clone(ids)), confirming).await?;
-        let erasers = self.erasers().clone();
+        let erasers = self.0.erasers.lock().clone();
         for erase in erasers {
             erase(self.clone(), Arc::clone(ids)).await?;
         }
@@ -275,15 +275,11 @@ impl Archive {
     /// Drops the jobs and erasers, which keep the node's state alive.
     pub fn close(&self) {
         self.0.jobs.abort();
-        self.erasers().clear();
+        self.0.erasers.lock().clear();
     }
 
     pub(crate) fn jobs(&self) -> &Jobs {
         &self.0.jobs
-    }
-
-    fn erasers(&self) -> MutexGuard<'_, Vec<Eraser>> {
-        self.0.erasers.lock()
     }
 
     fn check_versioning(&self) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::task::{Background, Threads};
@@ -70,7 +70,7 @@ impl<K: Ord + Clone + Send + 'static> FairThreads<K> {
         let (mut turn, own) = self.enter(tenant);
         turn.permits.push(own.acquire_owned().await.ok()?);
         turn.permits.push(Arc::clone(&self.free_threads).acquire_owned().await.ok()?);
-        let idle = lock(&self.state).idle.pop();
+        let idle = self.state.lock().idle.pop();
         let thread = idle.or_else(|| self.start_thread())?;
         turn.thread = Some(Arc::clone(&thread));
         let job = move || {
@@ -81,7 +81,7 @@ impl<K: Ord + Clone + Send + 'static> FairThreads<K> {
     }
 
     fn enter(&self, tenant: &K) -> (Turn<K>, Arc<Semaphore>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let new = || TenantJobs { count: 0, free: Arc::new(Semaphore::new(self.tenant_jobs_max)) };
         let jobs = state.tenants.entry(tenant.clone()).or_insert_with(new);
         jobs.count += 1;
@@ -108,7 +108,7 @@ impl<K: Ord + Clone + Send + 'static> FairThreads<K> {
 impl<K: Ord> Drop for Turn<K> {
     /// The permits are released after this, when the thread is idle again.
     fn drop(&mut self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.idle.extend(self.thread.take());
         if let Some(jobs) = state.tenants.get_mut(&self.tenant) {
             jobs.count -= 1;
@@ -117,10 +117,6 @@ impl<K: Ord> Drop for Turn<K> {
             }
         }
     }
-}
-
-fn lock<K>(state: &Mutex<State<K>>) -> MutexGuard<'_, State<K>> {
-    state.lock()
 }
 
 /// How many tenants it takes to occupy all threads.
@@ -167,7 +163,7 @@ mod tests {
         for (number, job) in waiting.into_iter().enumerate() {
             assert_eq!(job.await, Some(number));
         }
-        assert!(lock(&threads.state).tenants.is_empty());
+        assert!(threads.state.lock().tenants.is_empty());
     }
 
     #[tokio::test]

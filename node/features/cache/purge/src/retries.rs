@@ -11,7 +11,7 @@ use graticule_node_atomics::Moment;
 use graticule_node_cache_core::Purge;
 use graticule_node_control::peer_calls::{Audience, Deadline, Pace};
 use graticule_node_policy::policy::TenantId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::Purger;
@@ -41,19 +41,15 @@ impl fmt::Debug for PurgeRetries {
 
 impl PurgeRetries {
     pub(super) fn add(&self, node: &NodeName, order: Order, expires: Moment) {
-        self.queues().entry(node.clone()).or_default().push(Pending { order, expires });
+        self.queues.lock().entry(node.clone()).or_default().push(Pending { order, expires });
         self.added.notify_one();
     }
 
     /// Drops the purges of erased tenants. A node drops their responses when it learns of their removal.
     pub(crate) fn forget(&self, is_erased: impl Fn(&TenantId) -> bool) {
-        for queue in self.queues().values_mut() {
+        for queue in self.queues.lock().values_mut() {
             queue.0.retain(|pending| !is_erased(&pending.order.tenant));
         }
-    }
-
-    fn queues(&self) -> MutexGuard<'_, BTreeMap<NodeName, Queue>> {
-        self.queues.lock()
     }
 }
 
@@ -74,7 +70,7 @@ pub(super) async fn retry(purger: &Purger) {
     let retries = &purger.retries;
     loop {
         let nodes: Vec<_> = {
-            let mut queues = retries.queues();
+            let mut queues = retries.queues.lock();
             queues.retain(|_, queue| !queue.0.is_empty());
             purger
                 .shared
@@ -100,7 +96,7 @@ pub(super) async fn retry(purger: &Purger) {
 async fn retry_at(purger: &Purger, node: &NodeName) {
     loop {
         let batch: Vec<_> = {
-            let mut queues = purger.retries.queues();
+            let mut queues = purger.retries.queues.lock();
             let queue = &mut queues.entry(node.clone()).or_default().0;
             queue.drain(..queue.len().min(BATCH_PURGES_MAX)).collect()
         };
@@ -113,7 +109,7 @@ async fn retry_at(purger: &Purger, node: &NodeName) {
         });
         let failed: Vec<_> = join_all(sending).await.into_iter().flatten().collect();
         if is_last || !failed.is_empty() {
-            return purger.retries.queues().entry(node.clone()).or_default().0.extend(failed);
+            return purger.retries.queues.lock().entry(node.clone()).or_default().0.extend(failed);
         }
     }
 }

@@ -11,7 +11,7 @@ use graticule_node_control::peer_calls::{ANSWER_DELAY_MAX, CallRefusal, CallRout
 use graticule_node_evidence_core::Subject;
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_runtime::task;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -97,7 +97,7 @@ async fn page(evidence: &Arc<Evidence>, call: PageCall) -> Result<Page, CallRefu
     {
         return Ok(Page::More(bytes.slice(offset..end)));
     }
-    transfers.table().remove(&id);
+    transfers.0.lock().remove(&id);
     let bytes = answer?;
     Ok(Page::Last(bytes.slice(offset.min(bytes.len())..)))
 }
@@ -136,7 +136,7 @@ impl Transfers {
         id: &TransferId,
         offset: usize,
     ) -> Result<PendingAnswer, Problem> {
-        let mut table = self.table();
+        let mut table = self.0.lock();
         if let Some(pending) = table.get(id) {
             return Ok(pending.clone());
         }
@@ -157,15 +157,10 @@ impl Transfers {
                 sender.closed().await;
             };
             if timeout(TRANSFER_TIME_MAX, providing).await.is_err() {
-                transfers.table().remove(&id);
+                transfers.0.lock().remove(&id);
             }
         });
         Ok(pending)
-    }
-
-    fn table(&self) -> MutexGuard<'_, BTreeMap<TransferId, PendingAnswer>> {
-        // Every change of the table is complete.
-        self.0.lock()
     }
 }
 

@@ -46,7 +46,7 @@ impl ReportTurns {
     }
 
     fn enqueue<'t>(&'t self, tenant: &'t TenantId) -> Result<Place<'t>, Problem> {
-        let mut queued = self.queued();
+        let mut queued = self.queued.lock();
         if queued.len() >= QUEUED_MAX {
             return Err(busy(OTHERS));
         }
@@ -55,16 +55,11 @@ impl ReportTurns {
         }
         Ok(Place { turns: self, tenant })
     }
-
-    fn queued(&self) -> MutexGuard<'_, BTreeSet<TenantId>> {
-        // Every change of the set is complete.
-        self.queued.lock()
-    }
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        self.turns.queued().remove(self.tenant);
+        self.turns.queued.lock().remove(self.tenant);
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use graticule_node_base::backoff::Backoff;
 use graticule_node_runtime::task::{self, Task};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -72,12 +72,12 @@ impl Archive {
                 sleep(RETRY_PAUSE_MIN).await;
             }
         });
-        self.jobs().lock().entry(job).or_default().task = Some(task::spawn(job, running));
+        self.jobs().by_name.lock().entry(job).or_default().task = Some(task::spawn(job, running));
     }
 
     /// Has a job run soon, unless it waits after a failure.
     pub fn wake(&self, job: &'static str) {
-        if let Some(job) = self.jobs().lock().get(job) {
+        if let Some(job) = self.jobs().by_name.lock().get(job) {
             job.woken.notify_one();
         }
     }
@@ -85,8 +85,10 @@ impl Archive {
     /// Records the result of work outside [`keep_saved`](Self::keep_saved). An error is a problem until the next success.
     pub fn report<T>(&self, job: &'static str, result: &Result<T>) {
         let failure = result.as_ref().err().map(ArchiveError::detail);
-        let earlier =
-            std::mem::replace(&mut self.jobs().lock().entry(job).or_default().failure, failure.clone());
+        let earlier = std::mem::replace(
+            &mut self.jobs().by_name.lock().entry(job).or_default().failure,
+            failure.clone(),
+        );
         match (earlier, failure) {
             (None, None) => {}
             (None, Some(error)) => {
@@ -106,7 +108,7 @@ impl Archive {
             };
             JobStatus { name, failure }
         };
-        self.jobs().lock().iter().map(status).collect()
+        self.jobs().by_name.lock().iter().map(status).collect()
     }
 
     /// Has all jobs run with [`SaveReason::Drain`].
@@ -121,7 +123,7 @@ impl Archive {
         let _ = timeout(STOP_TIME_MAX, jobs.orders.closed()).await;
         let has_failed =
             |job: &Job| job.task.as_ref().is_some_and(|task| !task.has_ended() || job.failure.is_some());
-        jobs.lock().iter().filter_map(|(name, job)| has_failed(job).then_some(*name)).collect()
+        jobs.by_name.lock().iter().filter_map(|(name, job)| has_failed(job).then_some(*name)).collect()
     }
 
     /// Returns when the node stops.
@@ -131,7 +133,7 @@ impl Archive {
         save: &mut impl AsyncFnMut(&Self, SaveReason) -> Result<()>,
         mut orders: watch::Receiver<SaveReason>,
     ) {
-        let woken = Arc::clone(&self.jobs().lock().entry(job).or_default().woken);
+        let woken = Arc::clone(&self.jobs().by_name.lock().entry(job).or_default().woken);
         let mut backoff = Backoff::new(RETRY_PAUSE_MIN, self.save_interval().min(RETRY_PAUSE_MAX));
         let mut reason = SaveReason::Routine;
         while reason != SaveReason::Stop {
@@ -170,11 +172,7 @@ impl Jobs {
     }
 
     pub(crate) fn abort(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Job>> {
-        self.by_name.lock()
+        self.by_name.lock().clear();
     }
 }
 

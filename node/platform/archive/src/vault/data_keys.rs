@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Vault;
@@ -69,28 +69,24 @@ impl Vault {
 
 impl KeyCache {
     pub(crate) fn forget(&self, must_go: impl Fn(&TenantLife, DataClass) -> bool) {
-        self.lock().retain(|(tenant, class, _), _| !must_go(tenant, *class));
+        self.0.lock().retain(|(tenant, class, _), _| !must_go(tenant, *class));
     }
 
     fn get(&self, tenant: &TenantLife, class: DataClass, id: Option<u64>) -> Option<DataKey> {
         let range =
             (tenant.clone(), class, id.unwrap_or(0))..=(tenant.clone(), class, id.unwrap_or(u64::MAX));
         let is_fresh = |key: &&DataKey| class == DataClass::Anywhere || key.read_at.elapsed() < AGE_MAX;
-        self.lock().range(range).map(|(_, key)| key).find(is_fresh).cloned()
+        self.0.lock().range(range).map(|(_, key)| key).find(is_fresh).cloned()
     }
 
     fn insert(&self, tenant: &TenantLife, class: DataClass, id: u64, secret: Vec<u8>) -> DataKey {
         let key = DataKey { id, secret: Secret(secret), read_at: Instant::now() };
-        let mut keys = self.lock();
+        let mut keys = self.0.lock();
         if keys.len() == CACHED_MAX {
             keys.pop_first();
         }
         keys.insert((tenant.clone(), class, id), key.clone());
         key
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(TenantLife, DataClass, u64), DataKey>> {
-        self.0.lock()
     }
 }
 

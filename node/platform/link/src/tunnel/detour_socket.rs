@@ -15,7 +15,7 @@ use futures_util::task::AtomicWaker;
 use graticule_node_mesh::detour::{Arrival, ENVELOPE_BYTES, Echo, Halves, NodeId, Routes, is_quic, split};
 use graticule_node_mesh::packet_size::DATAGRAM_BYTES_MAX;
 use graticule_node_runtime::world::Clock;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, HashedConnectionIdGenerator};
@@ -102,7 +102,7 @@ impl DetourSocket {
                 .get(1..=connection_ids.cid_len())
                 .is_some_and(|id| connection_ids.validate(&ConnectionId::new(id)).is_ok());
         if is_own {
-            let mut unwrapped = self.unwrapped();
+            let mut unwrapped = self.unwrapped.lock();
             if unwrapped.len() < HANDED_OVER_BATCHES_MAX {
                 batch_for(&mut unwrapped, meta, datagram.len(), self.socket.max_receive_segments())
                     .extend_from_slice(datagram);
@@ -178,7 +178,7 @@ impl DetourSocket {
     fn sort_out(&self, received: &[u8], meta: &RecvMeta) {
         let routes = self.detours.routes();
         let now = self.clock.now();
-        let mut unwrapped = self.unwrapped();
+        let mut unwrapped = self.unwrapped.lock();
         let mut forwarded = VecDeque::new();
         let received_segments_max = self.socket.max_receive_segments();
         let sent_segments_max = self.sent_segments_max();
@@ -259,7 +259,7 @@ impl DetourSocket {
 
     #[cold]
     fn take_unwrapped(&self, buffers: &mut [IoSliceMut<'_>], metas: &mut [RecvMeta]) -> usize {
-        let mut unwrapped = self.unwrapped();
+        let mut unwrapped = self.unwrapped.lock();
         let count = unwrapped.len().min(buffers.len()).min(metas.len());
         for (Batch { meta, contents }, (buffer, out)) in
             unwrapped.drain(..count).zip(buffers.iter_mut().zip(metas))
@@ -270,10 +270,6 @@ impl DetourSocket {
         }
         self.has_unwrapped.store(!unwrapped.is_empty(), Relaxed);
         count
-    }
-
-    fn unwrapped(&self) -> MutexGuard<'_, VecDeque<Batch>> {
-        self.unwrapped.lock()
     }
 }
 

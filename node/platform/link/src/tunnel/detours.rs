@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, Guard};
 use graticule_node_atomics::Moment;
 use graticule_node_mesh::detour::{DetourCause, Echo, NodeId, Routes};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 /// The control runtime sets the routes, and the endpoints follow them.
@@ -91,7 +91,7 @@ impl Detours {
 
     /// Sends a ping between the endpoints with the number `endpoint`, directly or through the node `via`.
     pub fn ping(&self, endpoint: u8, echo: &Echo, via: Option<NodeId>) {
-        let socket = self.sockets().get(&endpoint).and_then(Weak::upgrade);
+        let socket = self.sockets.lock().get(&endpoint).and_then(Weak::upgrade);
         if let Some(socket) = socket {
             socket.ping(echo, via);
         }
@@ -99,15 +99,11 @@ impl Detours {
 
     /// Returns how many workers have bound their ports.
     pub fn workers(&self) -> u8 {
-        self.sockets().last_key_value().map_or(0, |(endpoint, _)| *endpoint)
+        self.sockets.lock().last_key_value().map_or(0, |(endpoint, _)| *endpoint)
     }
 
     pub(super) fn register(&self, endpoint: u8, socket: Weak<dyn Pinger>) {
-        self.sockets().insert(endpoint, socket);
-    }
-
-    fn sockets(&self) -> MutexGuard<'_, BTreeMap<u8, Weak<dyn Pinger>>> {
-        self.sockets.lock()
+        self.sockets.lock().insert(endpoint, socket);
     }
 
     /// Returns the events to the first caller.

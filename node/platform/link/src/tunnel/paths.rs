@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_mesh::mesh::TrafficCounts;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::Connection;
 
 use super::congestion;
@@ -58,7 +58,7 @@ impl Paths {
     pub fn add(self: &Arc<Self>, node: &NodeName, connection: &Connection) -> Option<PathGuard> {
         let gauges = congestion::gauges(connection)?;
         let dialled_port = connection.side().is_client().then(|| connection.remote_address().port());
-        let mut by_peer = self.lock();
+        let mut by_peer = self.0.lock();
         let paths = by_peer.entry(node.clone()).or_default();
         paths.open.push((Arc::clone(&gauges), connection.clone()));
         paths.dialled_ports.extend(dialled_port);
@@ -67,24 +67,25 @@ impl Paths {
 
     /// Returns the ports of `node` to which workers of this node have opened a tunnel.
     pub fn dialled_ports(&self, node: &NodeName) -> Vec<u16> {
-        self.lock().get(node).map(|paths| paths.dialled_ports.clone()).unwrap_or_default()
+        self.0.lock().get(node).map(|paths| paths.dialled_ports.clone()).unwrap_or_default()
     }
 
     /// Returns how long ago `node` last acknowledged a packet and then sent data; `None` if there is no tunnel to it.
     pub fn since_acknowledgement(&self, node: &NodeName) -> Option<Duration> {
-        let latest = self.lock().get(node)?.open.iter().map(|(gauges, _)| gauges.acknowledged_at()).max()?;
+        let latest =
+            self.0.lock().get(node)?.open.iter().map(|(gauges, _)| gauges.acknowledged_at()).max()?;
         Some(tokio::time::Instant::now().into_std().saturating_duration_since(latest))
     }
 
     /// Returns [`PathSummary::packet_bytes`]; `None` if there is no tunnel to `node`.
     pub fn packet_bytes(&self, node: &NodeName) -> Option<u16> {
-        self.lock().get(node).map(PeerPaths::packet_bytes)
+        self.0.lock().get(node).map(PeerPaths::packet_bytes)
     }
 
     /// Makes the tunnels to `node` measure their window and their size of packets anew, because they take another path.
     pub fn change_path(&self, node: &NodeName) {
         let now = tokio::time::Instant::now().into_std();
-        for (gauges, _) in self.lock().get(node).iter().flat_map(|paths| &paths.open) {
+        for (gauges, _) in self.0.lock().get(node).iter().flat_map(|paths| &paths.open) {
             gauges.change_path(now);
         }
     }
@@ -94,7 +95,7 @@ impl Paths {
     pub fn resume(&self, node: &NodeName) {
         let now = tokio::time::Instant::now().into_std();
         let since = now.checked_sub(SILENCE_MIN).unwrap_or(now);
-        for (gauges, connection) in self.lock().get(node).iter().flat_map(|paths| &paths.open) {
+        for (gauges, connection) in self.0.lock().get(node).iter().flat_map(|paths| &paths.open) {
             if gauges.unblock_if_silent_since(since) {
                 // This changes nothing, but wakes the task of the connection.
                 connection.set_receive_window(CONNECTION_WINDOW_BYTES.into());
@@ -114,12 +115,7 @@ impl Paths {
             is_dialled: !paths.dialled_ports.is_empty(),
             is_stalled: paths.open.iter().any(|(gauges, _)| gauges.is_stalled_since(since)),
         };
-        self.lock().iter().map(summary).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeName, PeerPaths>> {
-        // Every change leaves the table valid, even if its thread panics.
-        self.0.lock()
+        self.0.lock().iter().map(summary).collect()
     }
 }
 
@@ -133,7 +129,7 @@ impl PathGuard {
     /// Records that the tunnel gets no new requests, so that its port no longer counts as dialled.
     pub fn retire(&mut self) {
         let port = self.dialled_port.take();
-        if let Some(paths) = self.paths.lock().get_mut(&self.node)
+        if let Some(paths) = self.paths.0.lock().get_mut(&self.node)
             && let Some(at) = paths.dialled_ports.iter().position(|dialled| Some(*dialled) == port)
         {
             paths.dialled_ports.swap_remove(at);
@@ -144,7 +140,7 @@ impl PathGuard {
 impl Drop for PathGuard {
     fn drop(&mut self) {
         self.retire();
-        let mut by_peer = self.paths.lock();
+        let mut by_peer = self.paths.0.lock();
         let Some(paths) = by_peer.get_mut(&self.node) else { return };
         paths.open.retain(|(gauges, _)| !Arc::ptr_eq(gauges, &self.gauges));
         paths.closed = paths.closed + self.gauges.counts();

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 
 use futures_util::task::AtomicWaker;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use rustix::io::Errno;
@@ -97,7 +97,7 @@ impl QuicSocket {
 
     /// Empties the outbox as soon as all other tasks have had a turn without adding to it.
     fn send_unsent(&self, cx: &mut Context<'_>) {
-        let mut outbox = self.outbox();
+        let mut outbox = self.outbox.lock();
         if outbox.is_growing() {
             return cx.waker().wake_by_ref();
         }
@@ -106,10 +106,6 @@ impl QuicSocket {
         } else if self.io.poll_send_ready(cx).is_ready() {
             cx.waker().wake_by_ref();
         }
-    }
-
-    fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock()
     }
 }
 
@@ -122,7 +118,7 @@ impl AsyncUdpSocket for QuicSocket {
         if transmit.segment_size.is_none() && !self.has_unsent.load(Ordering::Relaxed) {
             return self.send(transmit);
         }
-        let mut outbox = self.outbox();
+        let mut outbox = self.outbox.lock();
         let accepted = outbox.push(transmit, |transmit| self.send(transmit));
         self.has_unsent.store(!outbox.is_empty(), Ordering::Relaxed);
         if !outbox.is_empty() {
