@@ -224,7 +224,6 @@ mod tests {
             exceptions: Arc::new(exceptions.into()),
             load: None,
             rtt: None,
-            acceptance_timeout: std::time::Duration::ZERO,
             awaited_until: None,
             is_unconfirmed: false,
             unused_for: std::time::Duration::ZERO,

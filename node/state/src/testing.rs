@@ -66,7 +66,6 @@ pub fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[PeerTarge
         exceptions: Arc::default(),
         load: None,
         rtt: None,
-        acceptance_timeout: Duration::from_millis(150),
         awaited_until: None,
         is_unconfirmed: false,
         unused_for: Duration::ZERO,

@@ -12,12 +12,11 @@ pub(crate) fn fuzz(input: &[u8]) {
     assert_eq!(read(input, usize::MAX), read(input, usize::from(*first) + 1));
 }
 
-/// Returns what the client has announced.
-fn read(input: &[u8], piece_bytes: usize) -> Result<(Option<u64>, bool), Error> {
+fn read(input: &[u8], piece_bytes: usize) -> Result<(), Error> {
     let mut streams = PeerStreams::default();
     let mut stream = UniReader::default();
     let result = input.chunks(piece_bytes).try_for_each(|piece| streams.read(&mut stream, piece));
     let is_critical = stream.finish().is_err();
     assert!(!is_critical || result.err().is_none_or(|error| error.scope == Scope::Connection));
-    result.map(|()| (streams.field_section_bytes_max(), streams.is_going_away()))
+    result
 }

@@ -18,7 +18,7 @@ pub use control::{GOAWAY_ID_MAX, write_control_preface, write_goaway};
 pub use error::{Code, Error, Scope};
 pub use fields::RequestHead;
 pub use request::{RequestPart, RequestReader};
-pub use response::{DATA_HEADER_BYTES_MAX, write_data_header, write_response_head, write_trailers};
+pub use response::{write_data_header, write_response_head, write_trailers};
 pub use unidirectional::{PeerStreams, UniReader};
 
 /// The name of the protocol in the TLS handshake.

@@ -109,8 +109,6 @@ pub struct PeerState {
     /// Lowest round-trip time of the last 10 s, or the last one measured; `None` before the first
     /// measurement.
     pub rtt: Option<Duration>,
-    /// How long to wait for the peer to accept a request before the request is sent elsewhere.
-    pub acceptance_timeout: Duration,
     /// If the peer is suspect or has just lost its tunnel: until when requests that can go nowhere else wait for it to respond again.
     pub awaited_until: Option<Moment>,
     /// Whether the peer is probed rarely, or has not answered since that ended. It may have been dead for seconds.

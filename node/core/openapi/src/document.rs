@@ -14,10 +14,6 @@ impl Document {
         &self.0
     }
 
-    pub fn into_root(self) -> Json {
-        self.0
-    }
-
     /// Returns the value at a JSON pointer.
     pub fn get(&self, pointer: &str) -> Option<&Json> {
         pointer::get(&self.0, pointer)

@@ -189,7 +189,6 @@ fn mesh(exceptions: u32) -> MeshState {
         exceptions: Arc::clone(&exceptions),
         load: Some(0.5),
         rtt: Some(Duration::from_millis(20)),
-        acceptance_timeout: Duration::from_millis(150),
         awaited_until: None,
         is_unconfirmed: false,
         unused_for: Duration::ZERO,

@@ -218,11 +218,6 @@ impl Archive {
         self.call(name, |vault, name| async move { vault.get_bundle(&name).await }).await
     }
 
-    /// Reads only the common part of a bundle.
-    pub async fn get_common(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        self.call(name, |vault, name| async move { vault.get_part(&name, None).await }).await
-    }
-
     /// Reads one section of a bundle, and little else.
     pub async fn get_section(&self, name: &str, tenant: &TenantLife, class: DataClass) -> Result<Lookup> {
         let tenant = tenant.clone();

@@ -121,7 +121,7 @@ impl Vault {
         tenant: &TenantLife,
         class: DataClass,
     ) -> Result<Lookup> {
-        let Some(shard) = self.get_part(name, Some(tenant)).await? else { return Ok(Lookup::NoBundle) };
+        let Some(shard) = self.get_shard(name, tenant).await? else { return Ok(Lookup::NoBundle) };
         let tenant = tenant.to_string();
         let found = decode_shard(name, &shard)?
             .into_iter()
@@ -133,15 +133,15 @@ impl Vault {
             .map_or(Lookup::Deleted, |section| Lookup::Found(section.contents)))
     }
 
-    /// Returns the shard of a tenant, or the common part.
-    pub(crate) async fn get_part(&self, name: &str, tenant: Option<&TenantLife>) -> Result<Option<Vec<u8>>> {
+    /// Returns the shard that has the sections of a tenant.
+    async fn get_shard(&self, name: &str, tenant: &TenantLife) -> Result<Option<Vec<u8>>> {
         let mut is_repeated = false;
         loop {
             let Some(start) = self.storage.get(name, Some(0..READ_BYTES as u64)).await? else {
                 return Ok(None);
             };
             let layout = self.layout(name, &start)?;
-            let at = tenant.map_or(0, |tenant| 1 + shard_of(tenant, layout.parts.len() - 1));
+            let at = 1 + shard_of(tenant, layout.parts.len() - 1);
             let range = layout.parts[at].clone();
             if range.end <= start.len() {
                 return self.open_part(name, &layout, at, start.get(range)).map(Some);

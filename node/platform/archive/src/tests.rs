@@ -118,7 +118,7 @@ async fn bundle_takes_one_write_and_a_section_few_reads() {
         assert!(archive.traffic().gets.load(Ordering::Relaxed) <= 2);
     }
     assert_eq!(archive.get_bundle("b").await.unwrap().unwrap().sections.len(), 2_000);
-    assert_eq!(archive.get_common("b").await.unwrap().unwrap(), b"common");
+    assert_eq!(archive.get_bundle("b").await.unwrap().unwrap().common, b"common");
     assert_eq!(bucket.section("b", "t1+2", DataClass::Serving).await, Lookup::NoSection);
     assert_eq!(bucket.section("c", ACME, DataClass::Serving).await, Lookup::NoBundle);
 }

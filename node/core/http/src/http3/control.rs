@@ -33,15 +33,14 @@ pub(super) struct ControlReader {
     frames: FrameReader,
     /// The type of the current frame; `None` before its header is complete.
     kind: Option<u64>,
-    pub(super) announced: Announced,
+    announced: Announced,
 }
 
 /// What the client has said on its control stream.
 #[derive(Debug, Default)]
-pub(super) struct Announced {
+struct Announced {
     has_settings: bool,
-    pub(super) field_section_bytes_max: Option<u64>,
-    pub(super) goaway_push_id: Option<u64>,
+    goaway_push_id: Option<u64>,
     push_id_max: u64,
 }
 
@@ -126,7 +125,6 @@ impl Announced {
             let value = varint::read(&mut payload).ok_or(INVALID_PAYLOAD)?;
             match id {
                 0x00 | 0x02..=0x05 => return invalid("setting is reserved for HTTP/2"),
-                MAX_FIELD_SECTION_SIZE => self.field_section_bytes_max = Some(value),
                 ENABLE_CONNECT_PROTOCOL if value > 1 => {
                     return invalid("ENABLE_CONNECT_PROTOCOL is neither 0 nor 1");
                 }

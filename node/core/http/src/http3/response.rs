@@ -69,6 +69,3 @@ fn decimal(mut number: u64, buffer: &mut [u8; 20]) -> &[u8] {
         }
     }
 }
-
-/// The maximum length of what [`write_data_header`] appends.
-pub const DATA_HEADER_BYTES_MAX: usize = 9;

@@ -45,16 +45,6 @@ impl PeerStreams {
         }
     }
 
-    /// Returns the size of the largest head that the client wants to receive, if it has announced one.
-    pub fn field_section_bytes_max(&self) -> Option<u64> {
-        self.control.announced.field_section_bytes_max
-    }
-
-    /// Returns whether the client has sent GOAWAY. Its open requests still get their responses.
-    pub fn is_going_away(&self) -> bool {
-        self.control.announced.goaway_push_id.is_some()
-    }
-
     fn open(&mut self, stream_type: u64) -> Result<Role, Error> {
         let role = match stream_type {
             CONTROL_STREAM => Role::Control,

@@ -217,7 +217,7 @@ impl Peer {
     }
 
     /// Handles a request, sent at `sent_at`, that the peer has not accepted within
-    /// [`Peer::acceptance_timeout`].
+    /// the [`acceptance_timeout`].
     pub fn request_timed_out(&mut self, sent_at: Moment, now: Moment) {
         if self.connected {
             self.wake(now);
@@ -252,11 +252,6 @@ impl Peer {
             (.., true) => Condition::Draining,
             _ => Condition::Usable,
         }
-    }
-
-    /// Returns how long the peer may take to accept a request.
-    pub fn acceptance_timeout(&self) -> Duration {
-        acceptance_timeout(self.distance())
     }
 
     /// Returns the interval at which to probe the peer unless both nodes rest.

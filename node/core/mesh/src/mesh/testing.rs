@@ -22,7 +22,6 @@ pub fn peer(id: u32, condition: Condition) -> PeerState {
         exceptions: Arc::default(),
         load: None,
         rtt: None,
-        acceptance_timeout: Duration::from_millis(150),
         awaited_until: None,
         is_unconfirmed: false,
         unused_for: Duration::ZERO,

@@ -219,14 +219,6 @@ impl Verdict {
             Self::Altered => "altered",
         }
     }
-
-    pub fn exit_status(self) -> u8 {
-        match self {
-            Self::Consistent => 0,
-            Self::Violated | Self::Altered => 1,
-            Self::Incomplete => 2,
-        }
-    }
 }
 
 impl FindingKind {

@@ -6,8 +6,8 @@ use http::StatusCode;
 use super::hex;
 use crate::headers::Headers;
 use crate::http3::{
-    DATA_HEADER_BYTES_MAX, GOAWAY_ID_MAX, qpack, varint, write_control_preface, write_data_header,
-    write_goaway, write_response_head, write_trailers,
+    GOAWAY_ID_MAX, qpack, varint, write_control_preface, write_data_header, write_goaway,
+    write_response_head, write_trailers,
 };
 
 fn written(write: impl FnOnce(&mut BytesMut)) -> Vec<u8> {
@@ -69,7 +69,7 @@ fn headers_of_a_connection_are_left_out_and_long_ones_are_kept() {
 #[test]
 fn data_and_control_frames_have_the_layout_of_the_rfc() {
     assert_eq!(written(|output| write_data_header(output, 15_293)), hex("00 7bbd"));
-    assert!(written(|output| write_data_header(output, usize::MAX)).len() <= DATA_HEADER_BYTES_MAX);
+    assert!(written(|output| write_data_header(output, usize::MAX)).len() <= 9);
     assert_eq!(
         written(|output| write_control_preface(output, 32_768)),
         hex("00 0409 0680 0080 00 0801 2100")

@@ -21,15 +21,14 @@ fn error(input: &str) -> Option<(Scope, u32)> {
 }
 
 #[test]
-fn control_stream_announces_settings_and_goaway() {
+fn control_stream_may_have_settings_goaway_and_unknown_frames() {
     let mut streams = PeerStreams::default();
     let mut stream = UniReader::default();
     let settings = frame(4, &integers(&[1, 65_536, 6, 262_144, 7, 100, 0x33, 1, 0x21, 5]));
-    streams.read(&mut stream, &[vec![0], settings, frame(0x21, &[7; 10_000])].concat()).unwrap();
-    assert_eq!((streams.field_section_bytes_max(), streams.is_going_away()), (Some(262_144), false));
+    let start = [vec![0], settings, frame(0x21, &[7; 10_000])];
+    assert_eq!(streams.read(&mut stream, &start.concat()), Ok(()));
     let frames = [frame(0xf_0700, b"\x04u=1, i"), hex("0d0108 0d0108 0d0109 070104 070104 070100")];
-    streams.read(&mut stream, &frames.concat()).unwrap();
-    assert!(streams.is_going_away());
+    assert_eq!(streams.read(&mut stream, &frames.concat()), Ok(()));
 }
 
 #[test]

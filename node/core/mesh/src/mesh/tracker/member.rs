@@ -70,7 +70,6 @@ impl Member {
             exceptions: self.exceptions(),
             load: self.peer.load(),
             rtt: self.peer.rtt(),
-            acceptance_timeout: self.peer.acceptance_timeout(),
             awaited_until: self.peer.awaited_until(),
             is_unconfirmed: self.peer.is_unconfirmed(),
             unused_for: self.unused_for,

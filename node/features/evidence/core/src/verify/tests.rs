@@ -122,7 +122,7 @@ fn assert_only(audit: &Audit, kind: FindingKind, node: &str, period: Period) {
 
 #[track_caller]
 fn assert_consistent(audit: &Audit) {
-    assert_eq!((audit.verdict, audit.verdict.exit_status()), (Verdict::Consistent, 0), "{audit}");
+    assert_eq!(audit.verdict, Verdict::Consistent, "{audit}");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn request_served_outside_is_a_violation_even_beside_a_gap() {
     fleet.hour_of_us(1, &[(Event::Served, 3), (Event::ConnectionForwarded, 7)]);
     let audit = fleet.verify(&fleet.report(0..2));
     assert_only(&audit, FindingKind::Violation, "us-1", hours(1..2));
-    assert_eq!(audit.verdict.exit_status(), 1);
+    assert_eq!(audit.verdict, Verdict::Violated);
     assert!(audit.findings[0].text.starts_with("In us: requests served (3)"), "{audit}");
     assert_eq!(fleet.verify(&fleet.report(0..3)).verdict, Verdict::Violated);
     assert_consistent(&fleet.verify(&fleet.report(0..1)));

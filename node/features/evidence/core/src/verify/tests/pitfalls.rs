@@ -37,7 +37,7 @@ fn crash_is_a_gap_for_its_time_only_however_short() {
         fleet.run(2..3);
         let audit = fleet.verify(&fleet.report(0..3));
         assert_only(&audit, FindingKind::Crash, "de-1", Period { from: saved_s, to: saved_s + lost_s });
-        assert_eq!((audit.verdict.exit_status(), count(&audit, "de", "served")), (2, 40));
+        assert_eq!((audit.verdict, count(&audit, "de", "served")), (Verdict::Incomplete, 40));
         assert_consistent(&fleet.verify(&fleet.report(0..1)));
         assert_consistent(&fleet.verify(&fleet.report(2..3)));
     }
