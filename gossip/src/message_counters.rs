@@ -4,40 +4,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A snapshot of the counters since the start of gossip.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counters {
+pub struct Counters<T = u64> {
     /// Messages passed to the carrier.
-    pub sent: u64,
+    pub sent: T,
     /// The total size of sent messages.
-    pub sent_bytes: u64,
+    pub sent_bytes: T,
     /// Messages received from the carrier, including those that were dropped or rejected.
-    pub received: u64,
+    pub received: T,
     /// The total size of received messages.
-    pub received_bytes: u64,
+    pub received_bytes: T,
     /// Messages dropped because a queue was full, in either direction.
-    pub dropped: u64,
+    pub dropped: T,
     /// Messages that could not be encoded or decoded.
-    pub malformed: u64,
+    pub malformed: T,
     /// Messages of another mesh, or above a peer's limit for an interval.
-    pub refused: u64,
+    pub refused: T,
     /// Restarts of chitchat.
-    pub restarts: u64,
+    pub restarts: T,
     /// Announcements rejected from the latest view: malformed, or contradicted by a certificate.
-    pub members_rejected: u64,
+    pub members_rejected: T,
 }
 
 /// The live counters behind [`Counters`].
-#[derive(Debug, Default)]
-pub(crate) struct GossipCounters {
-    pub(crate) sent: Count,
-    pub(crate) sent_bytes: Count,
-    pub(crate) received: Count,
-    pub(crate) received_bytes: Count,
-    pub(crate) dropped: Count,
-    pub(crate) malformed: Count,
-    pub(crate) refused: Count,
-    pub(crate) restarts: Count,
-    pub(crate) members_rejected: Count,
-}
+pub(crate) type GossipCounters = Counters<Count>;
 
 impl GossipCounters {
     pub(crate) fn counters(&self) -> Counters {

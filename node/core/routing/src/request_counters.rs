@@ -1,5 +1,6 @@
 //! Counts requests by tenant, worker and outcome.
 
+use std::array::from_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -43,56 +44,43 @@ struct Counters {
 }
 
 /// The counters of one role.
-#[derive(Debug)]
-struct Block {
-    classes: [AtomicU64; Class::ALL.len()],
-    failures: [AtomicU64; RequestResult::FAILURES.len()],
-    reasons: [AtomicU64; Reason::ALL.len()],
-    durations: [AtomicU64; BUCKETS],
-    duration_us: AtomicU64,
-    latencies: [AtomicU64; LATENCY_BUCKETS],
-    latency_us: AtomicU64,
-    bytes_up: AtomicU64,
-    bytes_down: AtomicU64,
-    repeats: AtomicU64,
-    broken: AtomicU64,
-    served: AtomicU64,
-    served_failures: AtomicU64,
-    cache: [AtomicU64; CacheResult::ALL.len()],
-}
+type Block = Figures<AtomicU64>;
 
 /// The counters of one role, summed over all workers.
+pub type Totals = Figures<u64>;
+
+/// What is counted of requests, with a `T` for each number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Totals {
+pub struct Figures<T> {
     /// Requests, by [`Class`].
-    pub classes: [u64; Class::ALL.len()],
+    pub classes: [T; Class::ALL.len()],
     /// Failed requests, by [`RequestResult`].
-    pub failures: [u64; RequestResult::FAILURES.len()],
+    pub failures: [T; RequestResult::FAILURES.len()],
     /// Refusals, by [`Reason`].
-    pub reasons: [u64; Reason::ALL.len()],
+    pub reasons: [T; Reason::ALL.len()],
     /// Requests by duration: each is counted in the first bucket of [`DURATION_BOUNDS_MS`] that it fits
     /// into, or in the last one if it is above all bounds. An upgrade or a TCP connection lasts until it is established.
-    pub durations: [u64; BUCKETS],
+    pub durations: [T; BUCKETS],
     /// The sum of all durations, in microseconds.
-    pub duration_us: u64,
+    pub duration_us: T,
     /// Requests by [latency](Outcome::latency), in the buckets of [`LATENCY_BOUNDS_MS`].
-    pub latencies: [u64; LATENCY_BUCKETS],
+    pub latencies: [T; LATENCY_BUCKETS],
     /// The sum of all latencies, in microseconds.
-    pub latency_us: u64,
+    pub latency_us: T,
     /// Bytes of request bodies that were read.
-    pub bytes_up: u64,
+    pub bytes_up: T,
     /// Bytes of response bodies that were forwarded.
-    pub bytes_down: u64,
+    pub bytes_down: T,
     /// Attempts to send a request after its first one.
-    pub repeats: u64,
+    pub repeats: T,
     /// Responses that ended early.
-    pub broken: u64,
+    pub broken: T,
     /// Responses from backends of this node's region.
-    pub served: u64,
+    pub served: T,
     /// Those of them that have failed.
-    pub served_failures: u64,
+    pub served_failures: T,
     /// Requests that the cache has handled, by [`CacheResult`].
-    pub cache: [u64; CacheResult::ALL.len()],
+    pub cache: [T; CacheResult::ALL.len()],
 }
 
 impl RequestCounters {
@@ -192,24 +180,44 @@ impl TenantCounters {
     }
 }
 
-impl Default for Block {
+impl<T: Default> Default for Figures<T> {
     fn default() -> Self {
         Self {
-            classes: std::array::from_fn(|_| AtomicU64::new(0)),
-            failures: Default::default(),
-            reasons: std::array::from_fn(|_| AtomicU64::new(0)),
-            durations: std::array::from_fn(|_| AtomicU64::new(0)),
-            duration_us: AtomicU64::new(0),
-            latencies: Default::default(),
-            latency_us: AtomicU64::new(0),
-            bytes_up: AtomicU64::new(0),
-            bytes_down: AtomicU64::new(0),
-            repeats: AtomicU64::new(0),
-            broken: AtomicU64::new(0),
-            served: AtomicU64::new(0),
-            served_failures: AtomicU64::new(0),
-            cache: Default::default(),
+            classes: from_fn(|_| T::default()),
+            failures: from_fn(|_| T::default()),
+            reasons: from_fn(|_| T::default()),
+            durations: from_fn(|_| T::default()),
+            duration_us: T::default(),
+            latencies: from_fn(|_| T::default()),
+            latency_us: T::default(),
+            bytes_up: T::default(),
+            bytes_down: T::default(),
+            repeats: T::default(),
+            broken: T::default(),
+            served: T::default(),
+            served_failures: T::default(),
+            cache: from_fn(|_| T::default()),
         }
+    }
+}
+
+impl<T> Figures<T> {
+    /// The results of the cache are counted last and read first, so that no reader sees more hits than requests.
+    fn numbers(&self) -> impl Iterator<Item = &T> {
+        let Self { cache, classes, failures, reasons, durations, latencies, .. } = self;
+        let lists: [&[T]; 6] = [cache, classes, failures, reasons, durations, latencies];
+        let sums = [&self.duration_us, &self.latency_us, &self.bytes_up, &self.bytes_down];
+        let counts = [&self.repeats, &self.broken, &self.served, &self.served_failures];
+        lists.into_iter().flatten().chain(sums).chain(counts)
+    }
+
+    /// Has the order of [`numbers`](Self::numbers).
+    fn numbers_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        let Self { cache, classes, failures, reasons, durations, latencies, .. } = self;
+        let lists: [&mut [T]; 6] = [cache, classes, failures, reasons, durations, latencies];
+        let sums = [&mut self.duration_us, &mut self.latency_us, &mut self.bytes_up, &mut self.bytes_down];
+        let counts = [&mut self.repeats, &mut self.broken, &mut self.served, &mut self.served_failures];
+        lists.into_iter().flatten().chain(sums).chain(counts)
     }
 }
 
@@ -252,25 +260,9 @@ impl Block {
     }
 
     fn add_to(&self, totals: &mut Totals) {
-        let each = |counters: &[AtomicU64], totals: &mut [u64]| {
-            for (counter, total) in counters.iter().zip(totals) {
-                *total += counter.load(Ordering::Relaxed);
-            }
-        };
-        each(&self.cache, &mut totals.cache);
-        each(&self.classes, &mut totals.classes);
-        each(&self.failures, &mut totals.failures);
-        each(&self.reasons, &mut totals.reasons);
-        each(&self.durations, &mut totals.durations);
-        totals.duration_us += self.duration_us.load(Ordering::Relaxed);
-        each(&self.latencies, &mut totals.latencies);
-        totals.latency_us += self.latency_us.load(Ordering::Relaxed);
-        totals.bytes_up += self.bytes_up.load(Ordering::Relaxed);
-        totals.bytes_down += self.bytes_down.load(Ordering::Relaxed);
-        totals.repeats += self.repeats.load(Ordering::Relaxed);
-        totals.broken += self.broken.load(Ordering::Relaxed);
-        totals.served += self.served.load(Ordering::Relaxed);
-        totals.served_failures += self.served_failures.load(Ordering::Relaxed);
+        for (counter, total) in self.numbers().zip(totals.numbers_mut()) {
+            *total += counter.load(Ordering::Relaxed);
+        }
     }
 }
 
@@ -282,27 +274,6 @@ fn add(counter: &AtomicU64, more: u64) {
 #[inline]
 fn bucket(bounds_ms: &[u64], micros: u64) -> usize {
     bounds_ms.iter().take_while(|bound| micros > **bound * 1_000).count()
-}
-
-impl Default for Totals {
-    fn default() -> Self {
-        Self {
-            classes: [0; Class::ALL.len()],
-            failures: [0; RequestResult::FAILURES.len()],
-            reasons: [0; Reason::ALL.len()],
-            durations: [0; BUCKETS],
-            duration_us: 0,
-            latencies: [0; LATENCY_BUCKETS],
-            latency_us: 0,
-            bytes_up: 0,
-            bytes_down: 0,
-            repeats: 0,
-            broken: 0,
-            served: 0,
-            served_failures: 0,
-            cache: [0; CacheResult::ALL.len()],
-        }
-    }
 }
 
 impl Totals {
@@ -328,66 +299,13 @@ impl Totals {
             *into += now.checked_sub(*before).unwrap_or(*now);
         }
     }
-
-    fn numbers(&self) -> impl Iterator<Item = &u64> {
-        let Self {
-            duration_us,
-            latency_us,
-            bytes_up,
-            bytes_down,
-            repeats,
-            broken,
-            served,
-            served_failures,
-            ..
-        } = self;
-        let single =
-            [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, served_failures];
-        let buckets = self.durations.iter().chain(&self.latencies);
-        self.classes
-            .iter()
-            .chain(&self.reasons)
-            .chain(buckets)
-            .chain(single)
-            .chain(&self.cache)
-            .chain(&self.failures)
-    }
-
-    fn numbers_mut(&mut self) -> impl Iterator<Item = &mut u64> {
-        let Self {
-            classes,
-            failures,
-            reasons,
-            durations,
-            duration_us,
-            latencies,
-            latency_us,
-            bytes_up,
-            bytes_down,
-            repeats,
-            broken,
-            served,
-            served_failures,
-            cache,
-        } = self;
-        let single =
-            [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, served_failures];
-        classes
-            .iter_mut()
-            .chain(reasons)
-            .chain(durations)
-            .chain(latencies)
-            .chain(single)
-            .chain(cache)
-            .chain(failures)
-    }
 }
 
-/// The upper bounds of the buckets of [`Totals::durations`], in milliseconds.
+/// The upper bounds of the buckets of [`Figures::durations`], in milliseconds.
 pub const DURATION_BOUNDS_MS: [u64; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
 /// One for each bound, and one for everything above.
 const BUCKETS: usize = DURATION_BOUNDS_MS.len() + 1;
-/// The upper bounds of the buckets of [`Totals::latencies`], in milliseconds.
+/// The upper bounds of the buckets of [`Figures::latencies`], in milliseconds.
 pub const LATENCY_BOUNDS_MS: [u64; 17] =
     [1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 120_000, 300_000];
 const LATENCY_BUCKETS: usize = LATENCY_BOUNDS_MS.len() + 1;

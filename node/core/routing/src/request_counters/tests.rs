@@ -33,6 +33,15 @@ fn outcome(status: u16, total_ms: u64) -> Outcome {
 const FIRST: Option<TenantIndex> = Some(TenantIndex(0));
 
 #[test]
+fn both_iterators_have_all_numbers_in_the_same_order() {
+    let mut totals = Totals::default();
+    for (number, position) in totals.numbers_mut().zip(0..) {
+        *number = position;
+    }
+    assert!(totals.numbers().copied().eq(0..size_of::<Totals>() as u64 / 8));
+}
+
+#[test]
 fn totals_are_summed_over_workers_by_role() {
     let policy = policy(1, vec![tenant("a"), tenant("b")]);
     let request_counters = RequestCounters::new(&policy, 2);
