@@ -1,10 +1,11 @@
 //! Remembers which clients have just written through this node, so that those without cookies read their own writes.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::Hash;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_atomics::Moment;
+use graticule_node_base::text::sip_hash;
 
 /// A table of fixed size, which is allocated at the first write. An entry has the millisecond at which it expires, and
 /// below that a tag of its writer.
@@ -38,9 +39,7 @@ impl RecentWriters {
 
 /// Returns the position of a writer's bucket, and its tag.
 fn locate(writer: impl Hash) -> (usize, u64) {
-    let mut hasher = DefaultHasher::new();
-    writer.hash(&mut hasher);
-    let hash = hasher.finish();
+    let hash = sip_hash(writer);
     ((hash >> TAG_BITS) as usize % BUCKETS, hash & TAG_MASK)
 }
 

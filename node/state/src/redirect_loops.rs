@@ -1,12 +1,13 @@
 //! Notices clients that follow a redirect to HTTPS and arrive in cleartext again, as behind a proxy that is not trusted.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use graticule_node_atomics::Moment;
+use graticule_node_base::text::sip_hash;
 use graticule_node_policy::policy::TenantId;
 
 #[derive(Debug, Default)]
@@ -19,9 +20,7 @@ pub struct RedirectLoops {
 impl RedirectLoops {
     /// Counts a redirect. `request` stands for the client and the URL. If the peer `reports_tls`, one is enough for a loop.
     pub fn note(&self, tenant: &TenantId, request: impl Hash, reports_tls: bool, now: Moment) {
-        let mut hasher = DefaultHasher::new();
-        (request, now.as_micros() / PERIOD_US).hash(&mut hasher);
-        let hash = hasher.finish();
+        let hash = sip_hash((request, now.as_micros() / PERIOD_US));
         let slot = &self.repeats[hash as usize % self.repeats.len()];
         let key = hash & !COUNT_MASK;
         let before = slot.load(Ordering::Relaxed);

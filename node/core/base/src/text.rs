@@ -1,7 +1,7 @@
 //! Formats, parses, hashes and searches text.
 
 use std::fmt;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 mod ipv4;
 mod simd;
@@ -17,6 +17,12 @@ pub use simd::{
 #[inline]
 pub fn text_hash(text: &[u8]) -> u64 {
     rustc_hash::FxBuildHasher.hash_one(text)
+}
+
+/// Returns a well-mixed hash that is the same in all threads and processes of one build. It is not secret either.
+#[inline]
+pub fn sip_hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 /// Parses a number that consists of at least one decimal digit, and nothing else.

@@ -71,7 +71,8 @@ pub enum Phase {
 }
 
 /// The error for a text that is not an order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected the tenant, life, epoch, revision, region, pool and phase of a placement")]
 pub struct MalformedOrder;
 
 impl Placements {
@@ -299,14 +300,6 @@ impl FromStr for PlacementOrder {
         })
     }
 }
-
-impl fmt::Display for MalformedOrder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("expected the tenant, life, epoch, revision, region, pool and phase of a placement")
-    }
-}
-
-impl std::error::Error for MalformedOrder {}
 
 const FORCED_REVISIONS: u64 = 1_000_000;
 

@@ -1,9 +1,8 @@
 //! Which providers may get the prompt of a request, and in which order they are tried.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use graticule_geo::Country;
 use graticule_node_base::hosted_tool::{HostedTool, HostedTools};
+use graticule_node_base::text::sip_hash;
 use graticule_node_policy::policy::{
     ClientCountry, Fleet, ModelAlias, ModelTarget, Permission, Provider, Tenant, UnknownLocation, Venue,
 };
@@ -136,9 +135,8 @@ impl<'a> ProviderRules<'a> {
 pub fn order_by_weight(permitted: &mut [PermittedTarget<'_>], alias: &ModelAlias, conversation: u64) {
     let distance = |permitted: &PermittedTarget<'_>| {
         let weight = alias.weight(permitted.target)?;
-        let mut hasher = DefaultHasher::new();
-        (conversation, permitted.target.provider.as_str(), &permitted.target.model).hash(&mut hasher);
-        let uniform = ((hasher.finish() >> 12) as f64 + 0.5) / (1u64 << 52) as f64;
+        let hash = sip_hash((conversation, permitted.target.provider.as_str(), &permitted.target.model));
+        let uniform = ((hash >> 12) as f64 + 0.5) / (1u64 << 52) as f64;
         Some(-uniform.ln() / f64::from(weight))
     };
     for tier in permitted.chunk_by_mut(|one, next| one.tier == next.tier) {

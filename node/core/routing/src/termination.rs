@@ -1,11 +1,11 @@
 //! Decides where a client's TLS connection ends, from its server name and before any key is used.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 use graticule_geo::Location;
 use graticule_node_atomics::{Moment, PeerId};
 use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::text::sip_hash;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{Condition, PeerState, TenantLookup};
 use graticule_node_policy::policy::{ClientCountry, ListenerName, Mode, Receiving, Tenant};
@@ -88,22 +88,15 @@ pub fn receiver<'s>(
             (peer.condition, snapshot.is_cordoned(&peer.node, region), !can_serve, tier.unwrap_or(0))
         };
         let peers = snapshot.mesh.region(region)?.peers.iter().filter(is_candidate);
-        let peer = peers.min_by_key(|peer| (rank(peer), hash((client, peer.node.as_str()))))?;
+        let peer = peers.min_by_key(|peer| (rank(peer), sip_hash((client, peer.node.as_str()))))?;
         Some((rank(peer), region, peer))
     };
     let candidates = regions.iter().filter_map(best_in);
     let best = candidates.min_by(|(rank, region, _), (other_rank, other, _)| {
-        let preferred = snapshot.mesh.prefer(*region, *other, hash(client) as u32);
+        let preferred = snapshot.mesh.prefer(*region, *other, sip_hash(client) as u32);
         (rank, *region != preferred).cmp(&(other_rank, *other != preferred))
     });
     best.map(|(_, _, peer)| peer)
-}
-
-/// The same on all workers.
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! The keys of providers that this node has read from its files, and the tokens that it has obtained with them.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use graticule_node_base::text::sip_hash;
 use graticule_node_policy::policy::{Cloud, Provider, TenantId};
 use http::HeaderValue;
 use parking_lot::Mutex;
@@ -229,9 +230,7 @@ impl Hash for Credential {
 }
 
 fn id_of(text: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    text.trim().hash(&mut hasher);
-    hasher.finish()
+    sip_hash(text.trim())
 }
 
 const PENDING: &str = "the token service has not responded yet";

@@ -4,12 +4,12 @@
 //! every tenant time is shared, and that changes the order of targets but never refuses a request.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use graticule_node_atomics::Moment;
+use graticule_node_base::text::sip_hash;
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::providers::PermittedTarget;
@@ -55,7 +55,7 @@ impl RestId {
     pub fn of(permitted: PermittedTarget<'_>, key: Option<&Credential>, tenant: &Tenant) -> Self {
         Self {
             tenant: Canonical::of(tenant.id.as_str()).text(&tenant.life.to_string()).digest().prefix(),
-            target: hash((permitted.provider.tag, &permitted.target.model, key)),
+            target: sip_hash((permitted.provider.tag, &permitted.target.model, key)),
         }
     }
 
@@ -208,12 +208,6 @@ impl Default for LastAnswers {
     fn default() -> Self {
         Self(std::iter::repeat_with(AtomicU64::default).take(ANSWER_SLOTS).collect())
     }
-}
-
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }
 
 const RESTS_MAX: usize = 1_024;

@@ -279,38 +279,30 @@ pub trait Disk: Debug + Send + Sync {
 
     /// Gives a file another path, replacing any file there. Worlds without this return an error.
     fn rename(&self, path: &Path, _new: &Path) -> io::Result<()> {
-        Err(io::Error::new(
-            io::ErrorKind::Unsupported,
-            format!("files cannot be renamed here: {}", path.display()),
-        ))
+        Err(unsupported("renamed", path))
     }
 
     /// Deletes a file durably. Worlds without this return an error.
     fn remove(&self, path: &Path) -> io::Result<()> {
-        Err(io::Error::new(
-            io::ErrorKind::Unsupported,
-            format!("files cannot be removed here: {}", path.display()),
-        ))
+        Err(unsupported("removed", path))
     }
 
     /// Opens a file for appending, and creates it if it is missing; `-` is standard output. Pipes and
     /// sockets are refused. Writes may block. Worlds without such files return an error.
     fn append(&self, path: &Path) -> io::Result<Box<dyn io::Write + Send>> {
-        Err(io::Error::new(
-            io::ErrorKind::Unsupported,
-            format!("files cannot be appended to here: {}", path.display()),
-        ))
+        Err(unsupported("appended to", path))
     }
 
     /// Opens a file for reading and writing at any position, and creates it if it is missing. The file is
     /// locked until the returned value is dropped; if it is open already, also in another process, the
     /// error is of kind `ResourceBusy`. Worlds without such files return an error of kind `Unsupported`.
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Err(io::Error::new(
-            io::ErrorKind::Unsupported,
-            format!("files cannot be opened for writing here: {}", path.display()),
-        ))
+        Err(unsupported("opened for writing", path))
     }
+}
+
+fn unsupported(action: &str, path: &Path) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, format!("files cannot be {action} here: {}", path.display()))
 }
 
 /// An open file. A crash may undo any changes since the last [`DiskFile::sync`], in part and in any order.

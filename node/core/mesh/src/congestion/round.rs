@@ -7,7 +7,7 @@ use graticule_node_atomics::Moment;
 use super::{Acknowledgement, PATH_RTT_MIN, bytes_in};
 
 /// A round lasts until a packet that was sent in it is acknowledged. So its figures describe what was sent in the round before.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Round {
     started_at: Moment,
     /// So far, the time of its last acknowledgement.
@@ -24,17 +24,7 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn new(now: Moment) -> Self {
-        Self {
-            started_at: now,
-            ended_at: now,
-            delivered_bytes: 0,
-            backlogged_bytes: 0,
-            lost_bytes: 0,
-            is_marked: false,
-            lowest_rtt: None,
-            rtt_sum: Duration::ZERO,
-            acknowledgements: 0,
-        }
+        Self { started_at: now, ended_at: now, ..Self::default() }
     }
 
     /// Returns whether the acknowledgement of a packet that was sent at `sent_at` belongs to the next round.

@@ -18,7 +18,7 @@ use super::{PROBE_INTERVAL_MAX, Peer, REST_INTERVAL, Report};
 use crate::mesh::Probe;
 
 /// The state of probing between this node and one peer, over all tunnels between them.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Probing {
     /// Whether this node is the leader, whose tunnel is used if both nodes have dialled.
     leads: bool,
@@ -57,16 +57,7 @@ pub struct ProbedTunnel {
 impl Probing {
     /// Creates the state for `own` and `peer` before the first probe.
     pub fn new(own: &NodeName, peer: &NodeName) -> Self {
-        Self {
-            leads: own < peer,
-            seq: 0,
-            last_received_seq: 0,
-            sent_at: None,
-            led_at: None,
-            measured_at: None,
-            obeyed_at: None,
-            may_peer_rest: false,
-        }
+        Self { leads: own < peer, ..Self::default() }
     }
 
     /// Adds a tunnel. `is_probing` is whether this node uses it to probe the peer.

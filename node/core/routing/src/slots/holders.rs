@@ -30,16 +30,10 @@ pub struct WorkerSlotHolders {
 struct Set([Entry; SET_HOLDERS_MAX]);
 
 /// The slot count of one holding. The entry is free while the count is 0.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Entry {
     holder_key: AtomicU64,
     slots: AtomicU32,
-}
-
-impl Default for Entry {
-    fn default() -> Self {
-        Self { holder_key: AtomicU64::new(0), slots: AtomicU32::new(0) }
-    }
 }
 
 impl SlotHolders {

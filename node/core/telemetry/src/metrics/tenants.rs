@@ -14,7 +14,7 @@ pub type ByRole = [Totals; Role::ALL.len()];
 
 /// Counters by label, which never fall. What a tenant counts before it has its own label stays with the
 /// shared one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TenantSeries {
     labels_max: usize,
     /// The counters of each tenant at the last collection. Tenants that cannot get a label are left out.
@@ -48,16 +48,7 @@ impl TenantSeries {
 
     /// Creates series for at most `labels_max` tenants with their own label.
     pub fn new(labels_max: usize) -> Self {
-        Self {
-            labels_max,
-            seen: BTreeMap::new(),
-            labelled: BTreeMap::new(),
-            held: BTreeMap::new(),
-            zeros: ByRole::default(),
-            rest: ByRole::default(),
-            recent: BTreeMap::new(),
-            reviewed: None,
-        }
+        Self { labels_max, ..Self::default() }
     }
 
     /// Collects the current counters of all tenants. Tenants that have been removed lose their label.

@@ -1,5 +1,7 @@
 //! Applications as their teams see them, and the fixed list of changes that the portal makes to them.
 
+use serde::{Deserialize, Serialize};
+
 /// The applications that someone may see.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listing {
@@ -131,7 +133,7 @@ impl Command {
 }
 
 /// The part of a [`Command`] that has a mistake.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Field {
     Name,
     Description,

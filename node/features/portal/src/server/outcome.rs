@@ -18,7 +18,6 @@ pub(super) enum Outcome {
         is_confirmed: bool,
     },
     Invalid {
-        #[serde(with = "FieldName")]
         field: Field,
         message: String,
     },
@@ -26,18 +25,6 @@ pub(super) enum Outcome {
         status: u16,
         message: String,
     },
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Field")]
-enum FieldName {
-    Name,
-    Description,
-    Team,
-    Scopes,
-    Reason,
-    Label,
-    Expiry,
 }
 
 /// Applies a command at this node.

@@ -1,8 +1,8 @@
 //! Converts the node's metrics to those of OTLP, whatever their families are.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use graticule_node_base::text::sip_hash;
 use graticule_node_config::config::Temporality;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_telemetry_core::metrics::{Exposition, Family, Kind, Sample, Value};
@@ -43,9 +43,7 @@ impl<'p> Point<'p> {
 
     /// Returns a hash of the name and the labels.
     pub(super) fn series(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        (self.family.name, &self.sample.labels).hash(&mut hasher);
-        hasher.finish()
+        sip_hash((self.family.name, &self.sample.labels))
     }
 
     pub(super) fn name(&self) -> &'static str {

@@ -1,12 +1,12 @@
 //! The machine's files.
 
 use std::fs::{self, DirEntry, File, Metadata, TryLockError};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use graticule_node_base::text::sip_hash;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::Errno;
 
@@ -72,11 +72,11 @@ impl Disk for SystemDisk {
         // A program can set the modification time of a file, but not its change time.
         let change = (metadata.ctime(), metadata.ctime_nsec());
         let modification = (metadata.mtime(), metadata.mtime_nsec());
-        Ok(hashed(&(file_id(&metadata), metadata.len(), modification, change)))
+        Ok(sip_hash((file_id(&metadata), metadata.len(), modification, change)))
     }
 
     fn directory_id(&self, path: &Path) -> io::Result<u64> {
-        Ok(hashed(&file_id(&fs::metadata(path)?)))
+        Ok(sip_hash(file_id(&fs::metadata(path)?)))
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
@@ -184,12 +184,6 @@ fn is_editor_lock(entry: &DirEntry) -> bool {
 /// Returns the file system and inode, which identify a file.
 fn file_id(metadata: &Metadata) -> (u64, u64) {
     (metadata.dev(), metadata.ino())
-}
-
-fn hashed(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// Opens a file for appending. Never blocks, as opening a pipe for writing otherwise does until another

@@ -1,6 +1,6 @@
 //! Reads the URLs, prefixes and tags of a purge as people write them.
 
-use std::fmt::{self, Write};
+use std::fmt::Write;
 
 use graticule_node_http::headers::without_port;
 use graticule_node_http::path;
@@ -19,12 +19,17 @@ pub struct Selection {
 }
 
 /// Why an item would not purge what it seems to. Its text follows the item.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidItem {
+    #[error("is not an absolute URL, such as https://example.com/a or https://example.com/a/*")]
     Url,
+    #[error("has a path that no request can have; write %25 for the character `%`")]
     Path,
+    #[error("is not an absolute URL without a query or wildcard, such as https://example.com/a")]
     Prefix,
+    #[error("is not one tag; name each tag separately")]
     Tag,
+    #[error("has a `*` that is not at its end; in a URL, write %2A for the character")]
     InnerWildcard,
 }
 
@@ -86,22 +91,6 @@ impl Selection {
         }
     }
 }
-
-impl fmt::Display for InvalidItem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Url => "is not an absolute URL, such as https://example.com/a or https://example.com/a/*",
-            Self::Path => "has a path that no request can have; write %25 for the character `%`",
-            Self::Prefix => {
-                "is not an absolute URL without a query or wildcard, such as https://example.com/a"
-            }
-            Self::Tag => "is not one tag; name each tag separately",
-            Self::InnerWildcard => "has a `*` that is not at its end; in a URL, write %2A for the character",
-        })
-    }
-}
-
-impl std::error::Error for InvalidItem {}
 
 /// Encodes what an address bar shows decoded.
 fn read(url: &str) -> Option<Uri> {

@@ -9,7 +9,7 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::seal::Origin;
 use super::tool::{BuiltIn, Tool, ToolName};
-use crate::json::{Escaped, Json, Object, Quoted, escape, is_blank};
+use crate::json::{Escaped, Json, Object, ObjectWriter, Quoted, escape, is_blank};
 
 /// A parameter that cannot be translated, by the client's name for it.
 pub(super) type Param = String;
@@ -371,6 +371,20 @@ impl Members {
     /// `value` must display as JSON.
     pub(super) fn add(&mut self, key: &'static str, value: impl Display) {
         self.members.push((key, value.to_string()));
+    }
+
+    /// Adds how the model selects among tools, in either format of OpenAI. They differ only in how a tool is `named`.
+    pub(super) fn add_tool_choice(&mut self, prompt: &Prompt<'_>, named: fn(&ToolName<'_>) -> ObjectWriter) {
+        match &prompt.tool_choice {
+            None => {}
+            Some(ToolChoice::Auto) => self.add("tool_choice", Quoted("auto")),
+            Some(ToolChoice::None) => self.add("tool_choice", Quoted("none")),
+            Some(ToolChoice::Required) => self.add("tool_choice", Quoted("required")),
+            Some(ToolChoice::Named(name)) => self.add("tool_choice", named(name)),
+        }
+        if let Some(has_parallel_calls) = prompt.has_parallel_calls {
+            self.add("parallel_tool_calls", has_parallel_calls);
+        }
     }
 
     /// Adds a setting if it is among `keys`, and returns whether it is.

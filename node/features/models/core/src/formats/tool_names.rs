@@ -3,7 +3,8 @@
 //! Only Responses have namespaces, and Claude Code's names for MCP tools can be too long for `OpenAI`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+
+use graticule_node_base::text::sip_hash;
 
 use super::answer::{Block, Kind};
 use super::prompt::{Content, Prompt, ToolChoice};
@@ -100,9 +101,7 @@ fn portable_name(ToolName { namespace, name }: &ToolName<'_>, taken: &BTreeSet<S
     if is_accepted(&joined) && !taken.contains(&joined) {
         return joined;
     }
-    let mut hasher = DefaultHasher::new();
-    (namespace, name).hash(&mut hasher);
-    let hash = hasher.finish() as u32;
+    let hash = sip_hash((namespace, name)) as u32;
     let ascii = joined.replace(|letter| !is_accepted_letter(letter), "_");
     if ascii.len() <= KEPT_START_BYTES + KEPT_END_BYTES {
         return format!("{ascii}_{hash:08x}");

@@ -2,7 +2,7 @@
 
 use crate::formats::prompt::{
     Call, Content, ERROR_PREFIX, Members, NO_PARAMETERS, Output, Param, Part, Prompt, Role, Source, Thinking,
-    ToolChoice, USER_BYTES_MAX, cache_like, call_id, elements, joined_text,
+    USER_BYTES_MAX, cache_like, call_id, elements, joined_text,
 };
 use crate::formats::seal::Origin;
 use crate::formats::tool::{Tool, ToolName, text_arguments};
@@ -261,19 +261,9 @@ fn write_tools(prompt: &Prompt<'_>, body: &mut Members) {
         ObjectWriter::of_kind("function").with("function", function)
     };
     body.add("tools", Array(&prompt.tools.iter().map(tool).collect::<Vec<_>>()));
-    match &prompt.tool_choice {
-        None => {}
-        Some(ToolChoice::Auto) => body.add("tool_choice", Quoted("auto")),
-        Some(ToolChoice::None) => body.add("tool_choice", Quoted("none")),
-        Some(ToolChoice::Required) => body.add("tool_choice", Quoted("required")),
-        Some(ToolChoice::Named(name)) => {
-            let function = ObjectWriter::new().with("name", name);
-            body.add("tool_choice", ObjectWriter::of_kind("function").with("function", function));
-        }
-    }
-    if let Some(has_parallel_calls) = prompt.has_parallel_calls {
-        body.add("parallel_tool_calls", has_parallel_calls);
-    }
+    body.add_tool_choice(prompt, |name| {
+        ObjectWriter::of_kind("function").with("function", ObjectWriter::new().with("name", name))
+    });
 }
 
 fn message(role: &str) -> ObjectWriter {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::tools::Tools;
 use crate::formats::prompt::{
     Call, Content, ERROR_PREFIX, Members, NO_PARAMETERS, Output, Param, Part, Prompt, Role, Source, Thinking,
-    ToolChoice, Turn, USER_BYTES_MAX, cache_like, call_id, elements, joined_text,
+    Turn, USER_BYTES_MAX, cache_like, call_id, elements, joined_text,
 };
 use crate::formats::seal::Origin;
 use crate::formats::tool::{BuiltIn, Tool, ToolName, text_arguments};
@@ -343,18 +343,7 @@ fn write_tools(prompt: &Prompt<'_>, body: &mut Members) {
         function.with("parameters", tool.parameters().or(NO_PARAMETERS)).with("strict", tool.is_strict)
     };
     body.add("tools", Array(&prompt.tools.iter().map(tool).collect::<Vec<_>>()));
-    match &prompt.tool_choice {
-        None => {}
-        Some(ToolChoice::Auto) => body.add("tool_choice", Quoted("auto")),
-        Some(ToolChoice::None) => body.add("tool_choice", Quoted("none")),
-        Some(ToolChoice::Required) => body.add("tool_choice", Quoted("required")),
-        Some(ToolChoice::Named(name)) => {
-            body.add("tool_choice", ObjectWriter::of_kind("function").with("name", name));
-        }
-    }
-    if let Some(has_parallel_calls) = prompt.has_parallel_calls {
-        body.add("parallel_tool_calls", has_parallel_calls);
-    }
+    body.add_tool_choice(prompt, |name| ObjectWriter::of_kind("function").with("name", name));
 }
 
 const CIPHERTEXT_START: &str = "gAAAAA";
