@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 use crate::handle::Acme;
 use crate::report::DomainState;
@@ -10,20 +10,12 @@ use crate::report::DomainState;
 /// Adds the families of automatic certificates, without samples if they are not enabled.
 pub fn write(acme: Option<&Acme>, page: &mut Exposition) {
     let counts = acme.map(|acme| &acme.counts);
-    page.family(
-        "graticule_acme_orders_total",
-        Kind::Counter,
-        "Attempts of this node to obtain a certificate, by result.",
-    );
+    page.counters("graticule_acme_orders_total", "Attempts of this node to obtain a certificate, by result.");
     let orders = counts.into_iter().flat_map(|counts| {
         [("issued", &counts.issued), ("failed", &counts.failed), ("rate-limited", &counts.rate_limited)]
     });
     page.samples("result", orders.map(|(result, count)| (result, count.load(Ordering::Relaxed))));
-    page.family(
-        "graticule_acme_domains",
-        Kind::Gauge,
-        "Hosts of the fleet's tenants, by the state of their certificate.",
-    );
+    page.gauges("graticule_acme_domains", "Hosts of the fleet's tenants, by the state of their certificate.");
     let domains = counts.into_iter().flat_map(|counts| DomainState::MANAGED.into_iter().zip(&counts.domains));
     page.samples("state", domains.map(|(state, count)| (state.label(), count.load(Ordering::Relaxed))));
     for (name, help, flag) in [
@@ -38,7 +30,7 @@ pub fn write(acme: Option<&Acme>, page: &mut Exposition) {
             counts.map(|counts| &counts.is_disk_failing),
         ),
     ] {
-        page.family(name, Kind::Gauge, help);
+        page.gauges(name, help);
         if let Some(flag) = flag {
             page.sample(&[], flag.load(Ordering::Relaxed).into());
         }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 use crate::CallLog;
 
@@ -20,14 +20,14 @@ pub fn write(log: Option<&CallLog>, page: &mut Exposition) {
     let counts = log.counts();
     let value = |count: &AtomicU64| count.load(Ordering::Relaxed) as f64;
     let help = "Calls that the call log has counted.";
-    page.single("graticule_call_log_calls_total", Kind::Counter, help, value(&counts.calls));
+    page.counter("graticule_call_log_calls_total", help, value(&counts.calls));
     let help = "Calls that are missing in the call log because its queue or the disk was full.";
-    page.single("graticule_call_log_lost_total", Kind::Counter, help, value(&counts.lost));
+    page.counter("graticule_call_log_lost_total", help, value(&counts.lost));
     let help = "Files that were deleted before their time, to stay within calls.bytes_max.";
-    page.single("graticule_call_log_evicted_files_total", Kind::Counter, help, value(&counts.evicted_files));
+    page.counter("graticule_call_log_evicted_files_total", help, value(&counts.evicted_files));
     let help = "The room that the call log and the daily totals take on the disk.";
-    page.single("graticule_call_log_bytes", Kind::Gauge, help, value(&counts.bytes));
+    page.gauge("graticule_call_log_bytes", help, value(&counts.bytes));
     let help = "Whether the disk has accepted the last write of the call log: 1 or 0.";
     let is_writable = !log.files.is_failing();
-    page.single("graticule_call_log_writable", Kind::Gauge, help, is_writable.into());
+    page.gauge("graticule_call_log_writable", help, is_writable.into());
 }

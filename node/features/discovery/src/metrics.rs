@@ -9,7 +9,7 @@ use graticule_node_routing::demand::{Accuracy, FailoverTarget, LocalPool};
 use graticule_node_routing::pool::{SourceState, SourceStatus};
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::NodeState;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 /// The figures of a pool with a service.
 struct PoolDemand<'s> {
@@ -43,17 +43,17 @@ pub fn write(node: &NodeState, snapshot: &Snapshot, clock: &dyn Clock, page: &mu
 
 fn write_demand(pools: &[PoolDemand<'_>], page: &mut Exposition) {
     let help = "Peak of the requests in flight and waiting in the last 30 s, for pools with services.";
-    page.family("graticule_pool_demand", Kind::Gauge, help);
+    page.gauges("graticule_pool_demand", help);
     for PoolDemand { pool, demand, .. } in pools {
         page.sample(&[("tenant", pool.owner()), ("pool", pool.name())], f64::from(*demand));
     }
     let help = "Demand to prepare for in the next 10 to 15 minutes; at least the present demand.";
-    page.family("graticule_pool_expected_demand", Kind::Gauge, help);
+    page.gauges("graticule_pool_expected_demand", help);
     for PoolDemand { pool, expected, .. } in pools {
         page.sample(&[("tenant", pool.owner()), ("pool", pool.name())], f64::from(*expected));
     }
     let help = "Past error of the forecast, and of expecting no change, as a share of the demand.";
-    page.family("graticule_pool_forecast_error_ratio", Kind::Gauge, help);
+    page.gauges("graticule_pool_forecast_error_ratio", help);
     for PoolDemand { pool, accuracy, .. } in pools {
         let Some(accuracy) = accuracy else { continue };
         for (method, error) in [("forecast", accuracy.error), ("baseline", accuracy.baseline_error)] {
@@ -64,7 +64,7 @@ fn write_demand(pools: &[PoolDemand<'_>], page: &mut Exposition) {
 
 fn write_failover(node: &NodeState, snapshot: &Snapshot, pools: &[PoolDemand<'_>], page: &mut Exposition) {
     let help = "Demand that a pool of another region gets from this node if this region is lost.";
-    page.family("graticule_pool_failover_demand", Kind::Gauge, help);
+    page.gauges("graticule_pool_failover_demand", help);
     let shares = node.outlook.shares.load_full();
     let mut moves = BTreeMap::<FailoverTarget, f32>::new();
     for (target, part) in pools.iter().flat_map(|own| shares.divide(snapshot, &own.pool, own.demand)) {
@@ -84,7 +84,7 @@ fn write_failover(node: &NodeState, snapshot: &Snapshot, pools: &[PoolDemand<'_>
 
 fn write_sources(mut sources: Vec<&SourceStatus>, now: Moment, page: &mut Exposition) {
     let help = "DNS names and services that backends come from, by kind and state.";
-    page.family("graticule_discovery_sources", Kind::Gauge, help);
+    page.gauges("graticule_discovery_sources", help);
     let mut counts = BTreeMap::<_, [u32; SourceState::ALL.len()]>::new();
     for status in &sources {
         counts.entry(status.kind()).or_default()[status.state as usize] += 1;
@@ -95,7 +95,7 @@ fn write_sources(mut sources: Vec<&SourceStatus>, now: Moment, page: &mut Exposi
         }
     }
     let help = "Time for which a source of backends has been pending or failing; the 100 oldest.";
-    page.family("graticule_discovery_age_seconds", Kind::Gauge, help);
+    page.gauges("graticule_discovery_age_seconds", help);
     sources.sort_by_key(|status| Reverse(status.age(now)));
     for status in sources.iter().take(AGE_SERIES_MAX) {
         page.sample(

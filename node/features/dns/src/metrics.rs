@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_dns_core::{Code, Standing};
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 use crate::NameServer;
 
@@ -15,9 +15,8 @@ pub fn write(state: &NameServer, page: &mut Exposition) {
             page.sample(labels, count.load(Ordering::Relaxed) as f64);
         }
     };
-    page.family(
+    page.counters(
         "graticule_dns_responses_total",
-        Kind::Counter,
         "DNS responses within the rate limit, by transport and code.",
     );
     for (transport, counts) in [("udp", &state.udp_responses), ("tcp", &state.tcp_responses)] {
@@ -25,30 +24,17 @@ pub fn write(state: &NameServer, page: &mut Exposition) {
             sample(page, &[("transport", transport), ("code", code.label())], count);
         }
     }
-    page.family(
-        "graticule_dns_rate_limited_total",
-        Kind::Counter,
-        "DNS queries above the rate limit, by action.",
-    );
+    page.counters("graticule_dns_rate_limited_total", "DNS queries above the rate limit, by action.");
     sample(page, &[("action", "truncated")], &state.truncated);
     sample(page, &[("action", "dropped")], &state.dropped);
-    page.family(
-        "graticule_dns_ignored_total",
-        Kind::Counter,
-        "Messages to the name server that were no queries.",
-    );
+    page.counters("graticule_dns_ignored_total", "Messages to the name server that were no queries.");
     sample(page, &[], &state.ignored);
-    page.family(
+    page.counters(
         "graticule_dns_connections_evicted_total",
-        Kind::Counter,
         "DNS connections that were closed to make room for new ones.",
     );
     sample(page, &[], &state.connections_evicted);
-    page.family(
-        "graticule_dns_nodes",
-        Kind::Gauge,
-        "Nodes with public addresses that this name server knows, by state.",
-    );
+    page.gauges("graticule_dns_nodes", "Nodes with public addresses that this name server knows, by state.");
     if let Some(served) = state.authority.load().served.as_ref().filter(|_| is_enabled) {
         let count = |standing| served.edges().iter().filter(|edge| edge.standing == standing).count() as u64;
         page.samples("state", Standing::ALL.map(|standing| (standing.label(), count(standing))));

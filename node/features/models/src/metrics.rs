@@ -12,7 +12,7 @@ use crate::{ModelMeter, ModelMeters};
 pub fn write(meters: &ModelMeters, policy: &Policy, series: &TenantSeries, page: &mut Exposition) {
     let configured = configured(policy);
     for (name, help, counter, unit) in COUNTERS {
-        page.family(name, Kind::Counter, help);
+        page.counters(name, help);
         let mut counts: BTreeMap<_, _> = configured.iter().map(|pair| (pair.clone(), 0)).collect();
         meters.for_each(|tenant, target, meter| {
             counts.insert((tenant.to_owned(), target.clone()), counter(meter).load(Ordering::Relaxed));

@@ -15,7 +15,7 @@ use graticule_node_runtime::task::{self, Polls};
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::{ExportCounts, NodeState};
 use graticule_node_telemetry_core::metrics::{
-    Exposition, Kind, PoolCounters, TenantSeries, write_mesh, write_pools, write_requests,
+    Exposition, PoolCounters, TenantSeries, write_mesh, write_pools, write_requests,
 };
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
@@ -206,79 +206,43 @@ impl Metrics {
 
     /// Adds the metrics of the node as a whole.
     fn node(&self, snapshot: &Snapshot, page: &mut Exposition) {
-        page.family("graticule_build_info", Kind::Gauge, "1; the label has the version of the node.");
+        page.gauges("graticule_build_info", "1; the label has the version of the node.");
         page.sample(&[("version", env!("CARGO_PKG_VERSION"))], 1.0);
         self.activity(page);
         let help = "Tenants in the documents in force.";
-        page.single("graticule_tenants", Kind::Gauge, help, snapshot.policy.tenants.len() as f64);
+        page.gauge("graticule_tenants", help, snapshot.policy.tenants.len() as f64);
         let help = "Version of the fleet document in force.";
-        page.single(
-            "graticule_fleet_document_version",
-            Kind::Gauge,
-            help,
-            snapshot.policy.fleet.version.0 as f64,
-        );
+        page.gauge("graticule_fleet_document_version", help, snapshot.policy.fleet.version.0 as f64);
         let help = "When the node's certificate expires, in seconds since 1970.";
         let expiry =
             self.sources.identity.not_after().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        page.single(
-            "graticule_certificate_expiry_timestamp_seconds",
-            Kind::Gauge,
-            help,
-            expiry.as_secs_f64(),
-        );
+        page.gauge("graticule_certificate_expiry_timestamp_seconds", help, expiry.as_secs_f64());
     }
 
     /// Adds whether the node accepts requests, and how many it has.
     fn activity(&self, page: &mut Exposition) {
         let shared = &self.sources.shared;
         let help = "Whether the node is ready for requests: 1 or 0.";
-        page.single("graticule_ready", Kind::Gauge, help, shared.is_ready().into());
+        page.gauge("graticule_ready", help, shared.is_ready().into());
         let help = "Whether the node is draining: 1 or 0.";
-        page.single("graticule_draining", Kind::Gauge, help, shared.drain.is_draining().into());
+        page.gauge("graticule_draining", help, shared.drain.is_draining().into());
         let help = "Whether the node or its region is cordoned: 1 or 0.";
-        page.single("graticule_cordoned", Kind::Gauge, help, shared.snapshot().is_cordoned_here().into());
+        page.gauge("graticule_cordoned", help, shared.snapshot().is_cordoned_here().into());
         let help = "Requests in flight, including relayed ones.";
-        page.single(
-            "graticule_requests_in_flight",
-            Kind::Gauge,
-            help,
-            shared.capacity.in_flight.total() as f64,
-        );
+        page.gauge("graticule_requests_in_flight", help, shared.capacity.in_flight.total() as f64);
         let help = "Client connections, and one for each listener that accepts.";
-        page.single(
-            "graticule_client_connections",
-            Kind::Gauge,
-            help,
-            shared.capacity.connections.total() as f64,
-        );
+        page.gauge("graticule_client_connections", help, shared.capacity.connections.total() as f64);
         let help = "The most requests that the node may have in flight.";
-        page.single(
-            "graticule_requests_in_flight_max",
-            Kind::Gauge,
-            help,
-            shared.capacity.in_flight_max.into(),
-        );
+        page.gauge("graticule_requests_in_flight_max", help, shared.capacity.in_flight_max.into());
         let help = "The most client connections that the node accepts.";
-        page.single(
-            "graticule_client_connections_max",
-            Kind::Gauge,
-            help,
-            shared.capacity.connections_max.into(),
-        );
+        page.gauge("graticule_client_connections_max", help, shared.capacity.connections_max.into());
     }
 
     /// Adds the metrics of the process.
     fn process(&self, page: &mut Exposition) {
-        page.single(
-            "graticule_task_panics_total",
-            Kind::Counter,
-            "Tasks that have panicked.",
-            task::panics() as f64,
-        );
-        page.single(
+        page.counter("graticule_task_panics_total", "Tasks that have panicked.", task::panics() as f64);
+        page.counter(
             "graticule_log_lines_lost_total",
-            Kind::Counter,
             "Log lines that were lost because the queue was full or standard error could not be written.",
             super::log_lines_lost() as f64,
         );
@@ -298,16 +262,12 @@ impl Metrics {
             (points, "graticule_otlp_metric_points_total", "Values of metrics for the collector, by result."),
         ] {
             if let Some(counts) = counts {
-                page.family(name, Kind::Counter, help);
+                page.counters(name, help);
                 page.samples("result", counts.results());
             }
         }
         if let Some(log) = &self.sources.access_log {
-            page.family(
-                "graticule_access_log_lines_total",
-                Kind::Counter,
-                "Lines of the access log, by result.",
-            );
+            page.counters("graticule_access_log_lines_total", "Lines of the access log, by result.");
             page.samples("result", log.results());
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_diagnosis::ProblemSeries;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -20,12 +20,8 @@ impl ProblemMetrics {
         self.readers.notify_one();
         let series = self.series.borrow().clone();
         let help = "Whether the node has a current list of the fleet's problems: 1 or 0.";
-        page.single("graticule_problems_known", Kind::Gauge, help, series.is_some().into());
-        page.family(
-            "graticule_problems",
-            Kind::Gauge,
-            "The problems of the whole fleet, as in `graticule status`.",
-        );
+        page.gauge("graticule_problems_known", help, series.is_some().into());
+        page.gauges("graticule_problems", "The problems of the whole fleet, as in `graticule status`.");
         let Some(series) = series else { return };
         let series = if names_tenants { series } else { Arc::new(series.without_tenants()) };
         for (values, count) in series.counts() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_policy::policy::Policy;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
+use graticule_node_telemetry_core::metrics::{Exposition, TenantSeries};
 use graticule_node_waf_core::Health;
 
 use crate::Firewall;
@@ -23,7 +23,7 @@ pub fn write(firewall: &Firewall, policy: &Policy, series: &TenantSeries, page: 
         let own = tally.tenants.iter().map(|(tenant, counts)| (tenant.as_str(), counts));
         own.chain([(TenantSeries::OTHER, &tally.others)])
     };
-    page.family("graticule_waf_requests_total", Kind::Counter, "Requests by the result of the firewall.");
+    page.counters("graticule_waf_requests_total", "Requests by the result of the firewall.");
     let is_used = !tally.tenants.is_empty() || !tally.others.results.is_empty();
     for (tenant, counts) in is_used.then(tenants).into_iter().flatten() {
         for result in &results {
@@ -31,32 +31,22 @@ pub fn write(firewall: &Firewall, policy: &Policy, series: &TenantSeries, page: 
             page.sample(&[("tenant", tenant), ("result", result)], count as f64);
         }
     }
-    page.family("graticule_waf_rule_matches_total", Kind::Counter, "Requests that a rule has matched.");
+    page.counters("graticule_waf_rule_matches_total", "Requests that a rule has matched.");
     for (tenant, counts) in tenants() {
         for (rule, count) in &counts.rules {
             page.sample(&[("tenant", tenant), ("rule", &rule.to_string())], *count as f64);
         }
     }
-    page.family("graticule_waf_engine_seconds_total", Kind::Counter, "Time that inspections have taken.");
+    page.counters("graticule_waf_engine_seconds_total", "Time that inspections have taken.");
     for (tenant, counts) in is_used.then(tenants).into_iter().flatten() {
         let micros = series.shown_since_start(tenant, counts.engine_time.as_micros() as u64);
         page.sample(&[("tenant", tenant)], micros as f64 / 1e6);
     }
-    page.family("graticule_waf_engine_up", Kind::Gauge, "Whether an engine has passed its last probe.");
+    page.gauges("graticule_waf_engine_up", "Whether an engine has passed its last probe.");
     for engine in firewall.engines() {
         page.sample(&[("engine", &engine.address.to_string())], (engine.health == Health::Up).into());
     }
-    page.single(
-        "graticule_waf_waiting",
-        Kind::Gauge,
-        "Requests that wait for an engine.",
-        firewall.waiting() as f64,
-    );
+    page.gauge("graticule_waf_waiting", "Requests that wait for an engine.", firewall.waiting() as f64);
     let help = "Tenants with a firewall for which this node has no usable engine.";
-    page.single(
-        "graticule_waf_tenants_without_engine",
-        Kind::Gauge,
-        help,
-        firewall.affected.load().all.len() as f64,
-    );
+    page.gauge("graticule_waf_tenants_without_engine", help, firewall.affected.load().all.len() as f64);
 }

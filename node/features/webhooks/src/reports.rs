@@ -39,7 +39,7 @@ impl WebhookReports {
             return;
         }
         let help = "Events that have left the queue of a destination, by who has delivered them, if anybody.";
-        page.family("graticule_webhook_events_total", Kind::Counter, help);
+        page.counters("graticule_webhook_events_total", help);
         for status in &statuses {
             let results = [
                 ("delivered", status.delivered),

@@ -7,7 +7,7 @@ use graticule_node_atomics::Moment;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
 
-use super::{Exposition, Kind, TenantSeries};
+use super::{Exposition, TenantSeries};
 
 /// Numbers of finished requests, by role and status class.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl ConsumerSeries {
             return;
         }
         let help = "Finished requests of authenticated consumers, by status class.";
-        page.family("graticule_consumer_requests_total", Kind::Counter, help);
+        page.counters("graticule_consumer_requests_total", help);
         for ((tenant, consumer), series) in &self.labelled {
             series.requests.write(tenant.as_str(), consumer.as_str(), page);
         }

@@ -67,6 +67,16 @@ impl Exposition {
         self.families.push(Family { name, kind, help, samples: Vec::new() });
     }
 
+    /// Starts a family of counters.
+    pub fn counters(&mut self, name: &'static str, help: &'static str) {
+        self.family(name, Kind::Counter, help);
+    }
+
+    /// Starts a family of gauges.
+    pub fn gauges(&mut self, name: &'static str, help: &'static str) {
+        self.family(name, Kind::Gauge, help);
+    }
+
     /// Adds a sample to the family.
     pub fn sample(&mut self, labels: &[Label<'_>], value: f64) {
         self.push(labels, Value::Number(value));
@@ -79,9 +89,15 @@ impl Exposition {
         }
     }
 
-    /// Adds a family with a single sample.
-    pub fn single(&mut self, name: &'static str, kind: Kind, help: &'static str, value: f64) {
-        self.family(name, kind, help);
+    /// Adds a counter without labels.
+    pub fn counter(&mut self, name: &'static str, help: &'static str, value: f64) {
+        self.counters(name, help);
+        self.sample(&[], value);
+    }
+
+    /// Adds a gauge without labels.
+    pub fn gauge(&mut self, name: &'static str, help: &'static str, value: f64) {
+        self.gauges(name, help);
         self.sample(&[], value);
     }
 
@@ -198,7 +214,7 @@ mod tests {
         let mut page = Exposition::default();
         page.family("requests_total", Kind::Counter, "Requests.");
         page.sample(&[("tenant", "a"), ("class", "2xx")], 3.0);
-        page.single("ready", Kind::Gauge, "Whether it is.", 0.5);
+        page.gauge("ready", "Whether it is.", 0.5);
         let expected = "# HELP requests_total Requests.\n# TYPE requests_total counter\n\
                         requests_total{tenant=\"a\",class=\"2xx\"} 3\n\
                         # HELP ready Whether it is.\n# TYPE ready gauge\nready 0.5\n";

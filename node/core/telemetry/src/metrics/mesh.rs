@@ -4,36 +4,28 @@ use graticule_gossip_core::{MemberState, View};
 use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_routing::decide::Snapshot;
 
-use super::{Exposition, Kind};
+use super::Exposition;
 
 /// Adds the metric families of nodes, regions and tunnels.
 pub fn write_mesh(snapshot: &Snapshot, view: &View, tunnels: &[TunnelStatus], page: &mut Exposition) {
-    page.family(
-        "graticule_node_info",
-        Kind::Gauge,
-        "1; the labels have the name of this node and its region.",
-    );
+    page.gauges("graticule_node_info", "1; the labels have the name of this node and its region.");
     if let Some(region) = snapshot.policy.fleet.region(snapshot.here.region) {
         page.sample(&[("node", snapshot.here.node.as_str()), ("region", region.name.as_str())], 1.0);
     }
-    page.family("graticule_nodes", Kind::Gauge, "Nodes that gossip knows, including this one, by state.");
+    page.gauges("graticule_nodes", "Nodes that gossip knows, including this one, by state.");
     for state in MemberState::ALL {
         let count = view.members.values().filter(|member| member.state() == state).count();
         page.sample(&[("state", state.label())], count as f64);
     }
     regions(snapshot, page);
-    page.family("graticule_peer_rtt_seconds", Kind::Gauge, "Lowest round-trip time to a peer in 10 s.");
+    page.gauges("graticule_peer_rtt_seconds", "Lowest round-trip time to a peer in 10 s.");
     for tunnel in tunnels {
         if let Some(rtt) = tunnel.rtt {
             let labels = [("peer", tunnel.node.as_str()), ("region", tunnel.region.as_str())];
             page.sample(&labels, rtt.as_secs_f64());
         }
     }
-    page.family(
-        "graticule_peer_detoured",
-        Kind::Gauge,
-        "1 if the tunnels to a peer pass through a third node.",
-    );
+    page.gauges("graticule_peer_detoured", "1 if the tunnels to a peer pass through a third node.");
     for tunnel in tunnels {
         let labels = [("peer", tunnel.node.as_str()), ("region", tunnel.region.as_str())];
         page.sample(&labels, f64::from(tunnel.detour.is_some()));
@@ -42,22 +34,21 @@ pub fn write_mesh(snapshot: &Snapshot, view: &View, tunnels: &[TunnelStatus], pa
 
 fn regions(snapshot: &Snapshot, page: &mut Exposition) {
     let known = || snapshot.policy.fleet.regions.iter().zip(&snapshot.mesh.regions);
-    page.family("graticule_peers", Kind::Gauge, "Other nodes that this one keeps tunnels to, by condition.");
+    page.gauges("graticule_peers", "Other nodes that this one keeps tunnels to, by condition.");
     for (region, seen) in known() {
         for (label, condition) in CONDITIONS {
             let count = seen.peers.iter().filter(|peer| peer.condition == condition).count();
             page.sample(&[("region", region.name.as_str()), ("condition", label)], count as f64);
         }
     }
-    page.family(
+    page.gauges(
         "graticule_region_cost_seconds",
-        Kind::Gauge,
         "Cost of routing to a region: round-trip time and a penalty for load.",
     );
     for (region, seen) in known() {
         page.sample(&[("region", region.name.as_str())], f64::from(seen.cost.0) / 1e6);
     }
-    page.family("graticule_region_load", Kind::Gauge, "Load of a region, from 0 to 1 at its limit.");
+    page.gauges("graticule_region_load", "Load of a region, from 0 to 1 at its limit.");
     for (region, seen) in known() {
         page.sample(&[("region", region.name.as_str())], f64::from(seen.load));
     }

@@ -6,7 +6,7 @@ use graticule_node_base::outcome::{Class, Role};
 use graticule_node_base::validation_outcome::ValidationResult;
 
 use super::bounded_series::{BoundedSeries, Counts};
-use super::{Exposition, Kind, TenantSeries};
+use super::{Exposition, TenantSeries};
 
 /// Numbers of finished requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl OperationSeries {
             return;
         }
         let help = "Finished requests to APIs with a description, by operation and status class.";
-        page.family("graticule_operation_requests_total", Kind::Counter, help);
+        page.counters("graticule_operation_requests_total", help);
         for ([tenant, api, operation], requests) in self.labelled() {
             for (role, counts) in Role::ALL.into_iter().zip(requests.by_class) {
                 for (class, count) in Class::ALL.into_iter().zip(counts).filter(|(_, count)| *count > 0) {
@@ -59,7 +59,7 @@ impl OperationSeries {
             }
         }
         let help = "Requests by operation and the result of their validation.";
-        page.family("graticule_validation_requests_total", Kind::Counter, help);
+        page.counters("graticule_validation_requests_total", help);
         for ([tenant, api, operation], requests) in self.labelled() {
             let counts = ValidationResult::ALL.into_iter().zip(requests.by_result);
             for (result, count) in counts.filter(|(_, count)| *count > 0) {

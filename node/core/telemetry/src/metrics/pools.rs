@@ -6,7 +6,7 @@ use graticule_node_policy::policy::{PoolIndex, PoolName, Tenant, TenantId, Tenan
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{Condition, PoolId, PoolState, TenantPools};
 
-use super::{Exposition, Kind, MonotonicSums, TenantSeries};
+use super::{Exposition, MonotonicSums, TenantSeries};
 
 /// The gauges of one pool, or of all pools of tenants without a label of their own.
 #[derive(Debug, Default, Clone, Copy)]
@@ -53,7 +53,7 @@ pub fn write_pools(
 
 fn gauges(pools: &PoolSums<'_>, page: &mut Exposition) {
     for (name, help, value) in GAUGES {
-        page.family(name, Kind::Gauge, help);
+        page.gauges(name, help);
         for ((tenant, pool), sum) in pools {
             page.sample(&[("tenant", tenant), ("pool", pool)], value(sum) as f64);
         }
@@ -61,7 +61,7 @@ fn gauges(pools: &PoolSums<'_>, page: &mut Exposition) {
 }
 
 fn refusals(pools: &PoolSums<'_>, tenants: &TenantSeries, counters: &PoolCounters, page: &mut Exposition) {
-    page.family("graticule_pool_limit_refusals_total", Kind::Counter, "Refusals by the limits of a pool.");
+    page.counters("graticule_pool_limit_refusals_total", "Refusals by the limits of a pool.");
     let counted: BTreeSet<_> = tenants.series().map(|(label, _)| label).collect();
     let counted = pools.keys().filter(|(tenant, _)| counted.contains(tenant));
     let mut refusals: BTreeMap<_, _> = counted.map(|(tenant, pool)| ((*tenant, pool), 0)).collect();
@@ -82,19 +82,19 @@ fn retries(
     let mut retries: BTreeMap<_, _> = saved.keys().map(|tenant| (*tenant, [0; 2])).collect();
     retries.extend(counters.retries.reported().map(|(tenant, counts)| (tenant.as_str(), *counts)));
     for (at, (name, help)) in RETRIES.into_iter().enumerate() {
-        page.family(name, Kind::Counter, help);
+        page.counters(name, help);
         for (tenant, counts) in &retries {
             page.sample(&[("tenant", tenant)], tenants.shown(tenant, counts[at]) as f64);
         }
     }
-    page.family("graticule_retries_saved", Kind::Gauge, "Retries that the budget currently permits.");
+    page.gauges("graticule_retries_saved", "Retries that the budget currently permits.");
     for (tenant, saved) in saved {
         page.sample(&[("tenant", tenant)], *saved as f64);
     }
 }
 
 fn backends(pools: &PoolSums<'_>, page: &mut Exposition) {
-    page.family("graticule_pool_backends", Kind::Gauge, "Backends of a pool, by condition.");
+    page.gauges("graticule_pool_backends", "Backends of a pool, by condition.");
     for ((tenant, pool), sum) in pools.iter().filter(|(_, sum)| sum.needs_backends) {
         let Sum { usable, failed, unchecked, ejected, refused, .. } = *sum;
         let conditions =

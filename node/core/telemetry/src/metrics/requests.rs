@@ -26,7 +26,7 @@ pub fn write_requests(tenants: &TenantSeries, unknown_tenant: &ByRole, page: &mu
         }
     }
     for (name, help, value) in COUNTERS {
-        page.family(name, Kind::Counter, help);
+        page.counters(name, help);
         for one in &series {
             page.sample(&one.labels, value(one.totals) as f64);
         }

@@ -67,7 +67,7 @@ impl RuleSeries {
             }
         }
         let help = "Finished requests of routing rules with labels, by status class.";
-        page.family("graticule_rule_requests_total", Kind::Counter, help);
+        page.counters("graticule_rule_requests_total", help);
         for (labels, requests) in &series {
             // Zeros are written too: `increase()` misses the value with which a series begins.
             for (class, count) in Class::ALL.into_iter().zip(requests.classes) {

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_state::{Accounting, EvidenceQueue, UsageQueue};
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 /// Adds the metric families of consumers if there are any, and those of usage records if they are enabled.
 pub(super) fn write(
@@ -47,29 +47,29 @@ pub(super) fn write(
 fn write_evidence(queue: &EvidenceQueue, page: &mut Exposition) {
     let help = "Whether the last attempt to save or sign evidence has succeeded: 1 or 0.";
     let is_writable = !queue.is_failing.load(Ordering::Relaxed);
-    page.single("graticule_evidence_writable", Kind::Gauge, help, is_writable.into());
+    page.gauge("graticule_evidence_writable", help, is_writable.into());
     let help = "Records of evidence that were signed.";
     let records = queue.records.load(Ordering::Relaxed);
-    page.single("graticule_evidence_records_total", Kind::Counter, help, records as f64);
+    page.counter("graticule_evidence_records_total", help, records as f64);
     let help = "Records of evidence that report lost time or lost counts.";
     let gaps = queue.gaps.load(Ordering::Relaxed);
-    page.single("graticule_evidence_gaps_total", Kind::Counter, help, gaps as f64);
+    page.counter("graticule_evidence_gaps_total", help, gaps as f64);
 }
 
 fn write_usage(queue: &UsageQueue, page: &mut Exposition) {
     let help = "Usage records that wait for their export.";
     let unexported = queue.unexported.load(Ordering::Relaxed);
-    page.single("graticule_usage_records_unexported", Kind::Gauge, help, unexported as f64);
+    page.gauge("graticule_usage_records_unexported", help, unexported as f64);
     let help = "Whether the last write of usage to the disk has succeeded: 1 or 0.";
-    page.single("graticule_usage_writable", Kind::Gauge, help, queue.is_writable().into());
+    page.gauge("graticule_usage_writable", help, queue.is_writable().into());
     let lost = queue.lost();
     let help = "Requests that no usage record contains, because a table was full.";
-    page.single("graticule_usage_lost_requests_total", Kind::Counter, help, lost.requests as f64);
+    page.counter("graticule_usage_lost_requests_total", help, lost.requests as f64);
     let help = "Bytes that no usage record contains, because a table was full.";
     let bytes = lost.bytes_up.saturating_add(lost.bytes_down);
-    page.single("graticule_usage_lost_bytes_total", Kind::Counter, help, bytes as f64);
+    page.counter("graticule_usage_lost_bytes_total", help, bytes as f64);
     let help = "Tokens of models that no usage record contains, because a table was full.";
-    page.single("graticule_usage_lost_tokens_total", Kind::Counter, help, lost.model.tokens() as f64);
+    page.counter("graticule_usage_lost_tokens_total", help, lost.model.tokens() as f64);
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use graticule_node_archive::{Archive, Traffic};
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 pub(super) fn write(archive: &Archive, page: &mut Exposition) {
     let help = "Whether the last attempt of a task that uses the archive has failed: 1 or 0.";
-    page.family("graticule_archive_failing", Kind::Gauge, help);
+    page.gauges("graticule_archive_failing", help);
     page.samples(
         "task",
         archive.job_statuses().iter().map(|job| (job.name, u64::from(job.failure.is_some()))),
@@ -15,13 +15,8 @@ pub(super) fn write(archive: &Archive, page: &mut Exposition) {
 
     let Traffic { gets, puts, lists, deletes, put_bytes } = archive.traffic();
     let counts = [("get", gets), ("put", puts), ("list", lists), ("delete", deletes)];
-    page.family("graticule_archive_requests_total", Kind::Counter, "Requests to the archive's storage.");
+    page.counters("graticule_archive_requests_total", "Requests to the archive's storage.");
     page.samples("operation", counts.map(|(operation, count)| (operation, count.load(Ordering::Relaxed))));
     let bytes = put_bytes.load(Ordering::Relaxed) as f64;
-    page.single(
-        "graticule_archive_put_bytes_total",
-        Kind::Counter,
-        "Bytes of attempted writes to the archive.",
-        bytes,
-    );
+    page.counter("graticule_archive_put_bytes_total", "Bytes of attempted writes to the archive.", bytes);
 }

@@ -8,7 +8,7 @@ use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::budget::{Enforcement, Limiter};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_state::LeaseControl;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
+use graticule_node_telemetry_core::metrics::{Exposition, TenantSeries};
 
 /// Adds the metric families if there are budgets. Only tenants with a label of their own get series.
 pub(super) fn write(
@@ -39,13 +39,13 @@ fn write_enforcement(all: &[Arc<Limiter>], now: Moment, page: &mut Exposition) {
     let found: Vec<_> = enforced.map(|limiter| limiter.reading(now).enforcement).collect();
     let count = |how| found.iter().filter(|enforcement| **enforcement == how).count() as u64;
     let help = "Budgets that reject requests, by how this node enforces them.";
-    page.family("graticule_budgets", Kind::Gauge, help);
+    page.gauges("graticule_budgets", help);
     page.samples("enforcement", Enforcement::ALL.map(|how| (how.label(), count(how))));
 }
 
 fn write_requests(limiters: &[&Limiter], tenants: &TenantSeries, page: &mut Exposition) {
     let help = "Requests that a budget has counted, by result.";
-    page.family("graticule_budget_requests_total", Kind::Counter, help);
+    page.counters("graticule_budget_requests_total", help);
     for Limiter { key, budget, meter, .. } in limiters {
         for (result, count) in [("admitted", meter.admitted()), ("exceeded", meter.exceeded())] {
             page.sample(
@@ -61,7 +61,7 @@ fn write_tokens(limiters: &[&Limiter], tenants: &TenantSeries, page: &mut Exposi
         return;
     }
     let help = "Tokens that admitted requests have used, and the estimates of those beyond the budget.";
-    page.family("graticule_budget_tokens_total", Kind::Counter, help);
+    page.counters("graticule_budget_tokens_total", help);
     for Limiter { key, budget, meter, .. } in limiters {
         let Some(tokens) = &meter.tokens else { continue };
         for (result, count) in [("admitted", tokens.used()), ("exceeded", tokens.exceeded())] {
@@ -76,7 +76,7 @@ fn write_tokens(limiters: &[&Limiter], tenants: &TenantSeries, page: &mut Exposi
 fn write_shares(limiters: &[&Limiter], now: Moment, page: &mut Exposition) {
     let help =
         "The part of a tenant's rate that this node may spend, from 0 to 1; below 1 only if it is strict.";
-    page.family("graticule_budget_share", Kind::Gauge, help);
+    page.gauges("graticule_budget_share", help);
     for limiter in limiters {
         if let Some(share) = limiter.reading(now).share {
             page.sample(&[("tenant", limiter.key.tenant()), ("budget", &limiter.budget.name)], share.into());
@@ -90,16 +90,16 @@ fn write_leases(leases: &LeaseControl, page: &mut Exposition) {
         return;
     }
     let help = "1 with the name of the leader, or 0 if none answers.";
-    page.family("graticule_lease_steward", Kind::Gauge, help);
+    page.gauges("graticule_lease_steward", help);
     let steward = status.steward.as_ref().map_or("", |steward| steward.as_str());
     page.sample(&[("steward", steward)], status.steward.is_some().into());
     let help = "Whether clocks drift or two processes use this node's name: 1 or 0.";
-    page.single("graticule_lease_assumption_violated", Kind::Gauge, help, status.violation.is_some().into());
+    page.gauge("graticule_lease_assumption_violated", help, status.violation.is_some().into());
     for (name, help, counter) in [
         ("graticule_lease_asks_total", "Asks for leases that were sent to other nodes.", &leases.asks),
         ("graticule_lease_bytes_total", "Size of the answered asks and their answers.", &leases.bytes),
     ] {
-        page.single(name, Kind::Counter, help, counter.load(Ordering::Relaxed) as f64);
+        page.counter(name, help, counter.load(Ordering::Relaxed) as f64);
     }
 }
 

@@ -2,15 +2,12 @@
 
 use std::time::UNIX_EPOCH;
 
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 use graticule_node_tls::certificates::Certificates;
 
 /// Adds the metric families, without samples if there is no HTTPS listener.
 pub(super) fn write(certificates: Option<&Certificates>, page: &mut Exposition) {
-    page.family(
-        "graticule_ingress_certificate_expiry_timestamp_seconds",
-        Kind::Gauge,
-        "When certificates for clients expire, in seconds since 1970, by name of the pair; only those that expire soonest.",
+    page.gauges("graticule_ingress_certificate_expiry_timestamp_seconds", "When certificates for clients expire, in seconds since 1970, by name of the pair; only those that expire soonest.",
     );
     let mut expiries = certificates.map(Certificates::expiries).unwrap_or_default();
     expiries.sort_by_key(|(_, end)| *end);
@@ -18,9 +15,8 @@ pub(super) fn write(certificates: Option<&Certificates>, page: &mut Exposition) 
         let since = end.duration_since(UNIX_EPOCH).unwrap_or_default();
         page.sample(&[("pair", pair)], since.as_secs_f64());
     }
-    page.family(
+    page.gauges(
         "graticule_ingress_certificates_faulty",
-        Kind::Gauge,
         "Faulty pairs of certificate and key; the log has the reasons.",
     );
     if let Some(certificates) = certificates {

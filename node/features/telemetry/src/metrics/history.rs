@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use graticule_node_consensus::history::{Catalogue, ChangeState};
 use graticule_node_control::history::{HistoryState, HistoryStatus};
 use graticule_node_state::NodeState;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 /// Adds the metric families if there is a history.
 pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Exposition) {
@@ -14,25 +14,24 @@ pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Expos
         return;
     }
     let help = "Index of the last entry of the history of documents that this node has.";
-    page.single("graticule_history_index", Kind::Gauge, help, catalogue.index() as f64);
+    page.gauge("graticule_history_index", help, catalogue.index() as f64);
     let own = &shared.snapshot().here.node;
     if catalogue.voters().any(|voter| voter.is_voter && voter.node == *own) {
         write_voter(&history.status, page);
     }
     let help = "Kinds of conflicts between the histories of nodes that this node knows of.";
-    page.single("graticule_history_conflicts", Kind::Gauge, help, history.status.conflicts.len() as f64);
+    page.gauge("graticule_history_conflicts", help, history.status.conflicts.len() as f64);
     let condition = history.progress.condition.clone().unwrap_or_default();
     let help = "Whether this node cannot save the history: 1 or 0.";
-    page.single("graticule_history_disk_failing", Kind::Gauge, help, condition.is_disk_failing.into());
+    page.gauge("graticule_history_disk_failing", help, condition.is_disk_failing.into());
     let help = "Changes that this node has given up for a recovery, until the next change.";
-    page.single("graticule_history_changes_discarded", Kind::Gauge, help, condition.discarded.into());
+    page.gauge("graticule_history_changes_discarded", help, condition.discarded.into());
     let help = "Changes of documents that are being rolled out, halted on some nodes, or rolled back.";
-    page.family("graticule_history_changes", Kind::Gauge, help);
+    page.gauges("graticule_history_changes", help);
     page.samples("state", changes(catalogue));
     let help = "Documents that were rejected because of their signatures.";
-    page.single(
+    page.counter(
         "graticule_history_documents_rejected_total",
-        Kind::Counter,
         help,
         shared.counters.documents_rejected.load(Ordering::Relaxed) as f64,
     );
@@ -41,9 +40,9 @@ pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Expos
 /// Adds the metrics that only voters have.
 fn write_voter(HistoryStatus { leader, silent_voters, .. }: &HistoryStatus, page: &mut Exposition) {
     let help = "Whether the history has a leader as this voter sees it: 1 or 0.";
-    page.single("graticule_history_has_leader", Kind::Gauge, help, leader.is_some().into());
+    page.gauge("graticule_history_has_leader", help, leader.is_some().into());
     let help = "Voters that do not respond to the leader.";
-    page.single("graticule_history_voters_silent", Kind::Gauge, help, silent_voters.len() as f64);
+    page.gauge("graticule_history_voters_silent", help, silent_voters.len() as f64);
 }
 
 /// Returns the number of changes in each state other than being in force everywhere.

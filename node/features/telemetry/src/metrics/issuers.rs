@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use graticule_node_atomics::Moment;
 use graticule_node_state::{IssuerKeys, IssuerTable};
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 /// Adds the metric families if a tenant has an issuer whose keys are fetched.
 pub(super) fn write(issuers: &IssuerKeys, now: Moment, page: &mut Exposition) {
@@ -15,12 +15,12 @@ pub(super) fn write(issuers: &IssuerKeys, now: Moment, page: &mut Exposition) {
         return;
     }
     let help = "Time since the keys of an issuer were fetched, or since a document named it; the 100 oldest.";
-    page.family("graticule_issuer_keys_age_seconds", Kind::Gauge, help);
+    page.gauges("graticule_issuer_keys_age_seconds", help);
     for (issuer, age) in oldest(&table, now) {
         page.sample(&[("issuer", issuer)], age.as_secs_f64());
     }
     let help = "Attempts to fetch the keys of issuers, by result.";
-    page.family("graticule_issuer_fetches_total", Kind::Counter, help);
+    page.counters("graticule_issuer_fetches_total", help);
     let counts = [("success", &issuers.successes), ("failure", &issuers.failures)];
     page.samples("result", counts.map(|(result, count)| (result, count.load(Ordering::Relaxed))));
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_state::EventCounters;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
+use graticule_node_telemetry_core::metrics::{Exposition, TenantSeries};
 
 /// Adds the metric families. Pools and tenants that share their labels get the largest of their shares.
 pub(super) fn write(
@@ -14,9 +14,8 @@ pub(super) fn write(
     counters: &EventCounters,
     page: &mut Exposition,
 ) {
-    page.family(
+    page.counters(
         "graticule_spilled_requests_total",
-        Kind::Counter,
         "Requests that were offered to another region because their first choice is degraded.",
     );
     for (result, count) in [("accepted", &counters.spills_accepted), ("declined", &counters.spills_declined)]
@@ -37,9 +36,8 @@ pub(super) fn write(
         let known = largest.entry(labels).or_default();
         *known = percent.max(*known);
     }
-    page.family(
+    page.gauges(
         "graticule_traffic_moved_ratio",
-        Kind::Gauge,
         "Share of a tenant's requests that this node moves away from a region.",
     );
     for ([tenant, region, cause], percent) in largest {

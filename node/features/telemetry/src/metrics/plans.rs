@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use graticule_node_policy::policy::{PlanName, Policy};
-use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
+use graticule_node_telemetry_core::metrics::{Exposition, TenantSeries};
 
 /// Adds the metric families of plans. Only tenants with a label of their own get series.
 pub(super) fn write(policy: &Policy, tenants: &TenantSeries, page: &mut Exposition) {
     let mut counts: BTreeMap<&PlanName, u32> = policy.plans.iter().map(|(plan, _)| (plan, 0)).collect();
-    page.family("graticule_tenant_plan_info", Kind::Gauge, "1; the label has the plan of the tenant.");
+    page.gauges("graticule_tenant_plan_info", "1; the label has the plan of the tenant.");
     for tenant in &policy.tenants {
         let Some(plan) = &tenant.plan else { continue };
         *counts.entry(plan).or_default() += 1;
@@ -16,7 +16,7 @@ pub(super) fn write(policy: &Policy, tenants: &TenantSeries, page: &mut Expositi
             page.sample(&[("tenant", tenant.id.as_str()), ("plan", plan.as_str())], 1.0);
         }
     }
-    page.family("graticule_plan_tenants", Kind::Gauge, "Tenants that have a plan.");
+    page.gauges("graticule_plan_tenants", "Tenants that have a plan.");
     for (plan, count) in counts {
         page.sample(&[("plan", plan.as_str())], count.into());
     }

@@ -1,12 +1,12 @@
 //! The metrics of the process, with the names that the client libraries of Prometheus use.
 
 use graticule_node_runtime::world::Clock;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 /// Adds the metric families. Those that the world cannot measure are left out.
 pub(super) fn write(clock: &dyn Clock, page: &mut Exposition) {
     let cpu = clock.cpu_time().as_secs_f64();
-    page.single("process_cpu_seconds_total", Kind::Counter, "Processor time, user and system.", cpu);
+    page.counter("process_cpu_seconds_total", "Processor time, user and system.", cpu);
     let usage = clock.process_usage();
     for (name, help, value) in [
         ("process_start_time_seconds", "When the process started, in seconds since 1970.", usage.started_s),
@@ -18,7 +18,7 @@ pub(super) fn write(clock: &dyn Clock, page: &mut Exposition) {
         ("process_threads", "Threads of the operating system.", usage.threads),
     ] {
         if let Some(value) = value {
-            page.single(name, Kind::Gauge, help, value as f64);
+            page.gauge(name, help, value as f64);
         }
     }
 }

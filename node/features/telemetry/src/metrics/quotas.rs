@@ -6,7 +6,7 @@ use graticule_node_consensus::quota::Contact;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_state::QuotaControl;
-use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
+use graticule_node_telemetry_core::metrics::{Exposition, TenantSeries};
 
 /// Adds the metric families if there are quotas. Only tenants with a label of their own get series.
 pub(super) fn write(
@@ -30,11 +30,7 @@ pub(super) fn write(
         })
         .collect();
 
-    page.family(
-        "graticule_quota_requests_total",
-        Kind::Counter,
-        "Requests that a quota has counted, by result.",
-    );
+    page.counters("graticule_quota_requests_total", "Requests that a quota has counted, by result.");
     for ([tenant, budget], tallies) in &quotas {
         for (result, count) in
             [("admitted", tallies.common.admitted()), ("exceeded", tallies.common.exceeded())]
@@ -46,7 +42,7 @@ pub(super) fn write(
         }
     }
     let help = "The used part of a quota that this node has served lately; of the fullest consumer if each has its own.";
-    page.family("graticule_quota_used_ratio", Kind::Gauge, help);
+    page.gauges("graticule_quota_used_ratio", help);
     for (labels, tallies) in &quotas {
         let ratios = tallies.all().filter_map(|tally| {
             Some(1.0 - tally.remaining(now_s)? as f64 / tally.limit_at(now_s).max(1) as f64)
@@ -57,19 +53,9 @@ pub(super) fn write(
     }
 
     let help = "Requests that have waited for an allowance of a quota.";
-    page.single(
-        "graticule_quota_waits_total",
-        Kind::Counter,
-        help,
-        control.waits.load(Ordering::Relaxed) as f64,
-    );
+    page.counter("graticule_quota_waits_total", help, control.waits.load(Ordering::Relaxed) as f64);
     let help = "Whether the counts of quotas cannot be saved: 1 or 0.";
-    page.single("graticule_quota_store_failing", Kind::Gauge, help, control.is_store_failing().into());
+    page.gauge("graticule_quota_store_failing", help, control.is_store_failing().into());
     let help = "0 while this node spends equal shares of quotas because no leader answers, otherwise 1.";
-    page.single(
-        "graticule_quota_leader_reached",
-        Kind::Gauge,
-        help,
-        (control.contact() != Contact::Lost).into(),
-    );
+    page.gauge("graticule_quota_leader_reached", help, (control.contact() != Contact::Lost).into());
 }

@@ -1,14 +1,11 @@
 //! Metrics of reloads: whether the files that a node has read last are in force.
 
 use graticule_node_state::{Reloadable, Reloads};
-use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use graticule_node_telemetry_core::metrics::Exposition;
 
 pub(super) fn write(reloads: &Reloads, page: &mut Exposition) {
     let refused = reloads.refused();
-    page.family(
-        "graticule_reload_successful",
-        Kind::Gauge,
-        "Whether the files that were read last are in force: 1, or 0 if some are invalid and the previous version is kept.",
+    page.gauges("graticule_reload_successful", "Whether the files that were read last are in force: 1, or 0 if some are invalid and the previous version is kept.",
     );
     for what in Reloadable::ALL {
         page.sample(&[("what", what.label())], f64::from(u8::from(!refused.contains_key(&what))));

@@ -19,7 +19,7 @@ pub(super) fn write(snapshot: &Snapshot, queues: &FairQueues, now: Moment, page:
         }
     }
     let help = "1 for each tenant whose requests had to wait in the last ten seconds; at most ten of a pool.";
-    page.family("graticule_shared_pool_held_back", Kind::Gauge, help);
+    page.gauges("graticule_shared_pool_held_back", help);
     for (pool, status) in &pools {
         for held in &status.held_back {
             page.sample(&[("pool", pool), ("tenant", held.tenant.as_str())], 1.0);

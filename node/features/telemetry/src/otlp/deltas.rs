@@ -120,7 +120,8 @@ mod tests {
 
     fn page(kind: Kind, value: f64) -> Exposition {
         let mut page = Exposition::default();
-        page.single("a", kind, "Help.", value);
+        page.family("a", kind, "Help.");
+        page.sample(&[], value);
         page
     }
 
