@@ -1,32 +1,14 @@
 //! Points on the Earth, and the great-circle distance between them.
 
-use serde::{Deserialize, Serialize};
-
 /// A distance in kilometres along the surface of the Earth.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 pub struct Kilometers(pub f64);
 
 /// A point on the Earth in degrees (WGS 84): latitude -90 to 90, longitude -180 to 180.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "Written")]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Coordinates {
     latitude: f64,
     longitude: f64,
-}
-
-/// Deserialized coordinates that have not been validated.
-#[derive(Deserialize)]
-struct Written {
-    latitude: f64,
-    longitude: f64,
-}
-
-impl TryFrom<Written> for Coordinates {
-    type Error = CoordinatesError;
-
-    fn try_from(written: Written) -> Result<Self, CoordinatesError> {
-        Self::new(written.latitude, written.longitude)
-    }
 }
 
 /// The error for a latitude or longitude that is out of range or not a number.

@@ -23,15 +23,6 @@ pub struct Database {
     schema: Schema,
 }
 
-/// The address families that a database covers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AddressFamilies {
-    /// IPv4 only.
-    V4,
-    /// IPv6, and IPv4 if the file contains it. The file may be one of a pair, one for each family.
-    V6,
-}
-
 impl Database {
     /// The maximum length of a file in bytes.
     pub const BYTES_MAX: usize = 1 << 30;
@@ -60,31 +51,11 @@ impl Database {
     /// no assigned country, or is for the other family. Private addresses are not treated specially;
     /// [`Locator`](crate::Locator) does that.
     pub fn locate(&self, address: IpAddr) -> Location {
-        if address.is_ipv6() && self.families() == AddressFamilies::V4 {
+        if address.is_ipv6() && self.reader.metadata().ip_version == 4 {
             return Location::Unknown;
         }
         let found = self.reader.lookup(address).ok().and_then(|found| self.schema.read(&found).ok());
         found.unwrap_or(Location::Unknown)
-    }
-
-    /// Returns the address families that the database covers.
-    pub fn families(&self) -> AddressFamilies {
-        if self.reader.metadata().ip_version == 4 { AddressFamilies::V4 } else { AddressFamilies::V6 }
-    }
-
-    /// Returns the type that the publisher has assigned, such as `GeoLite2-City`.
-    pub(crate) fn database_type(&self) -> &str {
-        &self.reader.metadata().database_type
-    }
-
-    /// Returns when the database was built, in seconds since 1970.
-    pub(crate) fn built_s(&self) -> u64 {
-        self.reader.metadata().build_epoch
-    }
-
-    /// Returns the number of nodes in the search tree, which indicates the size of the database.
-    pub(crate) fn tree_nodes(&self) -> u32 {
-        self.reader.metadata().node_count
     }
 }
 

@@ -13,7 +13,7 @@ mod testing;
 
 pub use coordinates::{Coordinates, CoordinatesError, Kilometers};
 pub use country::{Country, CountryError, CountrySet};
-pub use database::{ATTRIBUTION, AddressFamilies, Database, DatabaseError};
+pub use database::{ATTRIBUTION, Database, DatabaseError};
 pub use known_place::KnownPlace;
-pub use locator::{DatabaseInfo, Location, Locator, LocatorBuilder, LocatorError};
+pub use locator::{Location, Locator, LocatorBuilder, LocatorError};
 pub use place::{CountrySets, Label, Place, PlaceError, STARTER_SETS, SetName, UndefinedSet};

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use crate::{AddressFamilies, Coordinates, Country, Database};
+use crate::{Coordinates, Country, Database};
 
 mod builder;
 mod overrides;
@@ -22,7 +22,7 @@ use recent::LocatorId;
 pub struct Locator {
     id: LocatorId,
     overrides: Overrides,
-    databases: Vec<NamedDatabase>,
+    databases: Vec<Database>,
 }
 
 /// The location of an address, as far as it is known.
@@ -38,31 +38,7 @@ pub enum Location {
     },
 }
 
-/// A database of a locator, as shown to operators.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DatabaseInfo<'a> {
-    /// The configured name, or [`Locator::EMBEDDED_NAME`].
-    pub name: &'a str,
-    /// The type that the publisher has assigned, such as `GeoLite2-City`.
-    pub database_type: &'a str,
-    /// When the database was built, in seconds since 1970.
-    pub built_s: u64,
-    /// The address families that the database covers.
-    pub families: AddressFamilies,
-    /// The number of nodes in the search tree, which indicates the size of the database.
-    pub tree_nodes: u32,
-}
-
-#[derive(Debug)]
-struct NamedDatabase {
-    name: String,
-    database: Database,
-}
-
 impl Locator {
-    /// The name of the embedded database in [`Locator::sources`].
-    pub const EMBEDDED_NAME: &str = "embedded";
-
     /// Creates a builder for a locator without overrides, with only the embedded database.
     pub fn builder() -> LocatorBuilder {
         LocatorBuilder::default()
@@ -84,24 +60,8 @@ impl Locator {
         if special::is_special(address) {
             return Location::Unknown;
         }
-        let mut answers = self.databases.iter().map(|named| named.database.locate(address));
+        let mut answers = self.databases.iter().map(|database| database.locate(address));
         answers.find(Location::is_known).unwrap_or(Location::Unknown)
-    }
-
-    /// Returns the databases in the order of lookup.
-    pub fn sources(&self) -> impl Iterator<Item = DatabaseInfo<'_>> {
-        self.databases.iter().map(|NamedDatabase { name, database }| DatabaseInfo {
-            name,
-            database_type: database.database_type(),
-            built_s: database.built_s(),
-            families: database.families(),
-            tree_nodes: database.tree_nodes(),
-        })
-    }
-
-    /// Returns the number of overridden prefixes.
-    pub fn overrides(&self) -> usize {
-        self.overrides.prefixes()
     }
 }
 
@@ -109,7 +69,7 @@ impl Default for Locator {
     fn default() -> Self {
         // Opening the embedded database cannot fail, which a test checks. If it did, all locations would
         // be unknown, and every tenant's rules define what happens then.
-        let embedded = builder::embedded().ok();
+        let embedded = Database::embedded().ok();
         Self {
             id: LocatorId::next(),
             overrides: Overrides::default(),

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
 use crate::{Country, CountryError};
 
 mod sets;
@@ -13,13 +11,11 @@ pub use sets::{CountrySets, STARTER_SETS, UndefinedSet};
 
 /// The name of a set of countries defined in the fleet document: letters, digits, `-` and `_`, at most
 /// 63.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SetName(String);
 
 /// A label of a region, such as `gdpr` or `sovereign`: letters, digits, `-`, `_` and `.`, at most 63.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Label(String);
 
 /// A place in the syntax that operators use.
@@ -102,34 +98,6 @@ impl FromStr for Label {
 
     fn from_str(text: &str) -> Result<Self, PlaceError> {
         checked_name(text).map(Self)
-    }
-}
-
-impl TryFrom<String> for SetName {
-    type Error = PlaceError;
-
-    fn try_from(text: String) -> Result<Self, PlaceError> {
-        text.parse()
-    }
-}
-
-impl TryFrom<String> for Label {
-    type Error = PlaceError;
-
-    fn try_from(text: String) -> Result<Self, PlaceError> {
-        text.parse()
-    }
-}
-
-impl From<SetName> for String {
-    fn from(name: SetName) -> Self {
-        name.0
-    }
-}
-
-impl From<Label> for String {
-    fn from(label: Label) -> Self {
-        label.0
     }
 }
 

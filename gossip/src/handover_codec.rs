@@ -32,26 +32,17 @@ impl EnvelopeStore {
         EnvelopeStoreCodec { handover: self.clone(), scale: None, last: None }
     }
 
-    /// Returns the number of stored envelopes: those in transit, and those of lost messages.
-    pub fn held(&self) -> usize {
-        self.with_table(|table| table.envelopes.len())
-    }
-
     /// Returns the totals of all envelopes that were ever stored.
     pub fn carried(&self) -> MessageTotals {
-        self.with_table(|table| table.carried)
+        self.table.lock().carried
     }
 
     fn leave(&self, envelope: ChitchatEnvelope, bytes: usize) -> u64 {
-        self.with_table(|table| table.leave(envelope, bytes))
+        self.table.lock().leave(envelope, bytes)
     }
 
     fn fetch(&self, ticket: u64, bytes: usize) -> Option<ChitchatEnvelope> {
-        self.with_table(|table| table.fetch(ticket, bytes))
-    }
-
-    fn with_table<T>(&self, act: impl FnOnce(&mut Table) -> T) -> T {
-        act(&mut self.table.lock())
+        self.table.lock().fetch(ticket, bytes)
     }
 }
 
@@ -109,7 +100,7 @@ impl EnvelopeStoreCodec {
     /// the same request to several peers.
     fn repeated_message_size(&self, envelope: &ChitchatEnvelope) -> Option<usize> {
         let StoredEnvelope { ticket, bytes } = self.last?;
-        self.handover.with_table(|table| table.holds(ticket, envelope)).then_some(bytes)
+        self.handover.table.lock().holds(ticket, envelope).then_some(bytes)
     }
 
     async fn weigh(&mut self, envelope: ChitchatEnvelope) -> Result<(ChitchatEnvelope, usize), CodecError> {

@@ -1,9 +1,8 @@
 //! Converts panics inside a library to errors, so that the node keeps running.
 
-use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
-use std::task::Poll;
+
+use futures_util::FutureExt;
 
 /// The error of a call that panicked. Data that it was modifying may be inconsistent and should be
 /// discarded.
@@ -17,13 +16,7 @@ pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Panicked> {
 
 /// Awaits `future` and catches panics.
 pub(crate) async fn catch_panic_in_future<F: Future>(future: F) -> Result<F::Output, Panicked> {
-    let mut future = pin!(future);
-    poll_fn(|cx| match catch_panic(|| future.as_mut().poll(cx)) {
-        Ok(Poll::Pending) => Poll::Pending,
-        Ok(Poll::Ready(output)) => Poll::Ready(Ok(output)),
-        Err(panicked) => Poll::Ready(Err(panicked)),
-    })
-    .await
+    AssertUnwindSafe(future).catch_unwind().await.map_err(|_| Panicked)
 }
 
 #[cfg(test)]

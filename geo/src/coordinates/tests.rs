@@ -1,8 +1,6 @@
 //! Tests distances against published ones, and the validation of coordinates.
 
 use proptest::prelude::*;
-use serde::Deserialize;
-use serde::de::value::{Error, MapDeserializer};
 
 use super::{Coordinates, EARTH_RADIUS_KM, Kilometers};
 use crate::testing::point;
@@ -61,16 +59,6 @@ fn invalid_coordinates_are_rejected() {
     for (north, east) in [(90.0, 180.0), (-90.0, -180.0), (0.0, -0.0)] {
         assert_eq!(Coordinates::new(north, east).unwrap().latitude().to_bits(), north.to_bits());
     }
-}
-
-#[test]
-fn deserialized_coordinates_are_validated() {
-    let read = |north: f64| {
-        let fields = [("latitude", north), ("longitude", 8.5)];
-        Coordinates::deserialize(MapDeserializer::<_, Error>::new(fields.into_iter()))
-    };
-    assert_eq!(read(50.0), Ok(point(50.0, 8.5)));
-    assert!(read(500.0).unwrap_err().to_string().contains("500, 8.5 is no point"));
 }
 
 fn points() -> impl Strategy<Value = Coordinates> {

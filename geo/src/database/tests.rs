@@ -1,12 +1,11 @@
 //! Tests files of both schemas, files of other types, and files that are damaged in various ways.
 
 use std::net::IpAddr;
-use std::time::{Duration, UNIX_EPOCH};
 
 use mmdb_writer::{Value, Writer};
 use proptest::prelude::*;
 
-use super::{ATTRIBUTION, AddressFamilies, Database, DatabaseError, embedded};
+use super::{ATTRIBUTION, Database, DatabaseError, embedded};
 use crate::testing::{
     at, coded, country, file, file_v4, flat, flat_city, ip, large_file, nested, nested_city, net, registered,
 };
@@ -118,7 +117,6 @@ fn coordinates_are_read_from_floats_integers_and_strings() {
 #[test]
 fn ipv4_file_has_no_ipv6_addresses() {
     let database = open(file_v4(&[("1.0.0.0/8", flat("AU"))]));
-    assert_eq!(database.families(), AddressFamilies::V4);
     assert_eq!(database.locate(ip("1.2.3.4")).country(), Some(country("AU")));
     assert_eq!(database.locate(ip("2a00::1")), Location::Unknown);
     assert_eq!(database.locate(ip("::")), Location::Unknown);
@@ -127,21 +125,8 @@ fn ipv4_file_has_no_ipv6_addresses() {
 #[test]
 fn file_with_only_ipv6_has_no_ipv4_addresses() {
     let database = open(file(&[("2a00::/16", flat("DE"))]));
-    assert_eq!(database.families(), AddressFamilies::V6);
     assert_eq!(database.locate(ip("42.0.0.1")), Location::Unknown);
     assert_eq!(database.locate(ip("2a00::1")).country(), Some(country("DE")));
-}
-
-#[test]
-fn metadata_is_read() {
-    let built = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
-    let mut writer = Writer::builder("GeoLite2-Country").build_epoch(built).build();
-    writer.insert_value(net("1.0.0.0/8"), nested("AU")).unwrap();
-    let database = open(writer.to_bytes().unwrap());
-    assert_eq!(database.database_type(), "GeoLite2-Country");
-    assert_eq!(database.built_s(), 1_700_000_000);
-    // The tree has a path of 104 bits. The writer adds the usual aliases of the IPv4 part.
-    assert!((104..400).contains(&database.tree_nodes()));
 }
 
 #[test]
@@ -205,7 +190,7 @@ fn zeroed_part_of_a_file_is_detected() {
 #[test]
 fn tree_whose_branches_meet_again_is_rejected_quickly() {
     let mut bytes = file(&[("2a00::1/128", flat("DE"))]);
-    let nodes = open(bytes.clone()).tree_nodes();
+    let nodes = open(bytes.clone()).reader.metadata().node_count;
     for node in 0..nodes.min(120) {
         let next = &(node + 1).to_be_bytes()[1..];
         let at = node as usize * 6;
@@ -227,10 +212,13 @@ fn embedded_file_is_valid() {
     let checked = Database::open(embedded::BYTES).unwrap();
     let unchecked = Database::embedded().unwrap();
     assert_eq!(checked.schema, unchecked.schema);
-    assert_eq!(unchecked.families(), AddressFamilies::V6);
+    assert_eq!(unchecked.reader.metadata().ip_version, 6);
     let june = 1_780_272_000;
     let july = 1_782_864_000;
-    assert!((june..july).contains(&unchecked.built_s()), "the attribution names the wrong month");
+    assert!(
+        (june..july).contains(&unchecked.reader.metadata().build_epoch),
+        "the attribution names the wrong month"
+    );
 }
 
 /// DB-IP's terms require this.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use ipnet::IpNet;
 
-use super::{Location, Locator, LocatorId, NamedDatabase, Overrides};
+use super::{Location, Locator, LocatorId, Overrides};
 use crate::{Database, DatabaseError};
 
 /// The sources of a locator, in order. A locator is only built if all of them are valid.
@@ -53,8 +53,7 @@ impl LocatorBuilder {
         self
     }
 
-    /// Adds a database, which is used after those that were added before. `name` appears in errors and
-    /// in [`Locator::sources`].
+    /// Adds a database, which is used after those that were added before. `name` appears in errors.
     pub fn database(mut self, name: impl Into<String>, bytes: impl Into<Cow<'static, [u8]>>) -> Self {
         self.databases.push((name.into(), bytes.into()));
         self
@@ -74,20 +73,12 @@ impl LocatorBuilder {
             return Err(LocatorError::TooManyDatabases(self.databases.len()));
         }
         let overrides = Overrides::new(self.overrides)?;
-        let opened = self.databases.into_iter().map(|(name, bytes)| named(name, Database::open(bytes)));
-        let default = (!self.without_embedded).then(embedded);
-        let databases = opened.chain(default).collect::<Result<_, _>>()?;
+        let opened = self.databases.into_iter().map(|(name, bytes)| (name, Database::open(bytes)));
+        let embedded = (!self.without_embedded).then(|| ("embedded".to_owned(), Database::embedded()));
+        let databases = opened
+            .chain(embedded)
+            .map(|(name, opened)| opened.map_err(|error| LocatorError::Database { name, error }))
+            .collect::<Result<_, _>>()?;
         Ok(Locator { id: LocatorId::next(), overrides, databases })
-    }
-}
-
-pub(super) fn embedded() -> Result<NamedDatabase, LocatorError> {
-    named(Locator::EMBEDDED_NAME.to_owned(), Database::embedded())
-}
-
-fn named(name: String, opened: Result<Database, DatabaseError>) -> Result<NamedDatabase, LocatorError> {
-    match opened {
-        Ok(database) => Ok(NamedDatabase { name, database }),
-        Err(error) => Err(LocatorError::Database { name, error }),
     }
 }

@@ -15,7 +15,6 @@ use super::{Location, LocatorBuilder, LocatorError};
 pub(super) struct Overrides {
     v4: Ranges,
     v6: Ranges,
-    prefixes: usize,
 }
 
 /// The first address of each range, in ascending order, and its location. Each range ends where the next
@@ -42,7 +41,7 @@ impl Overrides {
                 .filter(move |(prefix, _)| v6 == matches!(prefix, IpNet::V6(_)))
                 .map(|(prefix, location)| Span::new(prefix, location))
         };
-        Ok(Self { v4: flatten(spans(false)), v6: flatten(spans(true)), prefixes: prefixes.len() })
+        Ok(Self { v4: flatten(spans(false)), v6: flatten(spans(true)) })
     }
 
     /// Returns the location set by the longest prefix that contains `address`, if there is one. An
@@ -54,10 +53,6 @@ impl Overrides {
         };
         let next = ranges.partition_point(|(first, _)| *first <= number);
         ranges.get(next.checked_sub(1)?)?.1
-    }
-
-    pub(super) fn prefixes(&self) -> usize {
-        self.prefixes
     }
 }
 

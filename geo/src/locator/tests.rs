@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::{Location, Locator, LocatorBuilder, LocatorError};
 use crate::testing::{at, country, file, file_v4, flat, flat_city, ip, large_file, nested_city, net, point};
-use crate::{AddressFamilies, Database, DatabaseError};
+use crate::{Database, DatabaseError};
 
 fn known(code: &str) -> Location {
     Location::in_country(country(code))
@@ -31,7 +31,6 @@ fn overrides_come_before_databases() {
     assert_eq!(locator.locate(ip("8.8.8.8")), Location::Unknown);
     assert_eq!(locator.locate(ip("2001:4860:4860::8888")), known("SG"));
     assert_eq!(locator.locate(ip("8.9.0.1")), known("US"));
-    assert_eq!(locator.overrides(), 4);
 }
 
 #[test]
@@ -87,21 +86,7 @@ fn pair_of_files_covers_both_families() {
 fn locations_are_unknown_without_sources() {
     let nothing = bare().build().unwrap();
     assert_eq!(nothing.locate(ip("8.8.8.8")), Location::Unknown);
-    assert_eq!(nothing.sources().count(), 0);
-}
-
-#[test]
-fn sources_are_described_in_order() {
-    let locator =
-        Locator::builder().database("v4.mmdb", file_v4(&[("1.0.0.0/8", flat("AU"))])).build().unwrap();
-    let sources: Vec<_> = locator.sources().collect();
-    assert_eq!(
-        sources.iter().map(|source| source.name).collect::<Vec<_>>(),
-        ["v4.mmdb", Locator::EMBEDDED_NAME]
-    );
-    assert_eq!((sources[0].database_type, sources[0].families), ("Test-City", AddressFamilies::V4));
-    assert_eq!((sources[1].database_type, sources[1].families), ("country ipvAll", AddressFamilies::V6));
-    assert!(sources[1].tree_nodes > 1_000_000 && sources[0].tree_nodes < 100);
+    assert_eq!(nothing.databases.len(), 0);
 }
 
 #[test]
@@ -138,7 +123,7 @@ fn number_of_databases_is_limited() {
         let small = file(&[("1.0.0.0/8", flat("AU"))]);
         (0..count).fold(bare(), |builder, number| builder.database(number.to_string(), small.clone()))
     };
-    assert_eq!(with(16).build().unwrap().sources().count(), LocatorBuilder::DATABASES_MAX);
+    assert_eq!(with(16).build().unwrap().databases.len(), LocatorBuilder::DATABASES_MAX);
     assert_eq!(with(17).build().unwrap_err(), LocatorError::TooManyDatabases(17));
 }
 
@@ -238,11 +223,8 @@ fn embedded_data_has_a_country_for_anycast_addresses() {
 #[test]
 fn default_locator_has_only_the_embedded_database() {
     let locator = Locator::default();
-    let embedded = Database::embedded().unwrap();
-    let sources: Vec<_> = locator.sources().collect();
-    assert_eq!(sources.len(), 1);
-    assert_eq!((sources[0].name, sources[0].built_s), (Locator::EMBEDDED_NAME, embedded.built_s()));
-    assert_eq!(locator.overrides(), 0);
+    assert_eq!(locator.databases.len(), 1);
+    assert_eq!(locator.locate(ip("8.8.8.8")), Database::embedded().unwrap().locate(ip("8.8.8.8")));
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! Tests the syntax of places.
 
 use proptest::prelude::*;
-use serde::Deserialize;
-use serde::de::value::{Error, StrDeserializer};
 
 use super::{Label, Place, PlaceError, SetName};
 use crate::testing::country;
@@ -46,15 +44,13 @@ fn names_have_at_most_63_bytes() {
 }
 
 #[test]
-fn deserialized_names_are_validated() {
-    let set = |text| SetName::deserialize(StrDeserializer::<Error>::new(text));
-    let label = |text| Label::deserialize(StrDeserializer::<Error>::new(text));
-    assert_eq!(set("EU"), Ok("EU".parse().unwrap()));
-    assert_eq!(label("gdpr"), Ok("gdpr".parse().unwrap()));
+fn names_are_validated() {
+    let set = str::parse::<SetName>;
+    let label = str::parse::<Label>;
     assert!(set("E U").unwrap_err().to_string().contains("`E U` is no name"));
     assert!(label("").is_err());
-    assert_eq!(String::from(set("EU").unwrap()), "EU");
-    assert_eq!(String::from(label("gdpr").unwrap()), "gdpr");
+    assert_eq!(set("EU").unwrap().as_str(), "EU");
+    assert_eq!(label("gdpr").unwrap().as_str(), "gdpr");
 }
 
 proptest! {

@@ -18,10 +18,10 @@ async fn envelope_is_decoded_once() {
     let mut sender = handover.codec();
     let mut receiver = handover.codec();
     let message = sender.encode(envelope()).await.unwrap();
-    assert_eq!(handover.held(), 1);
+    assert_eq!(handover.table.lock().envelopes.len(), 1);
     assert_eq!(receiver.decode(message.clone()).await.unwrap(), envelope());
     assert!(matches!(receiver.decode(message).await, Err(CodecError::Malformed)));
-    assert_eq!(handover.held(), 0);
+    assert_eq!(handover.table.lock().envelopes.len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -43,7 +43,7 @@ async fn oldest_envelopes_are_dropped_above_the_limit() {
     for _ in 0..ENVELOPES_HELD_MAX {
         codec.encode(envelope()).await.unwrap();
     }
-    assert_eq!(handover.held(), ENVELOPES_HELD_MAX);
+    assert_eq!(handover.table.lock().envelopes.len(), ENVELOPES_HELD_MAX);
     assert!(codec.decode(first).await.is_err());
 }
 

@@ -40,7 +40,6 @@ fn longest_prefix_takes_precedence_in_any_order() {
             assert_eq!(overrides.find(ip(address)), Some(location), "{address}");
         }
         assert_eq!(overrides.find(ip("2a00::1")), None);
-        assert_eq!(overrides.prefixes(), 5);
     }
 }
 
@@ -76,7 +75,8 @@ fn missing_coordinates_are_replaced_by_the_middle_of_the_country() {
 
 #[test]
 fn duplicates_are_allowed_and_contradictions_rejected() {
-    assert_eq!(overrides(&[("10.0.0.0/8", known("DE")), ("10.0.0.0/8", known("DE"))]).prefixes(), 1);
+    let twice = overrides(&[("10.0.0.0/8", known("DE")), ("10.0.0.0/8", known("DE"))]);
+    assert_eq!(twice.find(ip("10.1.1.1")), Some(known("DE")));
     let written = vec![(net("10.0.0.0/8"), known("DE")), (net("10.9.0.0/8"), known("CH"))];
     assert_eq!(Overrides::new(written).unwrap_err(), LocatorError::Contradiction(net("10.0.0.0/8")));
 }
@@ -86,7 +86,7 @@ fn number_of_overrides_is_limited() {
     let prefix = |number: u32| IpNet::new(IpAddr::V4(number.into()), 32).unwrap();
     let most = LocatorBuilder::OVERRIDES_MAX as u32;
     let written = |count: u32| (0..count).map(|number| (prefix(number), known("DE"))).collect();
-    assert_eq!(Overrides::new(written(most)).unwrap().prefixes(), LocatorBuilder::OVERRIDES_MAX);
+    assert!(Overrides::new(written(most)).is_ok());
     assert_eq!(
         Overrides::new(written(most + 1)).unwrap_err(),
         LocatorError::TooManyOverrides(LocatorBuilder::OVERRIDES_MAX + 1)

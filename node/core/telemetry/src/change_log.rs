@@ -62,11 +62,6 @@ impl ChangeLog {
         }
     }
 
-    /// Returns the version of the newest change; it rises with every change.
-    pub fn version(&self) -> u64 {
-        self.version
-    }
-
     /// Returns the number of entries, not counting removed ones.
     pub fn len(&self) -> usize {
         self.entries().count()
