@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use graticule_node_base::words::grouped;
 use serde::Serialize;
 
 use crate::event::Event;
@@ -218,14 +219,6 @@ impl Verdict {
             Self::Altered => "altered",
         }
     }
-
-    pub fn exit_status(self) -> u8 {
-        match self {
-            Self::Consistent => 0,
-            Self::Violated | Self::Altered => 1,
-            Self::Incomplete => 2,
-        }
-    }
 }
 
 impl FindingKind {
@@ -301,7 +294,7 @@ impl Forbidden {
 
 impl fmt::Display for Forbidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [min, max] = [self.min, self.max].map(words::grouped);
+        let [min, max] = [self.min, self.max].map(grouped);
         if min == max { f.write_str(&min) } else { write!(f, "{min} to {max}") }
     }
 }

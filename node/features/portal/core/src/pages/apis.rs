@@ -2,6 +2,8 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
+use graticule_node_base::utc;
+use graticule_node_base::words::grouped;
 use graticule_node_openapi::Operation;
 
 use super::parts::{Badge, Cell, Column, Empty, Link, Table, Tone};
@@ -109,9 +111,9 @@ impl ApiPage<'_> {
         let deprecation = api.is_deprecated.then(|| {
             let end = match api.sunset_s {
                 Some(sunset_s) if sunset_s <= frame.now_s => {
-                    format!(", and has ended on {}", format::day(sunset_s))
+                    format!(", and has ended on {}", utc::day(sunset_s))
                 }
-                Some(sunset_s) => format!(", and ends on {}", format::day(sunset_s)),
+                Some(sunset_s) => format!(", and ends on {}", utc::day(sunset_s)),
                 None => String::new(),
             };
             format!("This API is deprecated{end}. Move to a newer version.")
@@ -141,7 +143,7 @@ fn callers_table(api: &Api<'_>, callers: &Callers<'_>) -> Table {
             Cell::text(format::consumer(callers.names, row.consumer.as_deref()))
                 .linked(row.consumer.is_some().then(|| calls.link())),
             Cell::text(&row.last_day),
-            Cell::text(format::number(row.figures.requests)),
+            Cell::text(grouped(row.figures.requests)),
         ]
     });
     Table::new("Who still calls it", COLUMNS, rows)

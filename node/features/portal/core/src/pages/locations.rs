@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use askama::Template;
 use askama::filters::HtmlSafe;
 use graticule_node_api::tenants::LocationRow;
+use graticule_node_base::utc;
+use graticule_node_base::words::grouped;
 
 use super::chart::{Chart, Point};
 use super::controls::{Choice, Input};
@@ -55,7 +57,7 @@ impl LocationsPage<'_> {
                 Cell::text(&row.day),
                 Cell::text(receiving),
                 Cell::text(serving),
-                Cell::text(format::number(row.requests)),
+                Cell::text(grouped(row.requests)),
             ]
         });
         let html = LocationsHtml {
@@ -89,12 +91,7 @@ impl LocationsPage<'_> {
         let total = sums.iter().map(|(_, requests)| *requests).fold(0, u64::saturating_add);
         let rows = sums.into_iter().map(|((receiving, serving), requests)| {
             let share = format::percent(requests, total);
-            vec![
-                Cell::text(receiving),
-                Cell::text(serving),
-                Cell::text(format::number(requests)),
-                Cell::text(share),
-            ]
+            vec![Cell::text(receiving), Cell::text(serving), Cell::text(grouped(requests)), Cell::text(share)]
         });
         Table::new("By country", COLUMNS, rows)
     }
@@ -102,11 +99,11 @@ impl LocationsPage<'_> {
     fn chart(&self, now_s: u64) -> Chart {
         let sums = self.sums(|row| row.day.as_str());
         let days =
-            (0..u64::from(self.query.days)).rev().map(|ago| format::day(now_s.saturating_sub(ago * 86_400)));
+            (0..u64::from(self.query.days)).rev().map(|ago| utc::day(now_s.saturating_sub(ago * 86_400)));
         let days: Vec<_> = days.collect();
         let points =
             days.iter().map(|day| Point { day, values: vec![sums.get(day.as_str()).copied().unwrap_or(0)] });
-        Chart::new("Requests by day", &[], &points.collect::<Vec<_>>(), format::number)
+        Chart::new("Requests by day", &[], &points.collect::<Vec<_>>(), grouped)
     }
 
     fn sums<'s, K: Ord>(&'s self, key: impl Fn(&'s LocationRow) -> K) -> BTreeMap<K, u64> {
@@ -130,7 +127,7 @@ fn countries(row: &LocationRow) -> (&str, &str) {
 /// Returns the choice of this month and the twelve before it. Not all browsers have an input for months.
 fn months(now_s: u64) -> Input {
     let mut months: Vec<_> =
-        (0..=366).map(|ago| format::day(now_s.saturating_sub(ago * 86_400))[..7].to_owned()).collect();
+        (0..=366).map(|ago| utc::day(now_s.saturating_sub(ago * 86_400))[..7].to_owned()).collect();
     months.dedup();
     Input::select("month", "Month", months.iter().map(|month| Choice::new(month, month)))
 }
