@@ -13,13 +13,14 @@ use graticule_node_api::node_token::FILE_HEADER;
 use graticule_node_api::{List, Problem, Route, Session};
 use graticule_node_atomics::Moment;
 use graticule_node_config::config::{AdminRole, AdminToken};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::{AdminTokens, bearer, insufficient_role};
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_tenant_api::caller::Caller;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::{AdminState, NodeToken, host, problem, problems};
+use super::{AdminState, NodeToken, host, problems};
 
 /// The access rules and rate limit of the admin API.
 #[derive(Debug)]
@@ -73,7 +74,7 @@ impl ApiAccess {
             );
         }
         let detail = "the admin API accepts no requests that came through a gateway node; call it directly";
-        Err(problem(403, "through-gateway", "Request through a gateway", detail.to_owned()))
+        Err(ProblemKind::ThroughGateway.with(detail))
     }
 
     /// Authorizes a call at a node without `[[admin.tokens]]`. `view` has the members of the mesh.
@@ -130,7 +131,7 @@ impl ApiAccess {
                 "this node has at most {TOKEN_CALLS_MAX} calls of a token in progress, and {TENANT_CALLS_MAX} of all; \
                  send fewer at a time"
             );
-            return Err(problem(429, "too-many-calls", "Too many calls", detail));
+            return Err(ProblemKind::TooManyCalls.with(detail));
         };
         let caller = Caller {
             name: token.map(|token| token.name.clone()),
@@ -167,7 +168,7 @@ impl CallRate {
         *calls = ((left - 1.0).max(0.0), now);
         if left < 1.0 {
             let detail = format!("this node accepts {CALLS_PER_SECOND_MAX} calls per second; send fewer");
-            return Err(problem(429, "too-many-calls", "Too many calls", detail));
+            return Err(ProblemKind::TooManyCalls.with(detail));
         }
         Ok(())
     }
@@ -230,7 +231,7 @@ fn check_change(route: Option<Route>, view: &View) -> Result<(), Problem> {
                 "`{node}` has `[[admin.tokens]]` and this node has none, so it cannot change the fleet; call a node \
                  that has them, or add them to this node's node.toml"
             );
-            Err(problem(403, "fleet-has-tokens", "Other nodes require tokens", detail))
+            Err(ProblemKind::FleetHasTokens.with(detail))
         }
         _ => Ok(()),
     }
@@ -351,7 +352,7 @@ mod tests {
     #[test]
     fn refusal_tells_clients_how_to_proceed() {
         let hints = |status| {
-            let response = refusal(problem(status, "kind", "Title", String::new()));
+            let response = refusal(Problem { status, ..ProblemKind::InsufficientRole.with("") });
             assert_eq!(response.status().as_u16(), status);
             [header::WWW_AUTHENTICATE, header::RETRY_AFTER].map(|name| response.headers().contains_key(name))
         };

@@ -8,11 +8,11 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{AcmeAccountQuery, AcmeAccounts, Problem};
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::{ProblemKind, panicked};
 
+use super::AdminState;
 use super::domains::enabled;
 use super::problems::{self, by_a_page, parameters};
-use super::{AdminState, problem};
 
 pub(super) async fn get(State(state): State<Arc<AdminState>>) -> Response {
     list(&state).await.map_or_else(problems::problem, |accounts| Json(accounts).into_response())
@@ -46,8 +46,8 @@ async fn renew(state: &AdminState, query: AcmeAccountQuery) -> Result<AcmeAccoun
         selected.retain(|account| account.state == "valid");
     }
     if selected.is_empty() {
-        let detail = "no account in use matches; `graticule domains accounts` lists them".to_owned();
-        return Err(problem(404, "unknown-account", "Unknown account", detail));
+        let detail = "no account in use matches; `graticule domains accounts` lists them";
+        return Err(ProblemKind::UnknownAccount.with(detail));
     }
     let count = selected.len();
     let selected =
@@ -55,7 +55,7 @@ async fn renew(state: &AdminState, query: AcmeAccountQuery) -> Result<AcmeAccoun
     let errors = enabled(state)?.renew_accounts(selected.collect()).await;
     if !errors.is_empty() {
         let detail = format!("{} of {count} accounts were not replaced: {}", errors.len(), errors.join("; "));
-        return Err(problem(502, "account-not-renewed", "Account not renewed", detail));
+        return Err(ProblemKind::AccountNotRenewed.with(detail));
     }
     tracing::info!(count, "replaced ACME accounts");
     list(state).await

@@ -10,11 +10,12 @@ use graticule_gossip_core::{Member, NodeName, View};
 use graticule_node_api::{DrainQuery, Drained, Problem, Route, UnconfirmedNode};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, Audience, CallError, CallRouter, Deadline, Pace, PeerCall};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::cordons::{CordonTarget, Cordons};
 
 use super::drain::{bad_query, known};
-use super::{AdminState, problem, problems};
+use super::{AdminState, problems};
 
 mod dial;
 
@@ -146,7 +147,7 @@ fn target(state: &AdminState, query: DrainQuery) -> Result<CordonTarget, Problem
             }
             let detail =
                 format!("the fleet has no region `{region}`; run `graticule status` to list its regions");
-            Err(problem(404, "unknown-region", "Unknown region", detail))
+            Err(ProblemKind::UnknownRegion.with(detail))
         }
         (Some(_), Some(_)) => Err(bad_query("`node` and `region` are both given")),
     }
@@ -169,7 +170,7 @@ fn check_remainder(after: &Cordons, view: &View, target: &CordonTarget) -> Resul
         return Ok(());
     };
     let detail = format!("{target} was not cordoned: {reason}; uncordon or start another node first");
-    Err(problem(409, "cordon-refused", "The cordon is refused", detail))
+    Err(ProblemKind::CordonRefused.with(detail))
 }
 
 /// Returns the result of a node. Its failure is an error if it is a live node of the target, and otherwise a warning.

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::{DebugQuery, DebugReport, Problem};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallRefusal, CallRouter, LargeJson, PeerCall, Reply};
-use graticule_node_control::problems::{panicked, problem};
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_control::tokens::bearer;
 use graticule_node_diagnosis::RedactedMetrics;
 
@@ -61,7 +61,7 @@ async fn report(
     };
     state.peers.ask(&node, &GetDebugReport, token).await.map_err(|error| {
         let detail = format!("cannot ask `{node}`: {error}; if it runs, call its own admin address");
-        problem(502, "no-report", "No report", detail)
+        ProblemKind::NoReport.with(detail)
     })
 }
 

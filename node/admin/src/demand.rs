@@ -12,13 +12,13 @@ use graticule_gossip_core::NodeName;
 use graticule_node_api::{Demand, DemandForecast, DemandParameters, DemandQuery, Problem, client};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, Audience, CallRouter, Deadline, Pace, PeerCall};
-use graticule_node_control::problems::{bad_query, tenant_index};
+use graticule_node_control::problems::{ProblemKind, bad_query, tenant_index};
 use graticule_node_control::tokens::bearer;
 use graticule_node_routing::demand::LocalPool;
 
+use super::AdminState;
 use super::capacity::{self, PEERS_TIMEOUT};
 use super::problems::{self, decode_query, parameters};
-use super::{AdminState, problem};
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
@@ -122,7 +122,7 @@ fn check_known(demand: u32, unanswered: &[String]) -> Result<(), Problem> {
         let detail = format!(
             "`{peer}` did not report its demand; check that it is reachable, and has this pool and token"
         );
-        return Err(problem(503, "demand-unknown", "Demand unknown", detail));
+        return Err(ProblemKind::DemandUnknown.with(detail));
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ fn of_node(state: &AdminState, query: &DemandQuery) -> Result<Demand, Problem> {
             "`{}` has no such pool; leave `pool` out for `[pools.REGION]`, and call a node of that region",
             state.peers.region
         );
-        problem(404, "unknown-pool", "Unknown pool", detail)
+        ProblemKind::UnknownPool.with(detail)
     })?;
     let (waiting, demand) = state.shared.demand(&pool, state.clock.now());
     let now_s = state.shared.time.now_s(&*state.clock);

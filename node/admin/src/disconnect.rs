@@ -12,12 +12,12 @@ use graticule_gossip_core::NodeName;
 use graticule_node_api::{DisconnectQuery, Disconnected, Problem, UnconfirmedDisconnect};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Absent, Access, Audience, CallRouter, Deadline, Pace, PeerCall};
-use graticule_node_control::problems::{panicked, tenant_index};
+use graticule_node_control::problems::{ProblemKind, panicked, tenant_index};
 use graticule_node_control::tokens::bearer;
 use graticule_node_state::Disconnection;
 use tokio::time::timeout;
 
-use super::{AdminState, problem, problems};
+use super::{AdminState, problems};
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
@@ -66,9 +66,9 @@ pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
 
 /// Carries an order out on this node. Returns the number of requests of its own clients that it has ended.
 async fn here(state: &AdminState, disconnection: &Disconnection) -> Result<u64, Problem> {
-    timeout(WORKERS_TIMEOUT, state.shared.revocations.disconnect(disconnection)).await.map_err(|_| {
-        problem(503, "busy", "The node is busy", "a worker has not responded in time; try again".to_owned())
-    })
+    timeout(WORKERS_TIMEOUT, state.shared.revocations.disconnect(disconnection))
+        .await
+        .map_err(|_| ProblemKind::Busy.with("a worker has not responded in time; try again"))
 }
 
 /// Refuses a mistyped tenant or consumer, for which the call would succeed without any effect.
@@ -80,13 +80,13 @@ fn checked(state: &AdminState, query: &DisconnectQuery) -> Result<Disconnection,
         let consumer = tenant.gate.as_ref().and_then(|gate| gate.consumers.named(name));
         consumer.map(|consumer| consumer.name.clone()).ok_or_else(|| {
             let detail = format!("the tenant `{}` has no consumer `{}`", tenant.id, name.escape_debug());
-            problem(404, "unknown-consumer", "Unknown consumer", detail)
+            ProblemKind::UnknownConsumer.with(detail)
         })
     };
     let consumer = query.consumer.as_deref().map(find).transpose()?;
     if *state.shared.readiness.joining.borrow() {
         let detail = "this node does not know all others yet; try again, or call another node";
-        return Err(problem(503, "joining", "The node is joining", detail.to_owned()));
+        return Err(ProblemKind::Joining.with(detail));
     }
     Ok(Disconnection { tenant: tenant.id.clone(), consumer })
 }

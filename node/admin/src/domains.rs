@@ -10,13 +10,13 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_acme::{Acme, report};
 use graticule_node_acme_core::Request;
 use graticule_node_api::{Domain, DomainQuery, Problem, RenewQuery};
-use graticule_node_control::problems::{bad_query, tenant_index};
+use graticule_node_control::problems::{ProblemKind, bad_query, tenant_index};
 use graticule_node_policy::policy::HostPattern;
 use graticule_node_tenant_api::served_domains::collect;
 use graticule_node_tenant_api::zone_records::ZoneChecks;
 
+use super::AdminState;
 use super::problems::{self, by_a_page, parameters};
-use super::{AdminState, problem};
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
@@ -76,13 +76,13 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
     }) else {
         let detail =
             format!("`{host}` gets no automatic certificate; `graticule domains` lists the hosts that do");
-        return Err(problem(404, "unknown-domain", "Unknown domain", detail));
+        return Err(ProblemKind::UnknownDomain.with(detail));
     };
     if !acme.renew(host.clone(), if query.revoke { Request::RenewAndRevoke } else { Request::Renew }).await {
         let detail = format!(
             "no node that can order for `{host}` has answered; see `graticule domains`, and try again"
         );
-        return Err(problem(503, "no-orderer", "No orderer", detail));
+        return Err(ProblemKind::NoOrderer.with(detail));
     }
     tracing::info!(host, revoke = query.revoke, "requested a new certificate");
     Ok(domain)
@@ -90,5 +90,5 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
 
 pub(super) fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {
     let detail = "this node has no automatic certificates; add `[acme]` with `email` to its node.toml";
-    state.domains.acme.clone().ok_or_else(|| problem(409, "no-acme", "No ACME", detail.to_owned()))
+    state.domains.acme.clone().ok_or_else(|| ProblemKind::NoAcme.with(detail))
 }

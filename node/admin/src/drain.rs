@@ -8,6 +8,7 @@ use graticule_gossip_core::{Member, NodeName};
 use graticule_node_api::{DrainQuery, Drained, Problem};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallError, CallRouter, PeerCall};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_mesh::shutdown::ShutdownInput;
 
 use super::AdminState;
@@ -142,7 +143,7 @@ fn selected_nodes(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>
         let detail = format!(
             "this node knows no live node of region `{region}`; run `graticule status` to list the known ones"
         );
-        return Err(super::problem(404, "unknown-region", "Unknown region", detail));
+        return Err(ProblemKind::UnknownRegion.with(detail));
     }
     Ok(nodes)
 }
@@ -170,13 +171,13 @@ pub(super) fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Prob
         return Ok(node);
     }
     let detail = format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
-    Err(super::problem(404, "unknown-node", "Unknown node", detail))
+    Err(ProblemKind::UnknownNode.with(detail))
 }
 
 pub(super) fn bad_query(what: &str) -> Problem {
     let detail =
         format!("{what}; expected node=NODE, or region=REGION, or no parameter for the node that responds");
-    super::problem(400, "bad-query", "Bad query", detail)
+    ProblemKind::BadQuery.with(detail)
 }
 
 #[cfg(test)]

@@ -10,13 +10,14 @@ use std::time::Duration;
 use axum::response::Response;
 use bytes::Bytes;
 use graticule_node_api::Problem;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_runtime::task::{self, Background, Task};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
+use super::AdminState;
 use super::event_stream::event_stream;
-use super::{AdminState, problem};
 
 mod observed;
 
@@ -89,7 +90,7 @@ pub(super) fn subscribe(state: &Arc<AdminState>) -> Result<Response, Problem> {
     let slot = Arc::clone(&state.subscribers.subscriber_slots).try_acquire_owned().map_err(|_| {
         let detail =
             format!("this node's events already have {SUBSCRIBERS_MAX} subscribers; disconnect one of them");
-        problem(429, "too-many-subscribers", "Too many subscribers", detail)
+        ProblemKind::TooManySubscribers.with(detail)
     })?;
     let (events, stream) = mpsc::channel(1);
     let watching = state.subscribers.watching(state);

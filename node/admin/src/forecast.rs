@@ -10,14 +10,15 @@ use graticule_node_api::{
     Status, Traffic,
 };
 use graticule_node_base::RegionIndex;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_mesh::mesh::{LOAD_SOFT_LIMIT, TenantLookup};
 use graticule_node_policy::policy::{Region, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::forecast::{self, RegionNodes, ServedRate};
 use tokio::time::timeout;
 
+use super::AdminState;
 use super::lists::{FleetList, ListKey};
-use super::{AdminState, problem};
 
 /// Estimates what happens if the nodes of `query` leave.
 pub(super) async fn answer(
@@ -34,9 +35,7 @@ pub(super) async fn answer(
     let background = Arc::clone(&state.background);
     let state = Arc::clone(state);
     let forecast = background.run(move || estimate(&state, &leaving, &status.items(), &traffic.items()));
-    forecast.await.ok_or_else(|| {
-        problem(500, "panicked", "Internal error", "the forecast failed; see the log of this node".to_owned())
-    })
+    forecast.await.ok_or_else(|| ProblemKind::Panicked.with("the forecast failed; see the log of this node"))
 }
 
 /// Waits until every reachable node has reported its rates, for which it needs two samples.
@@ -65,14 +64,14 @@ fn leaving(state: &AdminState, query: &ForecastQuery) -> Result<BTreeSet<NodeNam
     let mut leaving = BTreeSet::new();
     for name in names(query.nodes.as_deref()) {
         let member = name.parse().ok().and_then(|name: NodeName| view.members.get_key_value(&name));
-        let (node, _) = member.ok_or_else(|| unknown("node", &format!("node `{name}`")))?;
+        let (node, _) = member.ok_or_else(|| unknown(ProblemKind::UnknownNode, &format!("node `{name}`")))?;
         leaving.insert(node.clone());
     }
     for name in names(query.regions.as_deref()) {
         let region: Option<RegionName> = name.parse().ok();
         let nodes: Vec<_> = region.iter().flat_map(|region| view.live_in(region)).collect();
         if nodes.is_empty() {
-            return Err(unknown("region", &format!("live node of region `{name}`")));
+            return Err(unknown(ProblemKind::UnknownRegion, &format!("live node of region `{name}`")));
         }
         leaving.extend(nodes.into_iter().map(|announcement| announcement.node.clone()));
     }
@@ -86,9 +85,8 @@ fn names(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty())
 }
 
-fn unknown(kind: &str, what: &str) -> Problem {
-    let detail = format!("this node knows no {what}; run `graticule status` to list the known ones");
-    problem(404, &format!("unknown-{kind}"), &format!("Unknown {kind}"), detail)
+fn unknown(kind: ProblemKind, what: &str) -> Problem {
+    kind.with(format!("this node knows no {what}; run `graticule status` to list the known ones"))
 }
 
 fn estimate(

@@ -14,11 +14,12 @@ use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{
     Access, Audience, CallRefusal, CallRouter, Deadline, Pace, PeerCall,
 };
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_mesh::roster::Roster;
 
-use super::{AdminState, problem, problems};
+use super::{AdminState, problems};
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
@@ -79,12 +80,7 @@ pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
 async fn here(state: &AdminState, order: &Roster) -> Result<(), Problem> {
     state.members.merge(order);
     state.members.save().await.map_err(|error| {
-        problem(
-            500,
-            "not-saved",
-            "Not saved",
-            format!("cannot save the order, so a restart may undo it: {error}"),
-        )
+        ProblemKind::OrderNotSaved.with(format!("cannot save the order, so a restart may undo it: {error}"))
     })
 }
 
@@ -102,13 +98,13 @@ fn selected(state: &AdminState, view: &View, query: ForgetQuery) -> Result<Vec<N
             let detail = format!(
                 "`{node}` is alive, or has responded in the last seconds; run `graticule drain {node}` to remove it"
             );
-            Err(problem(409, "forget-refused", "The node is alive", detail))
+            Err(ProblemKind::NodeAlive.with(detail))
         }
         (Some(node), None) if state.members.roster().contains(&node) => Ok(vec![node]),
         (Some(node), None) => {
             let detail =
                 format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
-            Err(problem(404, "unknown-node", "Unknown node", detail))
+            Err(ProblemKind::UnknownNode.with(detail))
         }
         (None, Some(region)) => {
             let members = view.members.iter().filter(|(_, member)| member.announcement.region == region);
@@ -118,11 +114,11 @@ fn selected(state: &AdminState, view: &View, query: ForgetQuery) -> Result<Vec<N
             let lost: BTreeSet<_> = nodes.filter(|node| !is_alive(node)).collect();
             if lost.is_empty() {
                 let detail = format!("this node knows no node of region `{region}` that is down");
-                return Err(problem(409, "forget-refused", "No node is down", detail));
+                return Err(ProblemKind::NoNodeDown.with(detail));
             }
             Ok(lost.into_iter().collect())
         }
-        _ => Err(problem(400, "bad-query", "Bad query", "expected node=NODE, or region=REGION".to_owned())),
+        _ => Err(ProblemKind::BadQuery.with("expected node=NODE, or region=REGION")),
     }
 }
 

@@ -19,7 +19,7 @@ use graticule_node_consensus::history::{
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
-use graticule_node_control::problems::{bad_query, no_history, panicked};
+use graticule_node_control::problems::{ProblemKind, bad_query, no_history, panicked};
 use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_control::{feeds, history_position, history_use};
 use graticule_node_tenant_api::texts::{document_texts, kept_texts, signer_name};
@@ -272,9 +272,8 @@ fn changeable<'s>(state: &'s AdminState, headers: &HeaderMap) -> Result<&'s Hist
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(body).map_err(|error| {
-        super::problem(400, "bad-body", "Bad body", format!("not the expected JSON: {error}"))
-    })
+    serde_json::from_slice(body)
+        .map_err(|error| ProblemKind::BadBody.with(format!("not the expected JSON: {error}")))
 }
 
 /// Reads and converts a body on the background thread, because it can contain all documents of a fleet.
@@ -309,9 +308,8 @@ fn signed_change(new: api::NewChange) -> Result<Change, Problem> {
 }
 
 fn signed(document: api::SignedDocument) -> Result<SignedDocument, Problem> {
-    let malformed = |error: &dyn std::fmt::Display| {
-        super::problem(400, "bad-document", "Bad document", format!("{}: {error}", document.path))
-    };
+    let malformed =
+        |error: &dyn std::fmt::Display| ProblemKind::BadDocument.with(format!("{}: {error}", document.path));
     Ok(SignedDocument {
         path: document.path.parse::<DocumentPath>().map_err(|error| malformed(&error))?,
         version: document.version,
@@ -335,13 +333,12 @@ fn committed(reply: Reply) -> Result<u64, Problem> {
 }
 
 fn refusal(error: &SubmitError) -> Problem {
-    let (status, kind, title) = match error {
-        SubmitError::Rejected(_) => (409, "rejected", "Rejected"),
-        _ if error.lacks_majority() => (503, "no-majority", "No majority"),
-        // Clients know this type as the one after which they may repeat a call.
-        SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => (503, "no-majority", "Not confirmed"),
+    let kind = match error {
+        SubmitError::Rejected(_) => ProblemKind::Rejected,
+        _ if error.lacks_majority() => ProblemKind::NoMajority,
+        SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => ProblemKind::NotConfirmed,
     };
-    super::problem(status, kind, title, error.to_string())
+    kind.with(error)
 }
 
 /// Responds with the index of a committed entry, and the nodes that have not confirmed it.
@@ -388,7 +385,7 @@ async fn confirm(
         Some(ChangeState::Rolling { .. }) => return Ok(state.peers.during_rollout()),
         Some(ChangeState::RolledBack { reason } | ChangeState::Halted { reason, .. }) if requires_all => {
             let detail = format!("change {index} has not reached all nodes: {reason}");
-            return Err(super::problem(409, "rollout-failed", "Rollout failed", detail));
+            return Err(ProblemKind::RolloutFailed.with(detail));
         }
         _ => {}
     }

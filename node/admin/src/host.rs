@@ -7,8 +7,7 @@ use std::net::IpAddr;
 
 use axum::http::{HeaderMap, Uri, header};
 use graticule_node_api::Problem;
-
-use super::problem;
+use graticule_node_control::problems::ProblemKind;
 
 /// Refuses a call whose host may belong to a web page. Calls with a token need no check, because a page has none.
 pub(super) fn check(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
@@ -16,7 +15,7 @@ pub(super) fn check(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
     let detail = format!(
         "the host `{host}` may belong to a web page that is open in a browser; call 127.0.0.1 or localhost"
     );
-    Err(problem(421, "unknown-host", "Unknown host", detail))
+    Err(ProblemKind::UnknownHost.with(detail))
 }
 
 /// Returns the first host that a call names and that may belong to a web page, or `None` if there is

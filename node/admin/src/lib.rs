@@ -15,7 +15,6 @@ use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::members::MemberStore;
 use graticule_node_control::peer_calls::Peers;
-use graticule_node_control::problems::problem;
 use graticule_node_control::service::supervise;
 use graticule_node_data::DataDirectory;
 use graticule_node_evidence::Incidents;

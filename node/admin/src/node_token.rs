@@ -11,13 +11,14 @@ use axum::http::HeaderValue;
 use graticule_node_api::Problem;
 use graticule_node_api::node_token::{FILE_NAME, text};
 use graticule_node_base::text::Hex;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::new_api_key;
 use graticule_node_data::StoreKind;
 use graticule_node_runtime::world::{Disk, DiskFile, sha256};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
-use super::{AdminState, problem};
+use super::AdminState;
 
 /// The only credential of a node without configured tokens. It has the role of an operator.
 #[derive(Debug)]
@@ -80,8 +81,8 @@ impl NodeToken {
             Err(error) => format!("this node cannot write its token into {}: {error}", self.data.display()),
         };
         Err(match token {
-            Some(_) => problem(401, "unknown-token", "Unknown token", detail),
-            None => problem(401, "no-token", "Token required", detail),
+            Some(_) => ProblemKind::UnknownToken.with(detail),
+            None => ProblemKind::NoToken.with(detail),
         })
     }
 

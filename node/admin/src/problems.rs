@@ -8,7 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
-use graticule_node_control::problems::{bad_query, panicked};
+use graticule_node_control::problems::{ProblemKind, bad_query, panicked};
 use serde::de::DeserializeOwned;
 
 use super::AdminState;
@@ -20,12 +20,8 @@ pub(super) fn problem(problem: api::Problem) -> Response {
 }
 
 pub(super) async fn unknown_path(uri: Uri) -> Response {
-    problem(api::Problem {
-        r#type: api::Problem::UNKNOWN_PATH.to_owned(),
-        title: "Unknown path".to_owned(),
-        status: 404,
-        detail: format!("`{}` is not a path of the admin API; see docs/reference/admin-api.md", uri.path()),
-    })
+    let detail = format!("`{}` is not a path of the admin API; see docs/reference/admin-api.md", uri.path());
+    problem(ProblemKind::UnknownPath.with(detail))
 }
 
 /// Returns the parameters in the query of another node's call, or `None` if they are malformed.
@@ -51,7 +47,6 @@ pub(super) async fn in_background(
 /// Returns the error for calls from web pages. Any page that an operator opens could make the browser
 /// send a POST request to a loopback address.
 pub(super) fn by_a_page() -> api::Problem {
-    let detail = "web pages cannot use this call; use `graticule drain` or another client that is no browser"
-        .to_owned();
-    super::problem(403, "browser", "Not for web pages", detail)
+    let detail = "web pages cannot use this call; use `graticule drain` or another client that is no browser";
+    ProblemKind::Browser.with(detail)
 }

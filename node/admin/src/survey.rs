@@ -14,7 +14,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{List, PoolSurvey, Reported, SourceFile, Survey};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, Audience, CallRouter, Deadline, LargeJson, Pace, PeerCall};
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_control::tokens::bearer;
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ pub(super) async fn sources(State(state): State<Arc<AdminState>>) -> Response {
             let encode = |(path, contents)| SourceFile { path, base64: BASE64_STANDARD.encode(contents) };
             Json(files.into_iter().map(encode).collect::<Vec<_>>()).into_response()
         }
-        Err(detail) => problem(super::problem(409, "documents-not-in-use", "Documents not in use", detail)),
+        Err(detail) => problem(ProblemKind::DocumentsNotInUse.with(detail)),
     })
     .await
 }

@@ -8,7 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, TenantText, TenantTextQuery};
-use graticule_node_control::problems::tenant_index;
+use graticule_node_control::problems::{ProblemKind, tenant_index};
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
 
@@ -41,7 +41,7 @@ fn read(state: &AdminState, id: &str) -> Result<TenantText, Problem> {
     let text = directory.tenant(id).ok_or_else(|| {
         let detail =
             format!("no readable file of this node has `id = \"{id}\"` any more; see `graticule status`");
-        super::problem(409, "unreadable-document", "Unreadable document", detail)
+        ProblemKind::UnreadableDocument.with(detail)
     })?;
     Ok(TenantText {
         text,

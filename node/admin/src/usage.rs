@@ -14,7 +14,7 @@ use graticule_node_api::{
 use graticule_node_archive::ArchiveError;
 use graticule_node_calls::fleet::span_of_month;
 use graticule_node_control::disks::{DiskArchive, Figures, Subject};
-use graticule_node_control::problems::{bad_query, panicked};
+use graticule_node_control::problems::{ProblemKind, bad_query, panicked};
 use graticule_node_control::regional::find_tenant;
 use graticule_node_data::DiskId;
 use graticule_node_policy::policy::TenantId;
@@ -24,8 +24,8 @@ use graticule_node_usage::store::{Cursor, Selection, UsageError, UsageStore};
 use graticule_node_usage_core::{is_month, month_of};
 use serde::Serialize;
 
+use super::AdminState;
 use super::problems::{self, parameters};
-use super::{AdminState, problem};
 
 pub(super) async fn totals(
     State(state): State<Arc<AdminState>>,
@@ -161,7 +161,7 @@ async fn from_archive<T>(reading: impl Future<Output = Result<T, ArchiveError>>)
     reading.await.map_err(|error| {
         tracing::warn!(error = %error.detail(), "cannot read the usage of departed disks");
         let detail = format!("cannot read the usage of departed disks: {error}; see the log of the node");
-        problem(503, "usage-unavailable", "Usage is unavailable", detail)
+        ProblemKind::UsageUnavailable.with(detail)
     })
 }
 
@@ -170,13 +170,8 @@ async fn from_store<T: Send + 'static>(
     call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError> + Send + 'static,
 ) -> Result<T, Problem> {
     log.with_store(call).await.ok_or_else(panicked)?.map_err(|error| match error {
-        UsageError::UnknownCursor => problem(409, "unknown-cursor", "Unknown cursor", error.to_string()),
-        _ => problem(
-            503,
-            "usage-unavailable",
-            "Usage is unavailable",
-            format!("{}: {error}", UsageStore::FILE),
-        ),
+        UsageError::UnknownCursor => ProblemKind::UnknownCursor.with(error),
+        _ => ProblemKind::UsageUnavailable.with(format!("{}: {error}", UsageStore::FILE)),
     })
 }
 
@@ -186,6 +181,6 @@ fn enabled(state: &AdminState) -> Result<&UsageLog, Problem> {
             "`{}` does not record usage; add `[usage]` to its node.toml and restart it",
             state.peers.node
         );
-        problem(409, "no-usage", "No usage records", detail)
+        ProblemKind::NoUsage.with(detail)
     })
 }

@@ -8,7 +8,7 @@ use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallError, CallRefusal, CallRouter, PeerCall};
-use graticule_node_control::problems::{self, panicked, tenant_index};
+use graticule_node_control::problems::{self, ProblemKind, panicked, tenant_index};
 use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_policy::policy::{ClientCountry, Tenant, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain_portal};
@@ -17,8 +17,8 @@ use super::problems::decode_query;
 use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{
-    AdminState, budget_states, pools, problem, responses, unconfirmed_rules, why_decryption, why_listener,
-    why_match, why_pool, why_portal, why_primary, why_url,
+    AdminState, budget_states, pools, responses, unconfirmed_rules, why_decryption, why_listener, why_match,
+    why_pool, why_portal, why_primary, why_url,
 };
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
@@ -66,7 +66,7 @@ pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
 /// Returns the error for an invalid query.
 pub(super) fn bad_query(what: &str) -> Problem {
     let detail = format!("{what}; expected tenant=ID and optionally ip=ADDRESS, edge=NODE, path=/PATH");
-    problem(400, "bad-query", "Bad query", detail)
+    ProblemKind::BadQuery.with(detail)
 }
 
 async fn ask(
@@ -75,7 +75,7 @@ async fn ask(
     call: &Explain,
     token: Option<&str>,
 ) -> Result<Why, Problem> {
-    let unreachable = |detail: String| problem(502, "edge-unreachable", "The edge is unreachable", detail);
+    let unreachable = |detail: String| ProblemKind::EdgeUnreachable.with(detail);
     let bytes = Explain::PREFIX.len() + call.raw.len() + token.map_or(0, |token| token.len() + 1);
     if bytes > CALL_BYTES_MAX {
         return Err(bad_query(&format!(

@@ -1,14 +1,14 @@
 //! Finds the tenant of a request that `why` is given as a URL or host.
 
 use graticule_node_api::{Problem, WhyQuery};
-use graticule_node_control::problems::bad_query;
+use graticule_node_control::problems::{ProblemKind, bad_query};
 use graticule_node_http::headers::{Headers, RecentHosts, request_host};
 use graticule_node_http::path;
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_reader::diagnostics::shortened;
 use http::{Method, Uri, Version};
 
-use super::{problem, why_gate};
+use super::why_gate;
 
 /// A question whose tenant is known by its id.
 pub(super) struct Resolved {
@@ -57,7 +57,7 @@ pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<Resolved, Pro
             host.name(),
             shortened(&path.path)
         );
-        return Err(problem(404, "unknown-tenant", "Unknown tenant", detail));
+        return Err(ProblemKind::UnknownTenant.with(detail));
     };
     let query = WhyQuery { tenant: tenant.id.to_string(), path: target.clone(), ..query.clone() };
     Ok(Resolved { query, is_portal: tenant.is_portal_host(host.name()) })

@@ -10,7 +10,7 @@ use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_policy::policy::TenantId;
 use http::{HeaderMap, header};
 
-use crate::problems::problem;
+use crate::problems::ProblemKind;
 
 /// The tokens in `node.toml`. Without any, every caller is an operator: the node that was called has admitted it.
 #[derive(Debug, Clone)]
@@ -64,11 +64,11 @@ impl AdminTokens {
     pub fn authenticate(&self, token: Option<&str>) -> Result<&AdminToken, Problem> {
         let Some(token) = token else {
             let detail = "send `Authorization: Bearer TOKEN`; commands take --token or GRATICULE_TOKEN";
-            return Err(problem(401, "no-token", "Token required", detail.to_owned()));
+            return Err(ProblemKind::NoToken.with(detail));
         };
         let detail =
             "this node does not know the token; `[[admin.tokens]]` in its node.toml lists the valid ones";
-        self.known(token).ok_or_else(|| problem(401, "unknown-token", "Unknown token", detail.to_owned()))
+        self.known(token).ok_or_else(|| ProblemKind::UnknownToken.with(detail))
     }
 
     pub fn purger(&self, token: Option<&str>) -> Option<&AdminToken> {
@@ -91,7 +91,7 @@ pub fn insufficient_role(token: &AdminToken, needed: AdminRole) -> Problem {
             format!("the token of `{name}` is a {}'s, and this needs an {}'s", role.label(), needed.label())
         }
     };
-    problem(403, "role", "Insufficient role", detail)
+    ProblemKind::InsufficientRole.with(detail)
 }
 
 /// Returns the bearer token of a call.

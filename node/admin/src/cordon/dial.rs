@@ -4,14 +4,14 @@ use axum::extract::Query;
 use axum::http::Uri;
 use graticule_gossip_core::RegionName;
 use graticule_node_api::{DialQuery, DrainQuery, Drained, Problem};
-use graticule_node_control::problems::{bad_query, tenant_index};
+use graticule_node_control::problems::{ProblemKind, bad_query, tenant_index};
 use graticule_node_mesh::cordons::{CordonTarget, Cordons, DialTarget, Dials, Ramp};
 use graticule_node_policy::policy::{Life, Tenant};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 
+use crate::AdminState;
 use crate::problems::parameters;
-use crate::{AdminState, problem};
 
 pub(super) async fn answer(
     state: &AdminState,
@@ -110,7 +110,7 @@ fn check_target(state: &AdminState, target: &DialTarget, percent: u8) -> Result<
 }
 
 fn refusal(detail: String) -> Problem {
-    problem(409, "cordon-refused", "The cordon is refused", detail)
+    ProblemKind::CordonRefused.with(detail)
 }
 
 const RAMP_S_MAX: u32 = 24 * 3_600;

@@ -13,14 +13,14 @@ use graticule_node_api::Problem;
 use graticule_node_api::snapshots::{ArchivedSnapshot, NewRestore, SnapshotQuery};
 use graticule_node_consensus::history::{Snapshot, Timeline};
 use graticule_node_control::history::{BackupError, Frames, HistoryHandle};
-use graticule_node_control::problems::{no_history, panicked};
+use graticule_node_control::problems::{ProblemKind, no_history, panicked};
 use graticule_node_control::snapshots;
 use graticule_node_tenant_api::long_bodies;
 
 use super::{changeable, committed, read, recovery_proof, refusal, respond};
+use crate::AdminState;
 use crate::problems::{self, parameters};
 use crate::requirement::Requirement;
-use crate::{AdminState, problem};
 
 pub(crate) async fn list(State(state): State<Arc<AdminState>>) -> Response {
     Json(snapshots::list(&state.peers, state.history.as_ref()).await).into_response()
@@ -88,9 +88,7 @@ pub(crate) async fn restore(
             let start = body.len().min(json.len() + 1);
             let decoded =
                 state.background.run(move || Snapshot::decode(&body[start..])).await.ok_or_else(panicked)?;
-            Box::new(
-                decoded.map_err(|error| problem(400, "bad-snapshot", "Bad snapshot", error.to_string()))?,
-            )
+            Box::new(decoded.map_err(|error| ProblemKind::BadSnapshot.with(error))?)
         };
         committed(history.restore(snapshot, proof).await)
     };
@@ -112,12 +110,14 @@ async fn load(
 }
 
 fn no_archive() -> Problem {
-    problem(409, "no-archive", "No archive", "add `[archive]` to the node.toml of this node".to_owned())
+    ProblemKind::NoArchive.with("add `[archive]` to the node.toml of this node")
 }
 
 fn failure(error: &BackupError) -> Problem {
-    let status = if matches!(error, BackupError::Archive(_)) { 503 } else { 409 };
-    problem(status, "no-snapshot", "No snapshot", error.detail())
+    match error {
+        BackupError::Archive(_) => ProblemKind::SnapshotUnavailable.with(error.detail()),
+        _ => ProblemKind::NoSnapshot.with(error.detail()),
+    }
 }
 
 /// Commands save no larger snapshot.

@@ -8,10 +8,11 @@ use futures_util::FutureExt;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_api::{Finding, List};
 use graticule_node_control::peer_calls::{Access, CallRefusal, LargeJson, PeerCall};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_diagnosis::ProblemSeries;
 use tokio::time::{Instant, sleep};
 
-use super::super::{AdminState, problem};
+use super::super::AdminState;
 use super::ListKey;
 use super::fleet::{FleetKey, FleetList, Reader};
 
@@ -104,9 +105,7 @@ pub(super) async fn answer_peer(
     _: CopySeries,
 ) -> Result<LargeJson<Counts>, CallRefusal> {
     let series = state.problem_metrics.read(ANSWER_PATIENCE).await;
-    let series = series.ok_or_else(|| {
-        problem(503, "not-known", "Not known yet", "the node is collecting reports".to_owned())
-    })?;
+    let series = series.ok_or_else(|| ProblemKind::NotKnown.with("the node is collecting reports"))?;
     Ok(LargeJson::encode(&series.counts().map(|(labels, count)| (labels.clone(), count)).collect()))
 }
 

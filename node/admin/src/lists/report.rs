@@ -5,13 +5,13 @@ use std::sync::Arc;
 use graticule_node_api::{List, Problem, Update, WatchQuery, client};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallRefusal, LargeJson, PeerCall};
-use graticule_node_control::problems::bad_query;
+use graticule_node_control::problems::{ProblemKind, bad_query};
 use graticule_node_telemetry_core::access_log::EntryFilter;
 use graticule_node_telemetry_core::change_log::{Delta, LogPosition};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::super::{AdminState, problem};
+use super::super::AdminState;
 use super::fleet::{FleetKey, Reader};
 use super::{Audience, ListKey};
 use crate::problems::decode_query;
@@ -103,7 +103,7 @@ pub(super) async fn answer_peer(
             written(&delta)
         )
     });
-    let failed = || problem(500, "panicked", "Internal error", "the list could not be read".to_owned());
+    let failed = || ProblemKind::Panicked.with("the list could not be read");
     Ok(LargeJson::from_encoded(report.await.ok_or_else(failed)?))
 }
 

@@ -7,14 +7,15 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::select_all;
 use graticule_node_api::{List, Problem, WatchEnd, WatchQuery};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_runtime::task;
 use graticule_node_telemetry_core::access_log::EntryFilter;
 use graticule_node_telemetry_core::change_log::LogPosition;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::super::AdminState;
 use super::super::event_stream::event_stream;
-use super::super::{AdminState, problem};
 use super::fleet::FleetList;
 use super::report::{read_query, written};
 use super::{Audience, ListKey};
@@ -68,7 +69,7 @@ fn take_slot(state: &AdminState) -> Result<OwnedSemaphorePermit, Problem> {
     Arc::clone(&state.watchers).try_acquire_owned().map_err(|_| {
         let detail =
             format!("{WATCHERS_MAX} clients already watch lists of this node; disconnect one of them, or use another node");
-        problem(429, "too-many-subscribers", "Too many subscribers", detail)
+        ProblemKind::TooManySubscribers.with(detail)
     })
 }
 

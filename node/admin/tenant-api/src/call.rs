@@ -13,7 +13,7 @@ use axum::response::Response;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_editing::{Object, PATH_PREFIX, Precondition, Target, entity_tag, parse_object};
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId, TopUp};
@@ -96,7 +96,7 @@ pub(super) fn random<const BYTES: usize>() -> Result<[u8; BYTES], Refusal> {
 }
 
 pub(super) fn no_randomness() -> Refusal {
-    Refusal::new(500, "no-randomness", "Internal error", "cannot get random numbers")
+    Refusal::new(ProblemKind::NoRandomness, "cannot get random numbers")
 }
 
 impl Call {
@@ -113,7 +113,7 @@ impl Call {
         // Before everything else, so that the response reveals nothing about other tenants.
         if let Some(tenant) = tenant.as_ref().filter(|tenant| !caller.may_access(tenant)) {
             let detail = format!("this token is limited to other tenants than `{tenant}`");
-            return Err(Refusal::new(403, "other-tenant", "Other tenant", detail));
+            return Err(Refusal::new(ProblemKind::OtherTenant, detail));
         }
         let valid = |parameter| names.get(parameter).map(|value| name(parameter, value)).transpose();
         let target = match (valid("consumer")?, valid("key")?) {
@@ -132,7 +132,7 @@ impl Call {
         let budget = valid("budget")?;
         let options = Options::read(route, head)?;
         if options.adopt && caller.role != AdminRole::Operator {
-            return Err(Refusal::new(403, "role", "Insufficient role", "`adopt` needs an operator's token"));
+            return Err(Refusal::new(ProblemKind::InsufficientRole, "`adopt` needs an operator's token"));
         }
         let precondition = Precondition {
             if_match: list(head, &header::IF_MATCH),
@@ -276,7 +276,7 @@ pub(super) async fn body(
 ) -> Result<Object, Refusal> {
     let bytes = bytes(body).await?;
     let parsed = state.background.run(move || parse_object(if bytes.is_empty() { default } else { &bytes }));
-    let bad = |error| Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![field_error(error)]);
+    let bad = |error| Refusal::new(ProblemKind::BadBody, "").with_errors(vec![field_error(error)]);
     parsed.await.ok_or_else(panicked)?.map_err(bad)
 }
 
@@ -285,8 +285,8 @@ pub(super) async fn bytes(body: Body) -> Result<Bytes, Refusal> {
     let large = format!("expected a complete body of at most {} bytes", Source::BYTES_MAX);
     timeout(BODY_TIMEOUT, axum::body::to_bytes(body, Source::BYTES_MAX))
         .await
-        .map_err(|_| Refusal::new(408, "slow-body", "Slow body", late))?
-        .map_err(|_| Refusal::new(413, "large-body", "Large body", large))
+        .map_err(|_| Refusal::new(ProblemKind::SlowBody, late))?
+        .map_err(|_| Refusal::new(ProblemKind::LargeBody, large))
 }
 
 fn idempotency_key(head: &Parts, caller: &Caller) -> Result<Option<[u8; 16]>, Refusal> {

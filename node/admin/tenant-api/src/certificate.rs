@@ -18,6 +18,7 @@ use graticule_node_control::peer_calls::{
     ANSWER_DELAY_MAX, Access, Audience, CONFIRMATION_TIME_MAX, CallError, CallRefusal, Deadline, Pace,
     PeerCall, Reply, body_of,
 };
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{Object, Target};
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::policy::TenantId;
@@ -144,13 +145,13 @@ fn check_tenant(state: &TenantApiState, call: &Call, id: &TenantId) -> Result<()
     }
     let detail =
         format!("`{id}` was published with `graticule apply`; use an operator's token, or one that names it");
-    Err(Refusal::new(409, "not-managed", "Not managed by the API", detail))
+    Err(Refusal::new(ProblemKind::NotManaged, detail))
 }
 
 fn show(state: &TenantApiState, tenant: &TenantId) -> Result<Response, Refusal> {
     let certificate = state.domains.uploads.get(tenant.as_str()).ok_or_else(|| {
         let detail = format!("no certificate was uploaded for `{tenant}`");
-        Refusal::new(404, "unknown-certificate", "Unknown certificate", detail)
+        Refusal::new(ProblemKind::UnknownCertificate, detail)
     })?;
     Ok(Json(certificate).into_response())
 }
@@ -159,7 +160,7 @@ fn show(state: &TenantApiState, tenant: &TenantId) -> Result<Response, Refusal> 
 fn texts(mut body: Object) -> Result<[String; 2], Refusal> {
     let bad = |pointer: &str, detail: &str| {
         let error = FieldError { pointer: pointer.to_owned(), detail: detail.to_owned(), help: None };
-        Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![error])
+        Refusal::new(ProblemKind::BadBody, "").with_errors(vec![error])
     };
     let Some(Value::String(certificate)) = body.remove("certificate") else {
         return Err(bad(
@@ -182,20 +183,18 @@ fn refusal(state: &TenantApiState, tenant: &TenantId, error: UploadError) -> Ref
     match error {
         UploadError::Pair(PairError { is_about_key, problem, remedy }) => {
             let part = if is_about_key { "key" } else { "certificate" };
-            Refusal::new(422, "invalid-certificate", "Invalid certificate", "").with_errors(vec![
-                FieldError {
-                    pointer: format!("/{part}"),
-                    detail: format!("the {part} {problem}"),
-                    help: Some(remedy.to_owned()),
-                },
-            ])
+            Refusal::new(ProblemKind::InvalidCertificate, "").with_errors(vec![FieldError {
+                pointer: format!("/{part}"),
+                detail: format!("the {part} {problem}"),
+                help: Some(remedy.to_owned()),
+            }])
         }
         UploadError::Refused(UploadRefusal::UnknownTenant) => Refusal::not_found(tenant, &Target::Tenant),
         UploadError::Refused(UploadRefusal::NotDecrypted) => {
             let detail = format!(
                 "nodes do not decrypt the connections of `{tenant}`; give the certificate to its backends"
             );
-            Refusal::new(409, "not-decrypted", "Not decrypted", detail)
+            Refusal::new(ProblemKind::NotDecrypted, detail)
         }
         UploadError::Refused(UploadRefusal::OutsideRegions(regions)) => {
             let regions: Vec<_> = regions.iter().map(ToString::to_string).collect();
@@ -205,9 +204,9 @@ fn refusal(state: &TenantApiState, tenant: &TenantId, error: UploadError) -> Ref
                 state.peers.region,
                 if regions.is_empty() { "its rules leave none".to_owned() } else { regions.join(", ") }
             );
-            Refusal::new(409, "outside-regions", "Outside the receiving regions", detail)
+            Refusal::new(ProblemKind::OutsideReceivingRegions, detail)
         }
-        UploadError::Refused(UploadRefusal::NoOwnHost) => Refusal::new(422, "no-own-host", "No own host", "")
+        UploadError::Refused(UploadRefusal::NoOwnHost) => Refusal::new(ProblemKind::NoOwnHost, "")
             .with_errors(vec![FieldError {
                 pointer: "/certificate".to_owned(),
                 detail: format!("the certificate covers no host that `{tenant}` has to itself"),
@@ -219,19 +218,16 @@ fn refusal(state: &TenantApiState, tenant: &TenantId, error: UploadError) -> Ref
             let detail = format!(
                 "the certificate also covers `{host}`, whose key may be in fewer regions; upload one without that name"
             );
-            Refusal::new(409, "narrower-host", "Host with narrower regions", detail)
+            Refusal::new(ProblemKind::NarrowerHost, detail)
         }
         UploadError::Disk(error) => {
             let detail =
                 format!("this node cannot write to its data directory ({error}); nothing has changed");
-            Refusal::new(507, "cannot-save", "Cannot save", detail)
+            Refusal::new(ProblemKind::CannotSave, detail)
         }
-        UploadError::Unavailable => Refusal::new(
-            503,
-            "not-ready",
-            "Not ready",
-            "this node is not ready; repeat the call, or call another",
-        ),
+        UploadError::Unavailable => {
+            Refusal::new(ProblemKind::NotReady, "this node is not ready; repeat the call, or call another")
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use graticule_node_api::tenants::FieldError;
 use graticule_node_consensus::history::{Change, DocumentPath};
 use graticule_node_control::destination::{CheckDestination, ConfirmMove, Obstacle, objection};
 use graticule_node_control::peer_calls::{Access, CallRouter, PeerCall, Preference, first_reply};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_policy::document::changes::{Move, key_regions};
 use graticule_node_policy::policy::{PoolIndex, Receiving, TenantId};
 use graticule_node_reader::diagnostics::listed;
@@ -220,7 +221,7 @@ fn unavailable(tenant: &TenantId, region: &RegionName, cause: &str) -> Refusal {
     let detail = format!(
         "`{tenant}` cannot move to `{region}`: {cause}; repair that and repeat the move, or force it"
     );
-    Refusal::new(409, "destination-unavailable", "Destination unavailable", detail)
+    Refusal::new(ProblemKind::DestinationUnavailable, detail)
 }
 
 /// The maximum number of nodes that are asked.

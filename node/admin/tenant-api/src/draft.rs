@@ -9,6 +9,7 @@ use graticule_node_consensus::history::{
 };
 use graticule_node_control::history::HistoryState;
 use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{Action, Edit, EditError, Object, Target, is_managed, pointer_of, to_toml};
 use graticule_node_policy::document::{Documents, with_life, with_version};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
@@ -125,7 +126,7 @@ impl Signer {
         let sign = |version, text: Option<String>| {
             let contents = text.map(|text| Contents(text.into()));
             let signed = self.key.sign(mesh, path.clone(), version, contents);
-            signed.map_err(|error| Refusal::new(500, "cannot-sign", "Internal error", error))
+            signed.map_err(|error| Refusal::new(ProblemKind::CannotSign, error))
         };
         let mut text = next.document.map(|new| to_toml(next.tenant.as_str(), version, new));
         if let Some((text, life)) = text.as_mut().zip(next.life) {
@@ -258,7 +259,7 @@ impl Proposal<'_> {
         }
         if self.call.options.now && !change.immediate {
             let detail = "the change permits something new, moves the tenant or replaces a halted one; repeat the call without `now`";
-            return Err(Refusal::new(409, "needs-stages", "Needs stages", detail));
+            return Err(Refusal::new(ProblemKind::NeedsStages, detail));
         }
         if self.is_delayed(&draft.latest, &change)
             && !is_adoption
@@ -328,7 +329,7 @@ impl Proposal<'_> {
                 Target::Consumer(name) => format!("the consumer `{name}` exists already"),
                 Target::Key { name, .. } => format!("the key `{name}` exists already"),
             };
-            return Err(Refusal::new(412, "precondition", "Precondition failed", detail));
+            return Err(Refusal::new(ProblemKind::PreconditionFailed, detail));
         }
         self.check_managed(tenant, latest.contents.as_ref())
     }
@@ -340,7 +341,7 @@ impl Proposal<'_> {
         let detail = format!(
             "`{tenant}` was published with `graticule apply`; change its file, or let an operator add `?adopt` (`--adopt`)"
         );
-        Err(Refusal::new(409, "not-managed", "Not managed by the API", detail))
+        Err(Refusal::new(ProblemKind::NotManaged, detail))
     }
 
     fn has_erasable_texts(&self, tenant: &TenantId, latest: &Latest) -> Result<bool, Refusal> {
@@ -349,7 +350,7 @@ impl Proposal<'_> {
                 "`{tenant}` is in force; remove it before you erase its texts, or erase only earlier tenants with \
                  `DELETE /v1/tenants/{tenant}/predecessors`"
             );
-            return Err(Refusal::new(409, "not-removed", "Not removed", detail));
+            return Err(Refusal::new(ProblemKind::NotRemoved, detail));
         }
         let texts = self.history.catalogue.texts(&DocumentPath::tenant(tenant));
         self.check_managed(tenant, texts.iter().rev().find_map(|text| text.contents.as_ref()))?;
@@ -360,7 +361,7 @@ impl Proposal<'_> {
     fn check_room(&self, is_new: bool) -> Result<(), Refusal> {
         if is_new && self.policy.tenants.len() >= Documents::TENANTS_MAX {
             let detail = format!("a fleet has at most {} tenants; remove one first", Documents::TENANTS_MAX);
-            return Err(Refusal::new(409, "too-many-tenants", "Too many tenants", detail));
+            return Err(Refusal::new(ProblemKind::TooManyTenants, detail));
         }
         Ok(())
     }
@@ -373,15 +374,13 @@ impl Proposal<'_> {
             EditError::Exists if matches!(self.edit.target, Target::TopUp(_)) => values::other_top_up(),
             EditError::Exists if matches!(self.edit.target, Target::Api(_)) => {
                 let detail = "another API of the tenant has this prefix; choose another `prefix`, or remove that API first";
-                Refusal::new(409, "prefix-taken", "Prefix taken", detail)
+                Refusal::new(ProblemKind::PrefixTaken, detail)
             }
-            EditError::Exists => {
-                Refusal::new(409, "key-exists", "Key exists", "").with_errors(vec![FieldError {
-                    pointer: "/name".to_owned(),
-                    detail: "the consumer has a key with this name, which cannot be shown again".to_owned(),
-                    help: Some("choose another name, or revoke that key first".to_owned()),
-                }])
-            }
+            EditError::Exists => Refusal::new(ProblemKind::KeyExists, "").with_errors(vec![FieldError {
+                pointer: "/name".to_owned(),
+                detail: "the consumer has a key with this name, which cannot be shown again".to_owned(),
+                help: Some("choose another name, or revoke that key first".to_owned()),
+            }]),
         }
     }
 
@@ -497,7 +496,7 @@ impl Proposal<'_> {
 /// Refuses a claim of another tenant's requests. A token for certain tenants does not learn whose they are.
 pub(super) fn conflict(call: &Call, problem: &str) -> Refusal {
     let anonymous = "the tenant would take requests or hosts from another one";
-    Refusal::new(409, "match-taken", "Match taken", "").with_errors(vec![FieldError {
+    Refusal::new(ProblemKind::MatchTaken, "").with_errors(vec![FieldError {
         pointer: if call.target == Target::Tenant { "/match" } else { "" }.to_owned(),
         detail: if call.caller.tenants.is_some() { anonymous } else { problem }.to_owned(),
         help: Some("choose a host, path, header value or key that no other tenant has; tenants on one host must permit the same regions".to_owned()),
@@ -506,7 +505,7 @@ pub(super) fn conflict(call: &Call, problem: &str) -> Refusal {
 
 fn signer_refusal(problem: &str) -> Refusal {
     let detail = format!("`admin.signing_key` of this node may not publish this: {problem}");
-    Refusal::new(403, "signer", "Not permitted to the signer", detail)
+    Refusal::new(ProblemKind::SignerNotPermitted, detail)
 }
 
 /// The beginning of the notes of changes, which the name of the token follows.

@@ -13,6 +13,7 @@ use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::{
     ANSWER_DELAY_MAX, Access, Audience, CONFIRMATION_TIME_MAX, CallRefusal, Deadline, Pace, PeerCall,
 };
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{Action, Object};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_state::ErasureProgress;
@@ -67,7 +68,7 @@ pub(super) async fn respond(
             "`{tenant}` was never erased; to erase a removed tenant, call `DELETE /v1/tenants/{tenant}/texts`; \
              if a new customer has its id, call `DELETE /v1/tenants/{tenant}/predecessors`"
         );
-        Refusal::new(404, "not-erased", "Not erased", detail)
+        Refusal::new(ProblemKind::NotErased, detail)
     })?;
     Ok(Json(erasure).into_response())
 }

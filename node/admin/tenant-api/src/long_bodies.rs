@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use graticule_node_api::Problem;
-use graticule_node_control::problems::problem;
+use graticule_node_control::problems::ProblemKind;
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 pub async fn read(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     let late = || {
         let detail = format!("the body has not arrived within {} s", TIME_MAX.as_secs());
-        problem(408, "slow-body", "Slow body", detail)
+        ProblemKind::SlowBody.with(detail)
     };
     if let Some(whole) = timeout(TIME_MAX, collect(&mut body, bytes_max)).await.map_err(|_| late())? {
         return Ok(whole);
@@ -26,7 +26,7 @@ pub async fn read(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     };
     let _ = timeout(DISCARD_TIME_MAX, discarding).await;
     let detail = format!("expected a complete body of at most {} MiB", bytes_max >> 20);
-    Err(problem(413, "large-body", "Large body", detail))
+    Err(ProblemKind::LargeBody.with(detail))
 }
 
 async fn collect(body: &mut Body, bytes_max: usize) -> Option<Bytes> {

@@ -4,6 +4,7 @@
 
 use crate::ownership::new_token;
 use graticule_node_consensus::history::{Catalogue, DocumentPath, SignedDocument};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{
     METADATA, Object, PROOFS, Target, has_match_for, has_own_hosts, has_same_hosts, set_proof, to_toml,
 };
@@ -32,14 +33,14 @@ impl NewHosts<'_> {
         if document.hosts().iter().any(|claimed| claimed.is_inherited && claimed.host == *host) {
             let detail =
                 format!("`{}` has `{host}` from its plan, and keeps it as long as that", self.tenant);
-            return Err(Refusal::new(409, "domain-of-plan", "Domain of the plan", detail));
+            return Err(Refusal::new(ProblemKind::DomainOfPlan, detail));
         }
         if document.portal_host() == Some(host) {
             let detail = format!(
                 "`{host}` is the host of the portal of `{}`; change `portal.host` instead",
                 self.tenant
             );
-            return Err(Refusal::new(409, "domain-of-portal", "Domain of the portal", detail));
+            return Err(Refusal::new(ProblemKind::DomainOfPortal, detail));
         }
         let Some(zone) = self.zone else { return Ok(()) };
         let is_in_zone = host.name() == zone.name || host.name().ends_with(&format!(".{}", zone.name));
@@ -47,7 +48,7 @@ impl NewHosts<'_> {
             let detail = format!(
                 "`{host}` belongs to the fleet's zone, whose names are targets for CNAME records; enter the customer's own domain"
             );
-            return Err(Refusal::new(409, "domain-of-zone", "Domain of the zone", detail));
+            return Err(Refusal::new(ProblemKind::DomainOfZone, detail));
         }
         Ok(())
     }

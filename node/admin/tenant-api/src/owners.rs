@@ -3,7 +3,7 @@
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_editing::{OWNER, Object, from_toml};
 use graticule_node_policy::policy::TenantId;
 use serde_json::Value;
@@ -38,7 +38,9 @@ pub(super) async fn authorize(state: &TenantApiState, call: &Call) -> Result<(),
     if call.caller.acts_for(owner.as_deref()) {
         return Ok(());
     }
-    Err(refusal(if call.route.method().is_safe() { 403 } else { 409 }, tenant, owner.as_deref()))
+    let kind =
+        if call.route.method().is_safe() { ProblemKind::OtherOwnerRead } else { ProblemKind::OtherOwner };
+    Err(refusal(kind, tenant, owner.as_deref()))
 }
 
 /// Refuses a call about the predecessors of a tenant if one of them had another owner.
@@ -64,7 +66,7 @@ pub(super) async fn authorize_for_predecessors(
         return Ok(());
     }
     let detail = format!("`{tenant}` has had another owner; use an operator's token");
-    Err(Refusal::new(409, "other-owner", "Other owner", detail))
+    Err(Refusal::new(ProblemKind::OtherOwner, detail))
 }
 
 /// Returns the text of a tenant. A removed one belongs to its last owner until its texts are erased.
@@ -92,7 +94,7 @@ pub(super) fn check_change(
             old.keys().chain(new.keys()).any(|key| key != OWNER && old.get(key) != new.get(key))
         };
         if new.as_ref().is_none_or(differs) {
-            return Err(refusal(409, tenant, of(old)));
+            return Err(refusal(ProblemKind::OtherOwner, tenant, of(old)));
         }
         *new = Some(old.clone());
         return Ok(());
@@ -121,7 +123,7 @@ pub(super) fn shows(caller: &Caller, document: &Object) -> bool {
     caller.acts_for(of(document))
 }
 
-fn refusal(status: u16, tenant: &TenantId, owner: Option<&str>) -> Refusal {
+fn refusal(kind: ProblemKind, tenant: &TenantId, owner: Option<&str>) -> Refusal {
     let detail = match owner {
         Some(owner) => {
             format!("`{tenant}` belongs to the owner `{owner}`; use one of its tokens, or an operator's")
@@ -130,5 +132,5 @@ fn refusal(status: u16, tenant: &TenantId, owner: Option<&str>) -> Refusal {
             "`{tenant}` has no owner, and this token has one; an operator can set `owner` of the tenant"
         ),
     };
-    Refusal::new(status, "other-owner", "Other owner", detail)
+    Refusal::new(kind, detail)
 }

@@ -10,7 +10,7 @@ use graticule_node_api::tenants::{
 };
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::placements::HoldStarts;
-use graticule_node_control::problems::{no_history, panicked};
+use graticule_node_control::problems::{ProblemKind, no_history, panicked};
 use graticule_node_editing::Precondition;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::placement::Phase;
@@ -76,7 +76,7 @@ pub(super) async fn change(state: Arc<TenantApiState>, call: Call, body: Body) -
 async fn carry_out(state: &TenantApiState, call: &Call, body: Bytes) -> Result<Response, Refusal> {
     let _permit = state.placement_calls.0.try_acquire().map_err(|_| {
         let detail = format!("this node has {CALLS_MAX} holds and moves in progress; send fewer at a time");
-        Refusal::new(429, "too-many-calls", "Too many calls", detail)
+        Refusal::new(ProblemKind::TooManyCalls, detail)
     })?;
     if call.route == TenantRoute::FailOver {
         require_role(call, AdminRole::Operator, "this call is about all tenants")?;
@@ -124,23 +124,16 @@ fn require_role(call: &Call, role: AdminRole, reason: &str) -> Result<(), Refusa
         return Ok(());
     }
     Err(Refusal::new(
-        403,
-        "role",
-        "Insufficient role",
+        ProblemKind::InsufficientRole,
         format!("{reason}; use a token of the role `{}`", role.label()),
     ))
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     if body.len() > BODY_BYTES_MAX {
-        return Err(Refusal::new(
-            413,
-            "large-body",
-            "Large body",
-            format!("expected at most {BODY_BYTES_MAX} bytes"),
-        ));
+        return Err(Refusal::new(ProblemKind::LargeBody, format!("expected at most {BODY_BYTES_MAX} bytes")));
     }
-    let bad = |error| Refusal::new(400, "bad-body", "Bad body", error);
+    let bad = |error| Refusal::new(ProblemKind::BadBody, error);
     // A derived reader would also take a list.
     let object = serde_json::from_slice(if body.is_empty() { b"{}" } else { body }).map_err(bad)?;
     serde_json::from_value(serde_json::Value::Object(object)).map_err(bad)

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::{FieldError, NewPortalLink, PortalLink, PortalRole};
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_control::regional::{find_tenant, is_permitted};
 use graticule_node_editing::{Object, Target};
 use graticule_node_policy::policy::{Policy, Portal, Tenant};
@@ -37,7 +37,7 @@ pub(super) async fn create_link(
         let detail = format!(
             "`{id}` has no portal, or its host is unproven; add `[portal]` to the tenant or its plan"
         );
-        return Err(Refusal::new(409, "no-portal", "No portal", detail));
+        return Err(Refusal::new(ProblemKind::NoPortal, detail));
     };
     // Before the body is read, which has the name of a person.
     if !is_permitted(&policy, &tenant, &state.peers.region) {
@@ -45,7 +45,7 @@ pub(super) async fn create_link(
     }
     if tenant.suspended {
         let detail = format!("`{id}` is suspended, which also closes its portal");
-        return Err(Refusal::new(409, "no-portal", "No portal", detail));
+        return Err(Refusal::new(ProblemKind::NoPortal, detail));
     }
     let new = read_link(call::body(state, body, b"").await?)?;
     let origin = if Portal::is_local(host) {
@@ -55,7 +55,7 @@ pub(super) async fn create_link(
     };
     let link = link(new)?;
     let keys = keys_of(&state.portal_secrets, &tenant).await;
-    let keys = keys.map_err(|error| Refusal::new(503, "no-portal-secret", "No secret for portals", error))?;
+    let keys = keys.map_err(|error| Refusal::new(ProblemKind::NoPortalSecret, error))?;
     let token = keys.seal(&link, call.now_s, random()?).ok_or_else(panicked)?;
     let url = format!("{}{}?token={token}", origin.with_host(host), Route::SignInLink.path());
     let body = Json(PortalLink { url, expires_in_s: Link::LIFETIME_S });
@@ -133,7 +133,7 @@ fn link(new: NewPortalLink) -> Result<Link, Refusal> {
 }
 
 fn bad_body(pointer: &str, detail: String) -> Refusal {
-    Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![FieldError {
+    Refusal::new(ProblemKind::BadBody, "").with_errors(vec![FieldError {
         pointer: pointer.to_owned(),
         detail,
         help: None,
@@ -152,7 +152,7 @@ fn elsewhere(state: &TenantApiState, policy: &Policy, tenant: &Tenant) -> Refusa
         "this node is in {}, which may not know the users of `{}`; {advice}",
         state.peers.region, tenant.id
     );
-    Refusal::new(409, "outside-regions", "Outside the tenant's regions", detail)
+    Refusal::new(ProblemKind::OutsideRegions, detail)
 }
 
 const EPOCH: &str = "portal_epoch";

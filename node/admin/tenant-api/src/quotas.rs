@@ -11,7 +11,7 @@ use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::quota::Call;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::history_position;
-use graticule_node_control::problems::{problem, tenant_index};
+use graticule_node_control::problems::{ProblemKind, tenant_index};
 use graticule_node_policy::policy::{Budget, BudgetLimit, BudgetUnit, ConsumerName, Tenant};
 use graticule_node_routing::quota::Tally;
 use tokio::time::timeout;
@@ -113,7 +113,7 @@ fn select(
             "`{id}` has no quota{named}{}; `graticule budget {id}` lists them",
             counting.unwrap_or_default()
         );
-        return Err(problem(404, "unknown-quota", "Unknown quota", detail));
+        return Err(ProblemKind::UnknownQuota.with(detail));
     }
     Ok(selected)
 }
@@ -129,7 +129,7 @@ async fn inquire(
     for part in tallies.chunks(Call::KEYS_MAX) {
         let keys = part.iter().map(|(.., tally)| CountKey::of(tally, now_s)).collect();
         let used = state.shared.quotas.inquire(call(keys)).await;
-        let used = used.map_err(|detail| problem(503, "quotas-unavailable", "Quotas unavailable", detail))?;
+        let used = used.map_err(|detail| ProblemKind::QuotasUnavailable.with(detail))?;
         let known = state.history.as_ref().map(HistoryHandle::state);
         for (at, (budget, unit, tally)) in part.iter().enumerate() {
             let window = tally.window(now_s);

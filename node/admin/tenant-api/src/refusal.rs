@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::Problem;
 use graticule_node_api::tenants::{FieldError, TenantProblem};
 use graticule_node_consensus::history::SubmitError;
-use graticule_node_control::problems::problem;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{InvalidValue, Target};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::diagnostics::Diagnostic;
@@ -18,8 +18,8 @@ use graticule_node_reader::diagnostics::Diagnostic;
 pub(super) struct Refusal(Box<TenantProblem>);
 
 impl Refusal {
-    pub(super) fn new(status: u16, kind: &str, title: &str, detail: impl Display) -> Self {
-        problem(status, kind, title, detail.to_string()).into()
+    pub(super) fn new(kind: ProblemKind, detail: impl Display) -> Self {
+        kind.with(detail).into()
     }
 
     pub(super) fn problem(&self) -> &Problem {
@@ -29,44 +29,36 @@ impl Refusal {
     /// Refuses a parameter of the path or the query.
     pub(super) fn parameter(name: &str, detail: impl Display) -> Self {
         let name: String = name.chars().take(NAME_CHARS_MAX).collect();
-        let mut refusal = Self::new(400, "bad-parameter", "Bad parameter", format!("`{name}`: {detail}"));
+        let mut refusal = Self::new(ProblemKind::BadParameter, format!("`{name}`: {detail}"));
         refusal.0.parameter = Some(name);
         refusal
     }
 
     /// Refuses a document with these errors.
     pub(super) fn invalid(errors: Vec<FieldError>) -> Self {
-        Self::new(422, "invalid-document", "Invalid document", "").with_errors(errors)
+        Self::new(ProblemKind::InvalidDocument, "").with_errors(errors)
     }
 
     pub(super) fn not_found(tenant: &TenantId, target: &Target) -> Self {
         match target {
-            Target::Tenant => {
-                Self::new(404, "unknown-tenant", "Unknown tenant", format!("there is no tenant `{tenant}`"))
+            Target::Tenant => Self::new(ProblemKind::UnknownTenant, format!("there is no tenant `{tenant}`")),
+            Target::Domain { host, .. } => {
+                Self::new(ProblemKind::UnknownDomain, format!("`{tenant}` has no domain `{host}`"))
             }
-            Target::Domain { host, .. } => Self::new(
-                404,
-                "unknown-domain",
-                "Unknown domain",
-                format!("`{tenant}` has no domain `{host}`"),
-            ),
             Target::TopUp(id) => {
-                Self::new(404, "unknown-top-up", "Unknown top-up", format!("`{tenant}` has no top-up `{id}`"))
+                Self::new(ProblemKind::UnknownTopUp, format!("`{tenant}` has no top-up `{id}`"))
             }
-            Target::Api(name) => Self::new(
-                404,
-                "unknown-api",
-                "Unknown API",
-                format!("the document of `{tenant}` has no API `{name}`"),
-            ),
+            Target::Api(name) => {
+                Self::new(ProblemKind::UnknownApi, format!("the document of `{tenant}` has no API `{name}`"))
+            }
             Target::Consumer(name) => {
                 let detail = format!("the document of `{tenant}` has no consumer `{name}`");
-                Self::new(404, "unknown-consumer", "Unknown consumer", detail)
+                Self::new(ProblemKind::UnknownConsumer, detail)
             }
             Target::Key { consumer, name } => {
                 let detail =
                     format!("the document of `{tenant}` has no key `{name}` of a consumer `{consumer}`");
-                Self::new(404, "unknown-key", "Unknown key", detail)
+                Self::new(ProblemKind::UnknownKey, detail)
             }
         }
     }
@@ -74,12 +66,12 @@ impl Refusal {
     /// Refuses a call about a tenant whose published document has these errors.
     pub(super) fn unreadable(found: &[Diagnostic]) -> Self {
         let detail = found.iter().find(|found| found.is_error()).map(ToString::to_string).unwrap_or_default();
-        Self::new(409, "unreadable-document", "Unreadable document", detail)
+        Self::new(ProblemKind::UnreadableDocument, detail)
     }
 
     /// Refuses a call whose result is unknown.
     pub(super) fn unavailable(reason: impl Display) -> Self {
-        Self::new(503, "no-majority", "Not confirmed", format!("{reason}; repeat the call"))
+        Self::new(ProblemKind::NotConfirmed, format!("{reason}; repeat the call"))
     }
 
     /// Lists the values of the body that are at fault. The first one becomes the detail.
@@ -109,9 +101,9 @@ impl From<Problem> for Refusal {
 impl From<SubmitError> for Refusal {
     fn from(error: SubmitError) -> Self {
         match error {
-            SubmitError::Rejected(reason) => Self::new(409, "rejected", "Rejected", reason),
+            SubmitError::Rejected(reason) => Self::new(ProblemKind::Rejected, reason),
             _ if error.lacks_majority() => {
-                Self::new(503, "no-majority", "No majority", format!("{error}; repeat the call"))
+                Self::new(ProblemKind::NoMajority, format!("{error}; repeat the call"))
             }
             SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => Self::unavailable(error),
         }
@@ -120,13 +112,13 @@ impl From<SubmitError> for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let Problem { status, r#type, .. } = &self.0.problem;
-        let hint = match status {
+        let problem = self.problem();
+        let hint = match problem.status {
             401 => Some([(header::WWW_AUTHENTICATE, "Bearer")]),
             429 | 503 => Some([(header::RETRY_AFTER, "1")]),
-            _ => r#type.ends_with(IN_PROGRESS).then_some([(header::RETRY_AFTER, "10")]),
+            _ => ProblemKind::RolloutInProgress.is_kind_of(problem).then_some([(header::RETRY_AFTER, "10")]),
         };
-        let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         (status, hint, [(header::CONTENT_TYPE, "application/problem+json")], Json(self.0)).into_response()
     }
 }
@@ -135,8 +127,5 @@ impl IntoResponse for Refusal {
 pub(super) fn field_error(InvalidValue { pointer, message, help }: InvalidValue) -> FieldError {
     FieldError { pointer, detail: message, help }
 }
-
-/// The kind of error for a tenant whose last change is still being rolled out.
-pub(super) const IN_PROGRESS: &str = "rollout-in-progress";
 
 const NAME_CHARS_MAX: usize = 64;

@@ -5,6 +5,7 @@ use axum::response::Response;
 use graticule_node_consensus::history::{
     CallRecord, Catalogue, DocumentPath, Entry, Memo, Request, Response as Reply,
 };
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_policy::document::Canonical;
 
 use crate::TenantApiState;
@@ -46,7 +47,7 @@ impl Identity {
             Some(earlier) if earlier.request != self.request => {
                 let detail = "this token has sent another request for this tenant with the same `Idempotency-Key`; \
                               use a new value for each request";
-                Err(Refusal::new(422, "idempotency-key-reused", "Idempotency key reused", detail))
+                Err(Refusal::new(ProblemKind::IdempotencyKeyReused, detail))
             }
             earlier => Ok(earlier.cloned()),
         }

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{UnconfirmedNode, UnconfirmedProblem};
-use graticule_node_control::problems::{panicked, problem};
+use graticule_node_control::problems::{ProblemKind, panicked};
 use serde_json::Value;
 
 use crate::refusal::Refusal;
@@ -36,7 +36,7 @@ pub fn failure(unconfirmed_nodes: Vec<UnconfirmedNode>, regions: Vec<String>, re
         "not confirmed by {}; the change is published nevertheless, and is not undone",
         names.join(", ")
     );
-    let problem = problem(UnconfirmedProblem::STATUS, "unconfirmed", "Not confirmed by all nodes", detail);
+    let problem = ProblemKind::Unconfirmed.with(detail);
     let problem = UnconfirmedProblem { problem, unconfirmed_nodes, result: Value::Null };
     // The result takes the place of the closing brace. It can have a whole document, which takes too long to parse here.
     let mut body = serde_json::to_vec(&problem).unwrap_or_default();

@@ -11,6 +11,7 @@ use graticule_node_api::tenants::{
 use graticule_node_consensus::history::{
     Catalogue, Contents, DocumentPath, DocumentVersions, FailureOutcome, SignedDocument,
 };
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{OWNER, Object, PATH_PREFIX, Target, entity_tag, from_toml, is_managed};
 use graticule_node_policy::document::{Plans, TenantDocument, written_life};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
@@ -96,7 +97,7 @@ impl Latest {
         self.contents.as_ref().map(parse).transpose().map_err(|error| {
             let detail =
                 format!("the published document is no TOML ({error}); replace it with `graticule apply`");
-            Refusal::new(409, "unreadable-document", "Unreadable document", detail)
+            Refusal::new(ProblemKind::UnreadableDocument, detail)
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{
     Action, Edit, Object, Target, credentials, digest_of, is_from_controller, keep_expiries,
     remove_credentials,
@@ -24,7 +25,7 @@ pub(super) fn settle(
     let after = credentials(new);
     if let Some(revived) = after.difference(&before).find(|added| earlier.contains(&added.fingerprint())) {
         let detail = format!("{revived} was revoked; issue a new one");
-        return Err(Refusal::new(409, "key-revoked", "Key revoked", detail));
+        return Err(Refusal::new(ProblemKind::KeyRevoked, detail));
     }
     let Some(old) = old else { return Ok(()) };
     if let Some(key) = dropped_key(edit, old, new) {

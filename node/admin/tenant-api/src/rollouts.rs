@@ -9,6 +9,7 @@ use graticule_node_api::tenants::{Rollout, RolloutState};
 use graticule_node_consensus::history::{ChangeState, ChangedDocument, DocumentPath};
 use graticule_node_control::feeds;
 use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_policy::policy::TenantId;
 use tokio::time::{sleep, timeout};
@@ -33,7 +34,7 @@ pub(super) async fn respond(
         let detail = format!(
             "`{tenant}` has no change {change}; one that has failed is forgotten after 1,000 later changes"
         );
-        Refusal::new(404, "unknown-change", "Unknown change", detail)
+        Refusal::new(ProblemKind::UnknownChange, detail)
     })?;
     let mut rollout = follow(state, history, tenant, rollout, call.options.wait).await;
     await_feeds(state, tenant, &mut rollout).await;
@@ -53,7 +54,7 @@ pub(super) fn check_not_failed(rollout: &Rollout) -> Result<(), Refusal> {
     }
     let detail =
         format!("the change has not reached all nodes: {}", rollout.reason.as_deref().unwrap_or_default());
-    Err(Refusal::new(409, "rollout-failed", "Rollout failed", detail))
+    Err(Refusal::new(ProblemKind::RolloutFailed, detail))
 }
 
 /// Returns a rollout with the nodes that have not confirmed it, after its end if `waits`. For an active change, it waits

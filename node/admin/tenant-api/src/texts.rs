@@ -4,7 +4,7 @@ use graticule_node_api::{Problem, history as api};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{DocumentPath, KeptText};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_control::problems::problem;
+use graticule_node_control::problems::ProblemKind;
 
 /// Reads all texts of a document, the oldest first.
 pub async fn kept_texts(
@@ -13,7 +13,7 @@ pub async fn kept_texts(
     path: &DocumentPath,
 ) -> Result<Vec<KeptText>, Problem> {
     let texts = history.texts(&known.catalogue, path).await;
-    texts.map_err(|error| problem(503, "texts-unavailable", "Texts unavailable", error.to_string()))
+    texts.map_err(|error| ProblemKind::TextsUnavailable.with(error))
 }
 
 /// Describes the texts of a document, the newest first.

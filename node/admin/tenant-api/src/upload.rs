@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use graticule_node_api::tenants::FieldError;
 use graticule_node_consensus::history::{Contents, DocumentPath};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_openapi::{Description, breaking_changes};
 use graticule_node_openapi_import::{ImportError, Imported, SOURCE_BYTES_MAX, import_text};
 use graticule_node_policy::policy::{Digest, TenantId};
@@ -128,7 +129,7 @@ impl UploadLanes {
             return Ok(Some(permit));
         }
         let detail = "other long descriptions are being uploaded; repeat the call";
-        Err(Refusal::new(429, "too-many-uploads", "Too many uploads", detail))
+        Err(Refusal::new(ProblemKind::TooManyUploads, detail))
     }
 }
 
@@ -139,13 +140,13 @@ pub(super) fn announced_bytes(body: &Body) -> Option<u64> {
 
 fn import_refusal(error: &ImportError) -> Refusal {
     if error.is_too_large() {
-        return Refusal::new(413, "large-body", "Large body", error);
+        return Refusal::new(ProblemKind::LargeBody, error);
     }
     invalid(finding(&error.pointer, error.to_string()))
 }
 
 fn invalid(error: FieldError) -> Refusal {
-    Refusal::new(422, "invalid-description", "Invalid description", "").with_errors(vec![error])
+    Refusal::new(ProblemKind::InvalidDescription, "").with_errors(vec![error])
 }
 
 fn finding(pointer: &str, detail: String) -> FieldError {

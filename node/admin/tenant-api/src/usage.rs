@@ -16,7 +16,7 @@ use graticule_node_control::peer_calls::{
     Absent, Access, Answers, Audience, CallError, CallRefusal, Deadline, Empty, LargeJson, Pace, PeerCall,
     Reply,
 };
-use graticule_node_control::problems::{bad_query, panicked, problem};
+use graticule_node_control::problems::{ProblemKind, bad_query, panicked};
 use graticule_node_control::regional::permits_some_data;
 use graticule_node_control::tokens::bearer;
 use graticule_node_data::DiskId;
@@ -123,7 +123,7 @@ pub(super) async fn answer_peer(
 
 /// Returns this node's totals. They lack the names of consumers unless all rules permit the region that asks.
 async fn here(state: &TenantApiState, inquiry: &Inquiry) -> Result<Totals, Problem> {
-    let unavailable = |detail: String| problem(503, "usage-unavailable", "Usage is unavailable", detail);
+    let unavailable = |detail: String| ProblemKind::UsageUnavailable.with(detail);
     let policy = Arc::clone(&state.shared.snapshot().policy);
     let is_same = |tenant: &&Tenant| {
         tenant.version.0 >= inquiry.since_version
@@ -199,7 +199,7 @@ fn elsewhere(state: &TenantApiState, policy: &Policy, tenant: &Tenant) -> Refusa
         tenant.id,
         if nodes.is_empty() { "none is alive now".to_owned() } else { nodes.join(", ") }
     );
-    Refusal::new(409, "outside-regions", "Outside the tenant's regions", detail)
+    Refusal::new(ProblemKind::OutsideRegions, detail)
 }
 
 impl PeerCall for Inquiry {

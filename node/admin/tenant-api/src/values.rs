@@ -5,6 +5,7 @@ use std::cell::LazyCell;
 use graticule_node_api::tenants::FieldError;
 use graticule_node_base::calendar::Period;
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{Object, TOP_UPS, bind_top_ups, date_billing_day, date_top_ups, to_toml};
 use graticule_node_policy::policy::{Budget, TenantId};
 use graticule_node_reader::source::Source;
@@ -51,7 +52,7 @@ pub(super) fn bind(
 }
 
 pub(super) fn other_top_up() -> Refusal {
-    Refusal::new(409, "top-up-exists", "Top-up exists", "").with_errors(vec![FieldError {
+    Refusal::new(ProblemKind::TopUpExists, "").with_errors(vec![FieldError {
         pointer: String::new(),
         detail: "the tenant has a top-up with this id, and another budget, amount or consumer".to_owned(),
         help: Some("give each purchase an id of its own".to_owned()),

@@ -11,7 +11,7 @@ use graticule_node_consensus::history::{
     CallRecord, Change, DocumentPath, KeptText, SubmitError, permits_less,
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_control::tokens::new_api_key;
 use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
 use graticule_node_policy::document::Canonical;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::call::{Call, EXPECTED_NAME, is_name, no_randomness};
 use crate::draft::{Draft, DraftKind, Proposal, conflict};
-use crate::refusal::{IN_PROGRESS, Refusal};
+use crate::refusal::Refusal;
 use crate::repetitions::{Identity, mark_as_replayed};
 use crate::resources::{Shown, failed_change};
 use crate::texts::kept_texts;
@@ -158,7 +158,7 @@ impl<'w> Write<'w> {
         let publisher = state.publisher.as_ref().ok_or_else(no_signing_key)?;
         if history.state().catalogue.index() == 0 {
             let detail = "the fleet has no history yet; begin one with `graticule history init DIR`";
-            return Err(Refusal::new(409, "no-history", "No history", detail));
+            return Err(Refusal::new(ProblemKind::NoHistory, detail));
         }
         Ok(Self {
             state,
@@ -326,7 +326,7 @@ impl<'w> Write<'w> {
                 let advice = if waits { "later" } else { "with `?wait`" };
                 let detail =
                     format!("change {earlier} of this tenant is being rolled out; repeat the call {advice}");
-                return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
+                return Err(Refusal::new(ProblemKind::RolloutInProgress, detail));
             }
             rollouts::until_ended(self.history, earlier, left).await;
             if !is_immediate {
@@ -489,7 +489,7 @@ fn latest_version(change: &Change) -> u64 {
 pub(super) fn no_signing_key() -> Refusal {
     let detail =
         "this node cannot sign; set `admin.signing_key` in its node.toml, or call a node that has one";
-    Refusal::new(409, "no-signing-key", "No signing key", detail)
+    Refusal::new(ProblemKind::NoSigningKey, detail)
 }
 
 fn remaining_files(tenant: &TenantId) -> FieldError {

@@ -11,7 +11,7 @@ use graticule_node_tls::identity::PeerIdentity;
 
 use super::call::{Signature, arguments};
 use super::{Access, CallRefusal, PeerCall, Peers, Reply};
-use crate::problems::problem;
+use crate::problems::ProblemKind;
 use crate::regional::{find_tenant, permits_all_data};
 use crate::tokens::AdminTokens;
 
@@ -81,8 +81,8 @@ impl CallRouter {
         let Decoded { prefix, access, forwarder_checks_token, handling } = self.decode(&call);
         let answering = async {
             if call.forward_target().is_some() {
-                let detail = "a call is forwarded only once".to_owned();
-                return Err(problem(400, "bad-call", "Bad call", detail).into());
+                let detail = "a call is forwarded only once";
+                return Err(ProblemKind::BadCall.with(detail).into());
             }
             let is_direct = target.is_none();
             let third_node = target.filter(|node| *node != self.peers.node);
@@ -90,9 +90,10 @@ impl CallRouter {
                 self.check(&access, peer, call.token.as_deref(), is_direct)?;
             }
             let Some(node) = third_node else { return handling.await };
-            self.peers.forward(&node, call).await.map_err(|error| {
-                problem(502, "edge-unreachable", "The node is unreachable", error.to_string()).into()
-            })
+            self.peers
+                .forward(&node, call)
+                .await
+                .map_err(|error| ProblemKind::NodeUnreachable.with(error).into())
         };
         answering.await.unwrap_or_else(|refusal: CallRefusal| {
 // The arguments and the detail can have a tenant's data.
@@ -156,7 +157,7 @@ refusal.into_answer()
                 }
                 let detail =
                     format!("by the documents of `{node}`, {} may not have the data of `{id}`", peer.region);
-                Err(problem(409, "outside-regions", "Outside the tenant's regions", detail))
+                Err(ProblemKind::OutsideRegions.with(detail))
             }
         }
     }

@@ -16,7 +16,7 @@ use super::{PlacementStore, decode, encode};
 use crate::peer_calls::{
     ANSWER_DELAY_MAX, Access, Audience, CallError, CallRouter, Deadline, LargeJson, Pace, PeerCall,
 };
-use crate::problems::{no_history, problem};
+use crate::problems::{ProblemKind, no_history};
 
 /// Has a node apply and save an order. For one that drains, the node waits a little for its writes in flight.
 struct Confirm(PlacementOrder);
@@ -54,9 +54,7 @@ pub fn add_calls(router: &mut CallRouter, store: &Arc<PlacementStore>) {
     router.add(store, async |store, call: ListUnrecorded| Ok(store.page(call).await?));
     router.add(store, async |store, call: CopyFrom| {
         let copied = Box::pin(store.copy_from(&call.0)).await;
-        copied.map_err(|error| {
-            problem(503, "busy", "The node is busy", format!("it cannot copy the placements: {error}"))
-        })?;
+        copied.map_err(|error| ProblemKind::Busy.with(format!("it cannot copy the placements: {error}")))?;
         Ok(Verdict::Confirmed)
     });
 }
@@ -228,7 +226,7 @@ impl PlacementStore {
 }
 
 fn unsaved(error: &io::Error) -> Problem {
-    problem(507, "not-saved", "Not saved", format!("it cannot save the placements: {error}"))
+    ProblemKind::NotSaved.with(format!("it cannot save the placements: {error}"))
 }
 
 impl PeerCall for Confirm {

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use graticule_node_api::{EvidenceQuery, Problem};
 use graticule_node_control::disks::Disks;
 use graticule_node_control::peer_calls::{Answers, Peers};
-use graticule_node_control::problems::{bad_query, problem};
+use graticule_node_control::problems::{ProblemKind, bad_query};
 use graticule_node_evidence_core::{Checkpoint, Head, Period, Report, Subject};
 use graticule_node_policy::policy::{Life, Tenant, TenantId};
 use graticule_node_runtime::world::Clock;
@@ -90,7 +90,7 @@ impl Evidence {
                 "`{}` does not record evidence; add `[evidence]` to its node.toml and restart it",
                 self.peers.node
             );
-            problem(409, "no-evidence", "No evidence", detail)
+            ProblemKind::NoEvidence.with(detail)
         })
     }
 }
@@ -239,7 +239,7 @@ fn refuse_erased(evidence: &Evidence, id: &TenantId, life: &Life) -> Result<(), 
 }
 
 fn unknown(detail: String) -> Problem {
-    problem(404, "unknown-tenant", "Unknown tenant", detail)
+    ProblemKind::UnknownTenant.with(detail)
 }
 
 fn unavailable(error: &StoreError) -> Problem {
@@ -249,9 +249,9 @@ fn unavailable(error: &StoreError) -> Problem {
 }
 
 fn not_provided(detail: &str) -> Problem {
-    problem(503, "evidence-unavailable", "Evidence is unavailable", detail.to_owned())
+    ProblemKind::EvidenceUnavailable.with(detail)
 }
 
 fn busy(detail: &str) -> Problem {
-    problem(429, "too-many-calls", "Too many calls", detail.to_owned())
+    ProblemKind::TooManyCalls.with(detail)
 }

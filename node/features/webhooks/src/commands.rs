@@ -3,7 +3,7 @@
 use futures_util::future::{BoxFuture, join_all};
 use graticule_node_api::{Problem, WebhookStatus, WebhookTest, WebhookTestQuery};
 use graticule_node_config::config::WebhooksConfig;
-use graticule_node_control::problems::problem;
+use graticule_node_control::problems::ProblemKind;
 use tokio::sync::oneshot;
 
 use crate::Webhooks;
@@ -39,12 +39,12 @@ pub fn send_test(
         if tests.is_empty() {
             let detail =
                 format!("`{}` has no such destination; `graticule webhooks` lists them", webhooks.peers.node);
-            return Err(problem(404, "unknown-destination", "Unknown destination", detail));
+            return Err(ProblemKind::UnknownDestination.with(detail));
         }
         let results = join_all(tests).await;
         let errors: Vec<_> = results.iter().filter_map(|result| result.as_ref().err().cloned()).collect();
         if !errors.is_empty() {
-            return Err(problem(424, "webhook-failed", "The test event was not accepted", errors.join("; ")));
+            return Err(ProblemKind::WebhookFailed.with(errors.join("; ")));
         }
         Ok(results.into_iter().flatten().collect())
     })
@@ -56,6 +56,6 @@ fn enabled(webhooks: &Webhooks) -> Result<&WebhooksConfig, Problem> {
             "`{}` sends no events; add `[[webhooks.destinations]]` to its node.toml",
             webhooks.peers.node
         );
-        problem(409, "no-webhooks", "No webhooks", detail)
+        ProblemKind::NoWebhooks.with(detail)
     })
 }

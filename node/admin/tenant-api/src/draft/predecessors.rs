@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use graticule_node_consensus::history::DocumentPath;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::Target;
 use graticule_node_policy::policy::TenantId;
 
 use super::{Draft, DraftKind, NextVersion, Proposal};
-use crate::refusal::{IN_PROGRESS, Refusal};
+use crate::refusal::Refusal;
 use crate::resources::Latest;
 
 impl Proposal<'_> {
@@ -18,21 +19,21 @@ impl Proposal<'_> {
             let detail = format!(
                 "`{tenant}` was published with `graticule apply`; run `graticule history erase {tenant} --predecessors`"
             );
-            return Err(Refusal::new(409, "not-managed", "Not managed by the API", detail));
+            return Err(Refusal::new(ProblemKind::NotManaged, detail));
         }
         self.check_access(tenant, &latest, true)?;
         if latest.rollout.is_some() || latest.is_mixed {
             let detail = format!(
                 "nodes have different versions of `{tenant}`; wait for its rollout, or replace its halted change"
             );
-            return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
+            return Err(Refusal::new(ProblemKind::RolloutInProgress, detail));
         }
         let life = latest.life();
         if life.is_none() {
             let detail = format!(
                 "`{tenant}` is the first incarnation of its id; to erase it, run `graticule tenant remove {tenant} --erase`"
             );
-            return Err(Refusal::new(409, "no-predecessors", "No predecessors", detail));
+            return Err(Refusal::new(ProblemKind::NoPredecessors, detail));
         }
         let existed = catalogue.has_erasable_predecessors(&DocumentPath::tenant(tenant));
         let mut change = None;

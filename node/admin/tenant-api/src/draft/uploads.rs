@@ -8,6 +8,7 @@ use graticule_node_consensus::history::{
     Catalogue, Change, Contents, DocumentPath, Revision, SignedDocument,
 };
 use graticule_node_control::history::HistoryState;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{METADATA, Object, PATH_PREFIX};
 use graticule_node_policy::policy::TenantId;
 use serde_json::Value;
@@ -56,7 +57,7 @@ impl Signer {
         let sign = |later: u64, contents| {
             let version = catalogue.latest_version(path).saturating_add(later);
             let signed = self.key.sign(mesh, path.clone(), version, contents);
-            signed.map_err(|error| Refusal::new(500, "cannot-sign", "Internal error", error))
+            signed.map_err(|error| Refusal::new(ProblemKind::CannotSign, error))
         };
         Ok(Revision { document: sign(1, new)?, fallback: sign(2, old)? })
     }
@@ -94,7 +95,7 @@ impl Proposal<'_> {
         if published.is_some() && catalogue.is_named_by_others(&upload.path) {
             let detail =
                 format!("an operator has named `{}` in another document; choose another name", upload.path);
-            return Err(Refusal::new(409, "description-shared", "Description shared", detail));
+            return Err(Refusal::new(ProblemKind::DescriptionShared, detail));
         }
         let others = catalogue.uploads(tenant).into_iter().filter(|other| other.path != upload.path);
         let bytes: usize =
@@ -103,7 +104,7 @@ impl Proposal<'_> {
             let limit = TENANT_BYTES_MAX >> 20;
             let detail =
                 format!("the descriptions of a tenant have at most {limit} MiB together; remove one first");
-            return Err(Refusal::new(409, "too-many-descriptions", "Too many descriptions", detail));
+            return Err(Refusal::new(ProblemKind::TooManyDescriptions, detail));
         }
         Ok(Some(revision))
     }

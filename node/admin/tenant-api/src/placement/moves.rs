@@ -8,6 +8,7 @@ use graticule_geo::Place;
 use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{MoveStep, NewMove, PlacementChange, PlacementSpread};
 use graticule_node_config::config::AdminRole;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_policy::policy::{PoolIndex, PoolName};
 use graticule_node_routing::placement::{Misplacement, Phase, PlacementOrder};
@@ -194,7 +195,7 @@ impl Move<'_> {
                 cause.problem().detail,
                 obstacle.problem().detail
             );
-            return Err(Refusal::new(409, "move-incomplete", "Move incomplete", detail));
+            return Err(Refusal::new(ProblemKind::MoveIncomplete, detail));
         }
         let mut change = switched?;
         if wanted.until == MoveStep::Finished {
@@ -262,7 +263,7 @@ impl Move<'_> {
         let detail = format!(
             "`{tenant}` cannot move to `{region}`: {cause}; change that, or choose another destination"
         );
-        Refusal::new(409, "destination-unavailable", "Destination unavailable", detail)
+        Refusal::new(ProblemKind::DestinationUnavailable, detail)
     }
 }
 

@@ -3,7 +3,7 @@
 use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{PlacementSpread, RolloutState, TenantRoute};
 use graticule_node_consensus::history::DocumentPath;
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
 use graticule_node_policy::policy::PoolName;
 use graticule_node_routing::placement::PlacementOrder;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::steps::Coordinator;
 use crate::call::random;
-use crate::refusal::{IN_PROGRESS, Refusal};
+use crate::refusal::Refusal;
 use crate::resources::Latest;
 use crate::{rollouts, writes};
 
@@ -170,7 +170,7 @@ impl ResidencyChange<'_> {
             if rollout.state == RolloutState::Rolling {
                 let detail =
                     "the new residency rules are still being rolled out; repeat the move to continue it";
-                return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
+                return Err(Refusal::new(ProblemKind::RolloutInProgress, detail));
             }
         }
         let spread = PlacementSpread {

@@ -15,7 +15,7 @@ use graticule_node_api::tenants::{
 use graticule_node_consensus::history::{PlacementStep, SubmitError};
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::placements::{HoldStarts, record};
-use graticule_node_control::problems::no_history;
+use graticule_node_control::problems::{ProblemKind, no_history};
 use graticule_node_editing::Target;
 use graticule_node_policy::policy::{Policy, PoolName, Tenant, TenantId};
 use graticule_node_routing::placement::{Phase, PlacementOrder};
@@ -207,7 +207,7 @@ impl<'c> Coordinator<'c> {
                 "a change of `{}` or its plan has not reached all nodes; see `graticule history show`",
                 self.id()
             );
-            return Err(Refusal::new(409, crate::refusal::IN_PROGRESS, "Rollout in progress", detail));
+            return Err(Refusal::new(ProblemKind::RolloutInProgress, detail));
         }
         let draining = match current.phase {
             // The call of a killed command may still be waiting, and would fail at a later order.
@@ -229,7 +229,7 @@ impl<'c> Coordinator<'c> {
             self.id(),
             current.region
         );
-        Err(Refusal::new(409, "hold-unconfirmed", "Hold not confirmed", detail))
+        Err(Refusal::new(ProblemKind::HoldUnconfirmed, detail))
     }
 
     /// Records the next order in the same place, and returns it.
@@ -286,33 +286,33 @@ pub(super) async fn catch_up(state: &TenantApiState) {
 
 pub(super) fn invalid(pointer: &str, detail: impl Display) -> Refusal {
     let error = FieldError { pointer: pointer.to_owned(), detail: detail.to_string(), help: None };
-    Refusal::new(422, "invalid-document", "Invalid value", "").with_errors(vec![error])
+    Refusal::new(ProblemKind::InvalidValue, "").with_errors(vec![error])
 }
 
 pub(super) fn no_primary(id: &TenantId) -> Refusal {
     let detail =
         format!("`{id}` has no primary; set `primary.region` to the region that has its database now");
-    Refusal::new(409, "no-primary", "No primary", detail)
+    Refusal::new(ProblemKind::NoPrimary, detail)
 }
 
 pub(super) fn hold_expired(id: &TenantId) -> Refusal {
     let detail = format!(
         "the hold of `{id}` has expired, and writes have resumed; hold it again and copy those, or release it"
     );
-    Refusal::new(409, "hold-expired", "Hold expired", detail)
+    Refusal::new(ProblemKind::HoldExpired, detail)
 }
 
 pub(super) fn unsaved(error: &std::io::Error) -> Refusal {
     let detail = format!(
         "the order may apply, but this node cannot save it: {error}; repeat the call at another node"
     );
-    Refusal::new(507, "not-saved", "Not saved", detail)
+    Refusal::new(ProblemKind::NotSaved, detail)
 }
 
 fn overtaken(id: &TenantId) -> Refusal {
     let detail =
         format!("another call or the expiry of a hold has come first; see `graticule tenant placement {id}`");
-    Refusal::new(409, "placement-changed", "Placement changed", detail)
+    Refusal::new(ProblemKind::PlacementChanged, detail)
 }
 
 /// Nodes of a lost region may still count as alive.

@@ -8,7 +8,7 @@ use graticule_gossip_core::{Member, MemberState, NodeName, RegionName, View};
 use graticule_node_api::{NewPurge, Problem, Purged, UnconfirmedPurge};
 use graticule_node_cache_core::{InvalidItem, MissedPurge, Purge, Selection};
 use graticule_node_control::peer_calls::{Audience, CallRouter, Deadline, Pace, Peers};
-use graticule_node_control::problems::{panicked, problem, tenant_index};
+use graticule_node_control::problems::{ProblemKind, panicked, tenant_index};
 use graticule_node_control::service::supervise;
 use graticule_node_control::tokens::AdminTokens;
 use graticule_node_data::{DataDirectory, StoreKind};
@@ -99,7 +99,7 @@ pub fn purge_fleet<'a>(
         tokens.check_purge(token, &id)?;
         if *purger.shared.readiness.joining.borrow() {
             let detail = "this node does not know all others yet; try again, or call another node";
-            return Err(problem(503, "joining", "The node is joining", detail.to_owned()));
+            return Err(ProblemKind::Joining.with(detail));
         }
         let snapshot = purger.shared.snapshot();
         let tenant =
@@ -236,7 +236,7 @@ fn check_host(tenant: &Tenant, host: &str) -> Result<(), Problem> {
 
 /// Returns the error for a purge that cannot be read.
 pub fn invalid(detail: &str) -> Problem {
-    problem(400, "bad-purge", "Invalid purge", detail.to_owned())
+    ProblemKind::BadPurge.with(detail)
 }
 
 /// Their hashes must fit into one call between nodes.

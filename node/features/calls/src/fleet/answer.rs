@@ -10,7 +10,7 @@ use graticule_node_archive::ArchiveError;
 use graticule_node_calls_core::{Found, Owner, Report, Search, UsageQuery};
 use graticule_node_control::disks::{DiskArchive, Figures, Part, Span};
 use graticule_node_control::peer_calls::{Access, CallRefusal, CallRouter, LargeJson, PeerCall};
-use graticule_node_control::problems::{bad_query, panicked, problem};
+use graticule_node_control::problems::{ProblemKind, bad_query, panicked};
 use graticule_node_control::regional::is_permitted;
 use graticule_node_data::DiskId;
 use graticule_node_mesh::framing::ADMIN_BODY_BYTES_MAX;
@@ -222,7 +222,7 @@ impl<Q> Inquiry<Q> {
 }
 
 fn unavailable(detail: &str) -> Problem {
-    problem(503, "calls-unavailable", "Calls are unavailable", detail.to_owned())
+    ProblemKind::CallsUnavailable.with(detail)
 }
 
 /// Shorter than the time for which a node waits for another.

@@ -8,7 +8,7 @@ use graticule_node_api::tenants::Coverage;
 use graticule_node_api::{Problem, UnconfirmedNode};
 use graticule_node_control::disks::{Gathered, Part, Subject};
 use graticule_node_control::peer_calls::{Absent, Answers, Audience, CallError, Deadline, LargeJson, Pace};
-use graticule_node_control::problems::{panicked, problem};
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_control::regional::is_permitted;
 use graticule_node_data::DiskId;
 use graticule_node_policy::policy::{Policy, Tenant};
@@ -65,7 +65,7 @@ fn permitted<'p>(
     let current = policy.tenant_in_life(id, &tenant.life).and_then(|index| policy.tenant(index));
     let Some(current) = current.filter(|current| current.portal.is_some()) else {
         let detail = format!("`{id}` has no call log; add `[portal]` to its document or its plan");
-        return Err(problem(409, "no-portal", "No portal", detail));
+        return Err(ProblemKind::NoPortal.with(detail));
     };
     if is_permitted(policy, current, &fleet_calls.peers.region) {
         return Ok(&**current);
@@ -82,7 +82,7 @@ fn permitted<'p>(
         "this node is in {}, which may not have the calls of `{id}`; {advice}",
         fleet_calls.peers.region
     );
-    Err(problem(409, "outside-regions", "Outside the tenant's regions", detail))
+    Err(ProblemKind::OutsideRegions.with(detail))
 }
 
 async fn ask<Q: Question>(

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_control::peer_calls::{Access, CallRefusal, Opaque, PeerCall, Preference, first_reply};
-use graticule_node_control::problems::problem;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::regional::{find_tenant, is_permitted};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_portal_core::form::Fields;
@@ -199,7 +199,7 @@ pub(super) async fn answer_peer(
     };
     let Some(sealed) = answering.await else {
         let detail = format!("this node does not serve the portal of `{id}`, or has other keys for it");
-        return Err(problem(409, "no-portal", "No portal", detail).into());
+        return Err(ProblemKind::NoPortal.with(detail).into());
     };
     Ok(Opaque(sealed.into()))
 }
