@@ -71,8 +71,8 @@ pub(super) async fn survey(observer: &Arc<Observer>) -> Option<PoolSurvey> {
         let members = pools.flat_map(|pool| pool.state.members()).filter(|member| is_in_use(member));
         members.map(|member| member.address).collect::<BTreeSet<_>>().into_iter().take(BACKENDS_MAX).collect()
     };
-    let results = connect(observer, observer.background.run(unchecked).await?).await;
-    observer.background.run(move || judge(&snapshot, &results)).await
+    let results = connect(observer, observer.background.run(unchecked).await.ok()?).await;
+    observer.background.run(move || judge(&snapshot, &results)).await.ok()
 }
 
 fn judge(snapshot: &Snapshot, results: &BTreeMap<SocketAddr, bool>) -> PoolSurvey {

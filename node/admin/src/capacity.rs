@@ -35,7 +35,7 @@ pub(super) async fn get(
         let scope = DemandQuery { tenant: parameters(query)?.tenant, pool: None };
         let capacity = Box::pin(of_fleet(&state, &scope, bearer(&headers))).await?;
         let encoding = state.background.run(move || serde_json::to_vec(&capacity).unwrap_or_default());
-        encoding.await.ok_or_else(panicked)
+        encoding.await.map_err(|_| panicked())
     };
     json.await.map_or_else(problems::problem, |json| {
         ([(header::CONTENT_TYPE, "application/json")], json).into_response()
@@ -102,7 +102,7 @@ pub(super) async fn of_fleet(
         sums.incomplete_regions = unanswered.values().cloned().collect();
         sums.finish(&policy, unanswered.keys().map(ToString::to_string).collect())
     });
-    summing.await.ok_or_else(panicked)
+    summing.await.map_err(|_| panicked())
 }
 
 async fn of_node(state: &AdminState, scope: DemandQuery) -> Result<LargeJson<NodeLoad>, CallRefusal> {
@@ -115,7 +115,7 @@ async fn of_node(state: &AdminState, scope: DemandQuery) -> Result<LargeJson<Nod
     let measuring = state
         .background
         .run(move || NodeLoad::measure(&shared, &*clock, &scope).map(|load| LargeJson::encode(&load)));
-    Ok(measuring.await.ok_or_else(panicked)??)
+    Ok(measuring.await??)
 }
 
 /// KEDA waits for 3 s.

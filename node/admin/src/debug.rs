@@ -79,5 +79,5 @@ async fn own_report(state: &AdminState) -> Result<LargeJson<DebugReport>, Proble
             omitted_metrics: metrics.omitted,
         })
     };
-    state.background.run(encode).await.ok_or_else(panicked)
+    state.background.run(encode).await.map_err(|_| panicked())
 }

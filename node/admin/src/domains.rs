@@ -70,7 +70,7 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
         .domains;
         domains.into_iter().find(|domain| domain.host == pattern.to_string())
     });
-    let Some(domain) = finding.await.flatten().filter(|domain| {
+    let Some(domain) = finding.await.ok().flatten().filter(|domain| {
         domain.orderer.is_some()
             || !matches!(domain.state.as_str(), "file" | "uploaded" | "key-lost" | "unmanaged")
     }) else {

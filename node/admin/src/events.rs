@@ -81,7 +81,7 @@ impl Sample {
             return Some(self.changes.clone());
         }
         let now = Arc::clone(self);
-        background.run(move || now.observed.events_since(&before.observed)).await
+        background.run(move || now.observed.events_since(&before.observed)).await.ok()
     }
 }
 
@@ -117,7 +117,7 @@ async fn keep_sampling(state: Arc<AdminState>, samples: watch::Sender<Arc<Sample
             Sample { observed, number, changes }
         });
         // The computation panicked. Returning closes the channel, which ends all subscriptions.
-        let Some(now) = compared.await else { return };
+        let Ok(now) = compared.await else { return };
         if !now.changes.is_empty() {
             samples.send_replace(Arc::new(now));
         }

@@ -35,7 +35,7 @@ pub(super) async fn answer(
     let background = Arc::clone(&state.background);
     let state = Arc::clone(state);
     let forecast = background.run(move || estimate(&state, &leaving, &status.items(), &traffic.items()));
-    forecast.await.ok_or_else(|| ProblemKind::Panicked.with("the forecast failed; see the log of this node"))
+    forecast.await.map_err(|_| ProblemKind::Panicked.with("the forecast failed; see the log of this node"))
 }
 
 /// Waits until every reachable node has reported its rates, for which it needs two samples.
@@ -47,7 +47,7 @@ pub(super) async fn rates_are_known(state: &AdminState, status: &Arc<FleetList>,
         let list = Arc::clone(status);
         let has_rates =
             |status: &Reported<Status>| status.item.error.is_some() || status.item.received_per_s.is_some();
-        if state.background.run(move || list.items().iter().all(has_rates)).await != Some(false) {
+        if state.background.run(move || list.items().iter().all(has_rates)).await != Ok(false) {
             break;
         }
         let _ = rounds.changed().await;

@@ -49,7 +49,7 @@ pub(super) async fn overview(
         let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
         // Each of 1,000 changes can have many documents.
         let encode = move || Json(api::History { confirmed, ..describe(&known, mesh) }).into_response();
-        state.background.run(encode).await.ok_or_else(panicked)
+        state.background.run(encode).await.map_err(|_| panicked())
     };
     describing.await.unwrap_or_else(problem)
 }
@@ -284,7 +284,7 @@ async fn read_large<T: DeserializeOwned + 'static, U: Send + 'static>(
 ) -> Result<U, Problem> {
     let body = long_bodies::read(body, BODY_BYTES_MAX).await?;
     let converted = state.background.run(move || read(&body).and_then(convert)).await;
-    converted.ok_or_else(panicked)?
+    converted.map_err(|_| panicked())?
 }
 
 fn recovery_proof(api::NewRecovery { proof, order }: api::NewRecovery) -> Result<RecoveryProof, Problem> {

@@ -57,8 +57,8 @@ pub(super) async fn check_delegation(observer: &Observer, DelegationCheck(found)
     observer.own_lists.until_findings_are_read().await;
     loop {
         let policy = Arc::clone(&observer.shared.snapshot().policy);
-        let mut zone =
-            observer.background.run(move || describe_zone(&policy, |_, _| false, |_| false)).await.flatten();
+        let describe = move || describe_zone(&policy, |_, _| false, |_| false);
+        let mut zone = observer.background.run(describe).await.ok().flatten();
         if let Some(zone) = &mut zone {
             Box::pin(check_zone(&observer.world, zone)).await;
         }

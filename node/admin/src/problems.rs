@@ -41,7 +41,7 @@ pub(super) async fn in_background(
     respond: impl FnOnce(&AdminState) -> Response + Send + 'static,
 ) -> Response {
     let background = Arc::clone(&state.background);
-    background.run(move || respond(&state)).await.unwrap_or_else(|| problem(panicked()))
+    background.run(move || respond(&state)).await.unwrap_or_else(|_| problem(panicked()))
 }
 
 /// Returns the error for calls from web pages. Any page that an operator opens could make the browser

@@ -13,8 +13,10 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{List, PoolSurvey, Reported, SourceFile, Survey};
 use graticule_node_config::config::AdminRole;
-use graticule_node_control::peer_calls::{Access, Audience, CallRouter, Deadline, LargeJson, Pace, PeerCall};
-use graticule_node_control::problems::{ProblemKind, panicked};
+use graticule_node_control::peer_calls::{
+    Access, Audience, CallRefusal, CallRouter, Deadline, LargeJson, Pace, PeerCall,
+};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::bearer;
 use tokio::time::timeout;
 
@@ -95,7 +97,7 @@ async fn pools(state: &Arc<AdminState>, token: Option<&str>) -> Vec<Reported<Poo
             return Ok(backend_probes::survey(&state.observer()).await);
         }
         let json = state.peers.ask(&node, &SurveyPools, token).await?;
-        state.background.run(move || json.parse()).await.ok_or_else(panicked)?
+        state.background.run(move || json.parse()).await.map_err(CallRefusal::from)?
     };
     let audience = Audience::Nodes(nodes.values().cloned().collect());
     let answers = state.peers.ask_all(audience, Pace::AllAtOnce, Deadline::PerCall, ask).await;

@@ -83,7 +83,7 @@ pub(super) async fn keep(observer: &Arc<Observer>, data: &DataDirectory) {
             let symptoms = Symptoms::now(&own, &pending);
             (symptoms.text(), symptoms.len(), pending)
         };
-        let Some((text, entries, rest)) = observer.background.run(update).await else { return };
+        let Ok((text, entries, rest)) = observer.background.run(update).await else { return };
         pending = rest;
         file.set(text);
         if let Some(order) = erasure {

@@ -154,7 +154,7 @@ async fn page(state: &AdminState, log: &UsageLog, after: Option<String>) -> Resu
 
 /// Encodes a result on another thread, because it can be large.
 async fn respond<T: Serialize + Send + 'static>(state: &AdminState, result: T) -> Result<Response, Problem> {
-    state.background.run(move || Json(result).into_response()).await.ok_or_else(panicked)
+    state.background.run(move || Json(result).into_response()).await.map_err(|_| panicked())
 }
 
 async fn from_archive<T>(reading: impl Future<Output = Result<T, ArchiveError>>) -> Result<T, Problem> {
@@ -169,7 +169,7 @@ async fn from_store<T: Send + 'static>(
     log: &UsageLog,
     call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError> + Send + 'static,
 ) -> Result<T, Problem> {
-    log.with_store(call).await.ok_or_else(panicked)?.map_err(|error| match error {
+    log.with_store(call).await.map_err(|_| panicked())?.map_err(|error| match error {
         UsageError::UnknownCursor => ProblemKind::UnknownCursor.with(error),
         _ => ProblemKind::UsageUnavailable.with(format!("{}: {error}", UsageStore::FILE)),
     })

@@ -99,7 +99,7 @@ impl ArchiveKeeper {
                     keeper.archive.wake(RESIDENCY);
                 }
             });
-            comparing.await;
+            let _ = comparing.await;
             sleep(COMPARISON_PAUSE).await;
         }
     }

@@ -111,7 +111,7 @@ async fn keep_series(keeper: &Arc<DemandKeeper>) {
         }
     }
     let own = Arc::clone(keeper);
-    keeper.background.run(move || own.restore(&saved)).await;
+    let _ = keeper.background.run(move || own.restore(&saved)).await;
     let mut schedule = Schedule::default();
     let mut erasure: Option<ErasureOrder> = None;
     loop {
@@ -119,8 +119,8 @@ async fn keep_series(keeper: &Arc<DemandKeeper>) {
         let updated = keeper.background.run(move || own.update(&own_file, schedule)).await;
         if let Some(order) = erasure {
             let result = match updated {
-                Some(_) => file.store().flush().await,
-                None => Err(io::Error::other("updating the series has panicked")),
+                Ok(_) => file.store().flush().await,
+                Err(_) => Err(io::Error::other("updating the series has panicked")),
             };
             order.finish(result);
         }
@@ -141,7 +141,7 @@ async fn sample_requests(keeper: &Arc<DemandKeeper>) {
                 next.add_round(rounds.into_iter().flatten());
                 shared.outlook.shares.store(Arc::new(next));
             });
-            adding.await;
+            let _ = adding.await;
             sleep(SAMPLE_INTERVAL).await;
         }
         outlook.shares.store(Arc::default());

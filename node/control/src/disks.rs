@@ -181,7 +181,7 @@ impl Disks {
     /// Adds what this node has observed to the list.
     pub async fn refresh(self: &Arc<Self>) {
         let disks = Arc::clone(self);
-        self.background.run(move || disks.update(DiskList::default())).await;
+        let _ = self.background.run(move || disks.update(DiskList::default())).await;
     }
 
     fn update(&self, other: DiskList) {

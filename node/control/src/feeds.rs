@@ -268,7 +268,7 @@ impl Feeds {
             let started = Background::start("feeds", self.threads)?;
             self.thread.get_or_init(|| started)
         };
-        thread.run(job).await.ok_or_else(|| io::Error::other("it panicked"))
+        thread.run(job).await.map_err(|_| io::Error::other("it panicked"))
     }
 }
 

@@ -283,7 +283,7 @@ impl HistoryHandle {
         bytes: usize,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        if bytes <= INLINE_BYTES_MAX { Some(job()) } else { self.background.run(job).await }
+        if bytes <= INLINE_BYTES_MAX { Some(job()) } else { self.background.run(job).await.ok() }
     }
 
     /// Runs a step of a backup on the background thread.
@@ -291,7 +291,7 @@ impl HistoryHandle {
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, BackupError> {
-        self.background.run(job).await.ok_or(BackupError::Panicked)
+        self.background.run(job).await.map_err(|_| BackupError::Panicked)
     }
 
     /// Returns the encoded response to a request of another node.
@@ -312,7 +312,8 @@ impl HistoryHandle {
 
     /// Encodes a page, and returns it with the remaining ones, if there are any.
     pub(crate) async fn next_page(&self, mut pages: Pages) -> Option<(Bytes, Option<Pages>)> {
-        self.background.run(move || Some((pages.next()?, (!pages.is_finished()).then_some(pages)))).await?
+        let encode = move || Some((pages.next()?, (!pages.is_finished()).then_some(pages)));
+        self.background.run(encode).await.ok()?
     }
 
     /// Returns all kept texts of a document, the oldest first. Unlike [`Catalogue::texts`], it reads the disk.
@@ -327,7 +328,10 @@ impl HistoryHandle {
         };
         let catalogue = Arc::clone(catalogue);
         let path = path.clone();
-        self.background.run(move || catalogue.texts_with(&path, &archived)).await.ok_or(TextsError::Stopped)
+        self.background
+            .run(move || catalogue.texts_with(&path, &archived))
+            .await
+            .map_err(|_| TextsError::Stopped)
     }
 
     pub fn state(&self) -> Arc<HistoryState> {

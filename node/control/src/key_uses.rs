@@ -91,7 +91,7 @@ async fn keep(keeper: &Arc<KeyUseKeeper>) {
     let saved: Saved = file.load_json(BYTES_MAX).await;
     let is_empty = saved.tenants.is_empty();
     let own = Arc::clone(keeper);
-    keeper.background.run(move || restore(&own, saved)).await;
+    let _ = keeper.background.run(move || restore(&own, saved)).await;
     let mut reports = Vec::new();
     if is_empty {
         while let Either::Right((order, _)) =
@@ -118,7 +118,7 @@ async fn keep(keeper: &Arc<KeyUseKeeper>) {
                     own_file.set(encode(&own));
                 }
             });
-            updating.await;
+            let _ = updating.await;
         } else {
             drop(snapshot);
         }

@@ -155,7 +155,7 @@ async fn offer(shared: &NodeState, background: &Background, lacked_by_peer: usiz
         let served = served.into_iter().filter_map(|host| host.service()).map(ToString::to_string).collect();
         Offer { is_cordoned: snapshot.is_cordoned_here(), served }
     };
-    background.run(offer).await
+    background.run(offer).await.ok()
 }
 
 /// Returns a peer to give way to, and the tenants that it serves in place of this node. `previous` is the last such peer.
@@ -174,7 +174,7 @@ async fn find_peer(
     let now = watcher.clock.now();
     let counts = move |source: &SourceStatus| !has_been_ready || ends_readiness(source, now);
     let scanned = Arc::clone(&snapshot);
-    let shortage = watcher.background.run(move || shortage(&scanned, counts)).await?;
+    let shortage = watcher.background.run(move || shortage(&scanned, counts)).await.ok()?;
     if shortage.users.is_empty() {
         return None;
     }
@@ -194,7 +194,7 @@ async fn find_peer(
                 let is_in_service = is_cordoned || !offer.is_cordoned;
                 shortage.tenants(|service| is_in_service && offer.served.contains(service))
             };
-            let tenants = watcher.background.run(served).await?;
+            let tenants = watcher.background.run(served).await.ok()?;
             (!tenants.is_empty()).then_some((node, tenants))
         }
     };

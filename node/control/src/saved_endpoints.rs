@@ -78,7 +78,7 @@ async fn keep(keeper: &EndpointKeeper) {
                 file.set(encode(&endpoints, &region));
                 Arc::new(endpoints)
             });
-            if let Some(endpoints) = updating.await {
+            if let Ok(endpoints) = updating.await {
                 (known, seen, is_current) = (endpoints, updated, true);
             }
         }

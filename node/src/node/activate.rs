@@ -86,7 +86,7 @@ impl Activation {
         let follow = move || {
             (before.request_counters.follow(&before.policy, &following), before.budgets.follow(&following))
         };
-        let (request_counters, budgets) = self.background.run(follow).await?;
+        let (request_counters, budgets) = self.background.run(follow).await.ok()?;
         let mesh = self.tracking.set_fleet(&policy.fleet);
         tracing::info!(version = policy.fleet.version.0, digest = %policy.digest, "documents activated");
         self.shared.update(|snapshot| {

@@ -76,7 +76,7 @@ impl Eraser<'_> {
         let mut backoff = BACKOFF;
         let saved = loop {
             let file = self.file.clone();
-            match self.thread.run(move || file.load(FILE_BYTES_MAX, decode)).await.transpose() {
+            match self.thread.run(move || file.load(FILE_BYTES_MAX, decode)).await.ok().transpose() {
                 Ok(loaded) => break loaded.and_then(Loaded::current),
                 // Repeating old erasures would delete all files that the same passing error makes unreadable.
                 Err(error) => fail(self.stores, format!("cannot read {}: {error}", StoreKind::Erased.path())),
@@ -125,7 +125,7 @@ impl Eraser<'_> {
                 .collect::<Option<BTreeSet<_>>>()
                 .map(Arc::new)
         });
-        let tenants = finding.await.flatten();
+        let tenants = finding.await.ok().flatten();
         sleep(if tenants.is_some() { LAST_COUNTS_TIME } else { POLICY_POLL_INTERVAL }).await;
         tenants
     }

@@ -98,7 +98,7 @@ where
         poll(is_requested, &mut updates);
         (poll, updates)
     });
-    polled.await
+    polled.await.ok()
 }
 
 impl Publisher {

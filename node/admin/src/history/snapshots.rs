@@ -86,8 +86,11 @@ pub(crate) async fn restore(
             load(&state, history, &archived).await?
         } else {
             let start = body.len().min(json.len() + 1);
-            let decoded =
-                state.background.run(move || Snapshot::decode(&body[start..])).await.ok_or_else(panicked)?;
+            let decoded = state
+                .background
+                .run(move || Snapshot::decode(&body[start..]))
+                .await
+                .map_err(|_| panicked())?;
             Box::new(decoded.map_err(|error| ProblemKind::BadSnapshot.with(error))?)
         };
         committed(history.restore(snapshot, proof).await)

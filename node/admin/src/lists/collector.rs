@@ -101,7 +101,7 @@ impl Collector {
                 }
             }
         });
-        read.await
+        read.await.ok()
     }
 
     async fn read_remote(&self, reporter: &Reporter, mut position: Option<String>) -> Option<String> {
@@ -134,7 +134,7 @@ impl Collector {
     ) -> Option<Progress> {
         let part = self.part(reporter);
         let list = Arc::clone(&self.list);
-        self.state.background.run(move || list.update(|log| part.merge_answer(log, answer))).await?
+        self.state.background.run(move || list.update(|log| part.merge_answer(log, answer))).await.ok()?
     }
 
     /// Removes the items of all nodes except `reporters`.
@@ -144,7 +144,7 @@ impl Collector {
         }
         let nodes: BTreeSet<_> = reporters.iter().map(|reporter| reporter.node.to_string()).collect();
         let list = Arc::clone(&self.list);
-        self.state.background.run(move || list.update(|log| retain_nodes(log, &nodes))).await;
+        let _ = self.state.background.run(move || list.update(|log| retain_nodes(log, &nodes))).await;
     }
 
     /// Applies the erasures since `earlier`, and returns all. A node that is down or was restarted cannot withdraw its records.
@@ -152,10 +152,8 @@ impl Collector {
         let done = erasure::done(&self.state.shared);
         if is_record(self.key.list.list) && done.digest() != earlier.digest() {
             let (list, erasures) = (Arc::clone(&self.list), done.clone());
-            self.state
-                .background
-                .run(move || list.update(|log| erasure::apply(log, &erasures, &earlier)))
-                .await;
+            let erase = move || list.update(|log| erasure::apply(log, &erasures, &earlier));
+            let _ = self.state.background.run(erase).await;
         }
         done
     }

@@ -49,7 +49,7 @@ pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, problems: Arc<Fle
             (reports.traffic.len() + reports.tunnels.len()) as u32
         };
         let items = state.background.run(update).await;
-        if items.is_some() {
+        if items.is_ok() {
             problems.finish_round();
         }
         sleep(interval_min.max(INTERVAL_PER_ITEM * items.unwrap_or(0))).await;

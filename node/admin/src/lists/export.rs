@@ -65,7 +65,7 @@ async fn copy(state: &AdminState, sources: &[NodeName]) -> Option<ProblemSeries>
     for source in sources {
         if let Ok(json) = state.peers.ask(source, &CopySeries, None).await {
             let parse = move || json.parse().ok().map(ProblemSeries::from_iter);
-            return state.background.run(parse).await.flatten();
+            return state.background.run(parse).await.ok()?;
         }
     }
     None
@@ -73,7 +73,7 @@ async fn copy(state: &AdminState, sources: &[NodeName]) -> Option<ProblemSeries>
 
 async fn series_of(state: &AdminState, list: Arc<FleetList>) -> Option<ProblemSeries> {
     let _ = list.rounds().wait_for(|rounds| *rounds > 0).await;
-    state.background.run(move || ProblemSeries::of(&list.items::<Finding>())).await
+    state.background.run(move || ProblemSeries::of(&list.items::<Finding>())).await.ok()
 }
 
 /// Asks for the series of the metric of problems.

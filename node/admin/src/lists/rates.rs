@@ -33,7 +33,7 @@ pub(crate) async fn sample_rates(observer: &Arc<Observer>) {
         let sampled = Arc::clone(observer);
         let sample =
             move || sampled.own_lists.rates.sample(&sampled.shared.snapshot(), sampled.world.clock.now());
-        observer.background.run(sample).await;
+        let _ = observer.background.run(sample).await;
         let tenants = observer.shared.snapshot().policy.tenants.len() as u32;
         sleep(INTERVAL_MIN.max(INTERVAL_PER_TENANT * tenants)).await;
     }

@@ -103,8 +103,8 @@ pub(super) async fn answer_peer(
             written(&delta)
         )
     });
-    let failed = || ProblemKind::Panicked.with("the list could not be read");
-    Ok(LargeJson::from_encoded(report.await.ok_or_else(failed)?))
+    let failed = |_| ProblemKind::Panicked.with("the list could not be read");
+    Ok(LargeJson::from_encoded(report.await.map_err(failed)?))
 }
 
 /// Serializes a delta as an [`Update`]. Its values are JSON already.

@@ -132,7 +132,7 @@ impl Subscription {
             (delta.position, delta.has_more, (!is_empty).then(|| written(&delta)))
         });
         let (position, has_more, update) =
-            read.await.ok_or("the node could not read its lists; see its log")?;
+            read.await.map_err(|_| "the node could not read its lists; see its log")?;
         self.watched[at].position = Some(position);
         if let Some(update) = update {
             let id = id(&self.watched);

@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::ApiList;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_control::problems::panicked;
 use graticule_node_editing::{Action, DEFAULT_PREFIX, Target, apis, entity_tag};
 
 use crate::call::{Call, EXPECTED_NAME};
@@ -38,7 +37,7 @@ pub(super) async fn put(
         None => return Err(writes::no_signing_key()),
     };
     let body = long_bodies::read(body, Upload::BODY_BYTES_MAX).await?;
-    let upload = state.background.run(move || Upload::read(path, body)).await.ok_or_else(panicked)??;
+    let upload = state.background.run(move || Upload::read(path, body)).await??;
     let mut api = call.options.api.clone();
     api.insert("file".to_owned(), upload.path.as_str().into());
     api.insert(DEFAULT_PREFIX.to_owned(), upload.default_prefix().into());

@@ -13,7 +13,7 @@ use axum::response::Response;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
-use graticule_node_control::problems::{ProblemKind, panicked};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{Object, PATH_PREFIX, Precondition, Target, entity_tag, parse_object};
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId, TopUp};
@@ -277,7 +277,7 @@ pub(super) async fn body(
     let bytes = bytes(body).await?;
     let parsed = state.background.run(move || parse_object(if bytes.is_empty() { default } else { &bytes }));
     let bad = |error| Refusal::new(ProblemKind::BadBody, "").with_errors(vec![field_error(error)]);
-    parsed.await.ok_or_else(panicked)?.map_err(bad)
+    parsed.await?.map_err(bad)
 }
 
 pub(super) async fn bytes(body: Body) -> Result<Bytes, Refusal> {

@@ -6,7 +6,6 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use graticule_node_calls::fleet::{self as calls, CallSearch};
 use graticule_node_calls_core::{Days, Filter};
-use graticule_node_control::problems::panicked;
 use graticule_node_editing::Target;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_usage_core::month_of;
@@ -27,7 +26,7 @@ pub(super) async fn list(state: &TenantApiState, call: &Call) -> Result<Response
     };
     let tenant = tenant(state, call)?;
     let page = calls::calls(&state.calls, &tenant, search).await?;
-    Ok(state.background.run(move || Json(page).into_response()).await.ok_or_else(panicked)?)
+    Ok(state.background.run(move || Json(page).into_response()).await?)
 }
 
 pub(super) async fn locations(state: &TenantApiState, call: &Call) -> Result<Response, Refusal> {
@@ -36,7 +35,7 @@ pub(super) async fn locations(state: &TenantApiState, call: &Call) -> Result<Res
         Days::of_month(&month).ok_or_else(|| Refusal::parameter("month", "expected a month since 1970"))?;
     let tenant = tenant(state, call)?;
     let locations = calls::locations(&state.calls, &tenant, days).await?;
-    Ok(state.background.run(move || Json(locations).into_response()).await.ok_or_else(panicked)?)
+    Ok(state.background.run(move || Json(locations).into_response()).await?)
 }
 
 fn tenant(state: &TenantApiState, call: &Call) -> Result<Arc<Tenant>, Refusal> {

@@ -14,7 +14,6 @@ use graticule_node_api::tenants::{DomainResource, Rollout};
 use graticule_node_api::{Domain, Domains};
 use graticule_node_consensus::history::Change;
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_control::problems::panicked;
 use graticule_node_editing::{Target, entity_tag};
 use graticule_node_policy::document::ClaimedHost;
 use graticule_node_policy::policy::{HostProof, Policy, Receiving, Tenant, TenantId};
@@ -39,7 +38,7 @@ pub(super) async fn list(
     let of_zone = checks.run(&state.world, &state.domains, &mut all);
     let (found, ()) = tokio::join!(listing.look_up(), of_zone);
     let domains = listing.describe(all, found).await?;
-    Ok(state.background.run(move || Json(domains).into_response()).await.ok_or_else(panicked)?)
+    Ok(state.background.run(move || Json(domains).into_response()).await?)
 }
 
 pub(super) async fn get(
@@ -187,7 +186,7 @@ impl<'l> Listing<'l> {
             document
                 .map(|document| (Claimant::of(&document, &life, policy.fleet.dns.as_ref()), document.hosts()))
         });
-        let (claimant, hosts) = reading.await.ok_or_else(panicked)??;
+        let (claimant, hosts) = reading.await??;
         Ok(Self { state, history, checks: true, tenant, version, is_settled, claimant, hosts })
     }
 
@@ -270,7 +269,7 @@ impl<'l> Listing<'l> {
             }
             all
         });
-        Ok(describing.await.ok_or_else(panicked)?)
+        Ok(describing.await?)
     }
 
     /// Returns for each host why it is not served, in case it is unproven.

@@ -3,7 +3,7 @@
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_control::problems::{ProblemKind, panicked};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{OWNER, Object, from_toml};
 use graticule_node_policy::policy::TenantId;
 use serde_json::Value;
@@ -31,7 +31,7 @@ pub(super) async fn authorize(state: &TenantApiState, call: &Call) -> Result<(),
     // Most tenants have no owner, and need not be parsed.
     let owner = if text.contains(OWNER) {
         let read = move || of(&from_toml(&text).ok()?).map(str::to_owned);
-        state.background.run(read).await.ok_or_else(panicked)?
+        state.background.run(read).await?
     } else {
         None
     };
@@ -62,7 +62,7 @@ pub(super) async fn authorize_for_predecessors(
             .filter_map(|kept| kept.contents.as_ref())
             .all(|text| shows_text(&caller, &text.to_text()))
     };
-    if state.background.run(owns_all).await.ok_or_else(panicked)? {
+    if state.background.run(owns_all).await? {
         return Ok(());
     }
     let detail = format!("`{tenant}` has had another owner; use an operator's token");

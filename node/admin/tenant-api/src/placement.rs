@@ -55,8 +55,7 @@ pub(super) async fn list(state: &TenantApiState, call: &Call) -> Result<Response
         return Ok(Json(PlacementSummary::default()).into_response());
     }
     let hold_starts = state.placements.hold_starts();
-    let summary =
-        state.background.run(move || summarize(&snapshot, &hold_starts)).await.ok_or_else(panicked)?;
+    let summary = state.background.run(move || summarize(&snapshot, &hold_starts)).await?;
     Ok(Json(summary).into_response())
 }
 
@@ -112,7 +111,7 @@ async fn authorize(state: &TenantApiState, call: &Call) -> Result<(), Refusal> {
     let history = state.history.as_ref().ok_or_else(no_history)?;
     let latest = Latest::of(&history.state().catalogue, call.tenant()?);
     let is_managed = latest.is_managed();
-    let document = state.background.run(move || latest.document()).await.ok_or_else(panicked)??;
+    let document = state.background.run(move || latest.document()).await??;
     if is_managed || document.is_none() {
         return Ok(());
     }
@@ -154,11 +153,8 @@ async fn respond(
 ) -> Result<Response, Refusal> {
     let encode = move || Json(body).into_response();
     // Only a failover has a long response, and writes wait for that of a hold.
-    let response = if call.route == TenantRoute::FailOver {
-        state.background.run(encode).await.ok_or_else(panicked)?
-    } else {
-        encode()
-    };
+    let response =
+        if call.route == TenantRoute::FailOver { state.background.run(encode).await? } else { encode() };
     Ok(call
         .options
         .conclude(Some(requirement::with_left(spread.unconfirmed_nodes, &spread.left_nodes)), response)

@@ -70,7 +70,7 @@ pub(super) async fn end_sessions(
 ) -> Result<Response, Refusal> {
     let id = call.tenant()?;
     let latest = Latest::of(&history.confirmed_state().await?.catalogue, id);
-    let document = state.background.run(move || latest.document()).await.ok_or_else(panicked)??;
+    let document = state.background.run(move || latest.document()).await??;
     let document = document.ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
     let old = document.get(EPOCH).and_then(Value::as_u64).unwrap_or_default();
     // With the time, no number is used twice after a document has gone back to an earlier text.
@@ -87,7 +87,7 @@ pub(crate) async fn domains(state: &TenantApiState, tenant: &Tenant) -> Option<V
     };
     let latest = Latest::of(&history.state().catalogue, &tenant.id);
     // The history can be ahead of the documents in force, and have the next tenant with this id.
-    let (life, latest) = state.background.run(move || (latest.life(), latest)).await?;
+    let (life, latest) = state.background.run(move || (latest.life(), latest)).await.ok()?;
     if life.is_some_and(|life| life != tenant.life) {
         return None;
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_control::problems::panicked;
 use graticule_node_editing::{Edit, Operation};
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_portal::backend::{PortalEdit, PortalEditError, Published};
@@ -90,7 +89,7 @@ async fn derive_in_background(
     let own = Arc::clone(portal_edit);
     let policy = Arc::clone(&state.shared.snapshot().policy);
     let deriving = state.background.run(move || derive_from(&own, &known, &policy));
-    deriving.await.ok_or_else(|| Refusal::from(panicked()))?
+    deriving.await.map_err(Refusal::from)?
 }
 
 fn derive_from(

@@ -48,7 +48,7 @@ pub(super) async fn watch(state: &TenantApiState, history: &HistoryHandle) {
         // The checks go on meanwhile, because one may hold a place in the queue of the background thread.
         let round = async {
             sleep(ROUND_TIME).await;
-            let (schedule, due) = planning.await?;
+            let (schedule, due) = planning.await.ok()?;
             let fleet = if due.is_empty() { Vec::new() } else { fleet_addresses(&state.domains).await };
             Some((schedule, due, fleet))
         };

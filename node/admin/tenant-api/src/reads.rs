@@ -8,7 +8,6 @@ use graticule_node_api::tenants::{
 };
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions, KeptText};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_control::problems::panicked;
 use graticule_node_editing::{self as editing, METADATA, Object, Target, entity_tag};
 use graticule_node_policy::policy::{PlanName, TenantId};
 use graticule_node_reader::source::Source;
@@ -32,7 +31,7 @@ pub(super) async fn in_background(
     respond: impl FnOnce(&HistoryState, &Call) -> Result<Response, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
     let known = history.state();
-    state.background.run(move || respond(&known, &call)).await.ok_or_else(panicked)?
+    state.background.run(move || respond(&known, &call)).await?
 }
 
 /// Returns a tenant or a consumer.

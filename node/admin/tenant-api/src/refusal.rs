@@ -8,10 +8,11 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::Problem;
 use graticule_node_api::tenants::{FieldError, TenantProblem};
 use graticule_node_consensus::history::SubmitError;
-use graticule_node_control::problems::ProblemKind;
+use graticule_node_control::problems::{ProblemKind, panicked};
 use graticule_node_editing::{InvalidValue, Target};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_runtime::task::Panicked;
 
 /// The response to a call that has failed.
 #[derive(Debug)]
@@ -95,6 +96,12 @@ impl From<Problem> for Refusal {
             help: None,
             errors: Vec::new(),
         }))
+    }
+}
+
+impl From<Panicked> for Refusal {
+    fn from(_: Panicked) -> Self {
+        panicked().into()
     }
 }
 

@@ -69,7 +69,7 @@ pub fn collect(sources: &ServedDomains, id: Option<String>) -> BoxFuture<'_, Res
             domains.addresses.dedup();
             domains
         });
-        listing.await.ok_or_else(panicked)
+        listing.await.map_err(|_| panicked())
     })
 }
 

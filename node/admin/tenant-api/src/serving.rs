@@ -138,7 +138,7 @@ async fn misplaced_host(state: &TenantApiState, id: &TenantId) -> Option<HostPat
     let finding = async {
         // This applies the new documents to the uploads, which deletes a key that has just moved away.
         state.domains.uploads.has(id.to_string(), 0).await;
-        state.background.run(move || certificates.misplaced_keys(&policy, &[tenant], here)).await
+        state.background.run(move || certificates.misplaced_keys(&policy, &[tenant], here)).await.ok()
     };
     // A busy background thread must not delay the sign-up.
     let misplaced = timeout(KEY_CHECK_TIME_MAX, finding).await.ok()??;

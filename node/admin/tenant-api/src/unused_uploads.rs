@@ -43,7 +43,7 @@ async fn remove(state: &TenantApiState, history: &HistoryHandle, tenant: Option<
     let known = history.state();
     let mesh = state.shared.snapshot().policy.fleet.mesh.clone();
     let drafting = state.background.run(move || signer.remove_unused_uploads(&known, &mesh, tenant.as_ref()));
-    let Some(change) = drafting.await.flatten() else { return true };
+    let Ok(Some(change)) = drafting.await else { return true };
     match publisher.batches.submit(change).await {
         Ok(index) => {
             rollouts::until_applied(history, index).await;

@@ -79,7 +79,7 @@ pub(super) async fn respond(
     let month = inquiry.month.clone();
     let adding =
         state.background.run(move || Json(TenantUsage { daily, ..sum(month, gathered) }).into_response());
-    Ok(adding.await.ok_or_else(panicked)?)
+    Ok(adding.await?)
 }
 
 async fn gather(
@@ -161,10 +161,10 @@ async fn here(state: &TenantApiState, inquiry: &Inquiry) -> Result<Totals, Probl
         state.disks.archived_part(totals, disk, checkpoint).await
     } else {
         let reading = log.with_store(move |store| store.select_totals(&month, &selection));
-        let totals = reading.await.ok_or_else(panicked)?.map_err(|error| failed(error.to_string()))?;
+        let totals = reading.await.map_err(|_| panicked())?.map_err(|error| failed(error.to_string()))?;
         state.disks.own_part(totals).await
     };
-    Ok(Totals(Some(state.background.run(move || LargeJson::encode(&part)).await.ok_or_else(panicked)?)))
+    Ok(Totals(Some(state.background.run(move || LargeJson::encode(&part)).await.map_err(|_| panicked())?)))
 }
 
 fn sum(month: String, Gathered { answers, gaps }: Gathered<UsageTotals>) -> TenantUsage {

@@ -11,7 +11,7 @@ use graticule_node_consensus::history::{
     CallRecord, Change, DocumentPath, KeptText, SubmitError, permits_less,
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_control::problems::{ProblemKind, panicked};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::new_api_key;
 use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
 use graticule_node_policy::document::Canonical;
@@ -113,7 +113,7 @@ async fn identity(state: &TenantApiState, call: &Call, body: &Object) -> Result<
         let uploaded = call.upload.iter().map(|upload| upload.digest());
         Identity::of(&call, || uploaded.fold(request, |request, digest| request.bytes(&digest.0)))
     };
-    state.background.run(hashing).await.ok_or_else(|| panicked().into())
+    Ok(state.background.run(hashing).await?)
 }
 
 /// A call that changes a tenant.
@@ -241,7 +241,7 @@ impl<'w> Write<'w> {
                 };
                 let target = self.edit.target.clone();
                 let encode = move || shown.respond(&target, found, secret);
-                self.state.background.run(encode).await.ok_or_else(panicked)?
+                self.state.background.run(encode).await?
             }
         };
         let response = (status, location, [(header::CACHE_CONTROL, "no-store")], body).into_response();
@@ -405,7 +405,7 @@ impl<'w> Write<'w> {
                 kept_texts(self.history, known, &path).await?
             } else {
                 let catalogue = Arc::clone(&known.catalogue);
-                self.state.background.run(move || catalogue.texts(&path)).await.ok_or_else(panicked)?
+                self.state.background.run(move || catalogue.texts(&path)).await?
             };
         Ok(texts.into_iter().find(|text| text.version == first.version))
     }
@@ -431,7 +431,7 @@ impl<'w> Write<'w> {
             }
             .draft(is_thorough)
         });
-        let mut draft = drafting.await.ok_or_else(panicked)??;
+        let mut draft = drafting.await??;
         if draft.kind == DraftKind::Whole
             && let Some(relocation) = draft.relocation.take()
         {

@@ -233,12 +233,7 @@ impl DiskArchive {
         &self,
         job: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, ArchiveError> {
-        Ok(self
-            .disks
-            .background
-            .run(job)
-            .await
-            .ok_or_else(|| io::Error::other("a background job has panicked"))??)
+        Ok(self.disks.background.run(job).await.map_err(io::Error::other)??)
     }
 
     async fn compute<T: Send + 'static>(

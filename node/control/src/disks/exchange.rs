@@ -91,7 +91,7 @@ impl Disks {
             disks.update(list.unwrap_or_default());
             Some(fingerprint(&stored.unwrap_or_default()))
         });
-        let digest = merging.await.flatten().ok_or_else(|| ArchiveError::damaged(OBJECT))?;
+        let digest = merging.await.ok().flatten().ok_or_else(|| ArchiveError::damaged(OBJECT))?;
         let published = self.published.load_full();
         if published.digest == digest {
             return Ok(Some(digest));

@@ -89,7 +89,7 @@ impl Disks {
         F: Future<Output = Result<LargeJson<Part<T>>, CallError>>,
     {
         let parsing = self.background.run(move || answers.and_then(|json| json.parse()));
-        let Answers { mut replies, mut missing } = parsing.await.ok_or_else(panicked)?;
+        let Answers { mut replies, mut missing } = parsing.await.map_err(|_| panicked())?;
         let sources: Vec<_> = replies.iter().map(|(node, part)| (node.clone(), part.source)).collect();
         self.catch_up(&sources).await;
         let list = self.list();
@@ -197,7 +197,7 @@ impl Disks {
         deadline: Instant,
     ) -> Option<Part<T>> {
         let json = timeout_at(deadline, asking?).await.ok()?.ok()?;
-        let part = self.background.run(move || json.parse()).await?.ok()?;
+        let part = self.background.run(move || json.parse()).await.ok()?.ok()?;
         (part.source.disk == disk).then_some(part)
     }
 
@@ -213,12 +213,12 @@ impl Disks {
             let unsaved = unsaved.clone();
             self.background.run(move || subject.gaps(&list, &unsaved))
         };
-        let gaps = find(subject.clone()).await?;
+        let gaps = find(subject.clone()).await.ok()?;
         if gaps.is_empty() {
             return Some(gaps);
         }
         subject.span.from_s = subject.span.from_s.max(self.created_s(&subject).await.unwrap_or(0));
-        find(subject).await
+        find(subject).await.ok()
     }
 
     /// Returns when the tenant's id was first published, if the history knows that. It may read the disk.

@@ -5,8 +5,9 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::Problem;
 use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_runtime::task::Panicked;
 
-use crate::problems::bad_query;
+use crate::problems::{bad_query, panicked};
 
 /// Why a node has not replied. Each message continues a sentence about that node.
 #[derive(Debug, thiserror::Error)]
@@ -98,6 +99,12 @@ impl CallRefusal {
 impl From<Problem> for CallRefusal {
     fn from(problem: Problem) -> Self {
         Self::Problem(problem)
+    }
+}
+
+impl From<Panicked> for CallRefusal {
+    fn from(_: Panicked) -> Self {
+        panicked().into()
     }
 }
 

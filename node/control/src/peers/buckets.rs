@@ -265,7 +265,7 @@ impl Mesh {
             let budgets = Arc::clone(&self.shared.snapshot().budgets);
             if budgets.needs_sweep(swept.elapsed()) {
                 let now = self.world.clock.now();
-                self.buckets.background.run(move || budgets.sweep(now)).await;
+                let _ = self.buckets.background.run(move || budgets.sweep(now)).await;
                 swept = Instant::now();
             }
         }

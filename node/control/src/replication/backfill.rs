@@ -54,7 +54,7 @@ async fn copy(context: &Context, reader: &FileReader, from: &NodeName) -> Result
         }
         let response = context.mesh.copy_texts(from, queries.clone()).await?;
         let decoded = context.background.run(move || Response::decode(&response)).await;
-        let mut page = match decoded.ok_or("decoding the response has panicked")?? {
+        let mut page = match decoded.map_err(|_| "decoding the response has panicked")?? {
             Response::Texts(page) => page,
             Response::Refused(error) => return Err(error.into()),
             _ => return Err("unexpected response".into()),

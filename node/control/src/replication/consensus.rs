@@ -246,7 +246,7 @@ impl SharedConsensus {
                     file.place.clone().watch(|| read(&mut file));
                     file
                 });
-                let Some(returned) = self.watch_read(reading, clock).await else { return };
+                let Ok(returned) = self.watch_read(reading, clock).await else { return };
                 file = returned;
             }
         }
@@ -270,7 +270,7 @@ impl SharedConsensus {
             }
             (result, file)
         });
-        let (result, file) = saving.await?;
+        let (result, file) = saving.await.ok()?;
         self.change(|consensus| self.saves.borrow_mut().finish_save(consensus, &result, clock.now()));
         for sender in waiting {
             let _ = sender.send(result.is_ok());

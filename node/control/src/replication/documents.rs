@@ -107,8 +107,8 @@ impl Documents {
             (result, Updated { catalogue: Arc::new(catalogue), in_force, placements, transaction, texts })
         });
         match changing.await {
-            Some(prepared) => prepared,
-            None => self.give_up().await,
+            Ok(prepared) => prepared,
+            Err(_) => self.give_up().await,
         }
     }
 
@@ -157,7 +157,7 @@ impl Documents {
         self.replaced.push(before);
         self.moves.follow(&self.catalogue, &in_force, self.disk.presentation() + 1).await;
         let disk = Arc::clone(&self.disk);
-        self.context.background.run(move || disk.present(in_force)).await;
+        let _ = self.context.background.run(move || disk.present(in_force)).await;
         // If the queue is full, the documents are about to be read in any case.
         let _ = self.reload.try_send(oneshot::channel().0);
     }

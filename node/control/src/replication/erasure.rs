@@ -72,11 +72,11 @@ async fn replace_file(context: &Context, thread: &Background) -> Result<(), Stri
         }
     });
     let write_copy = beginning.await.ok_or(PANICKED)?.map_err(|error| error.to_string())?;
-    let copy = thread.run(write_copy).await.ok_or(PANICKED)?;
+    let copy = thread.run(write_copy).await.map_err(|_| PANICKED)?;
     let finishing =
         context.consensus.after_save(move |_| move |file: &mut HistoryFile| file.finish_copy(copy));
     let former = finishing.await.ok_or(PANICKED)?.map_err(|error| error.to_string())?;
-    thread.run(move || drop(former)).await;
+    let _ = thread.run(move || drop(former)).await;
     Ok(())
 }
 

@@ -99,7 +99,7 @@ impl Fetcher {
                 catalogue.with_records(update, since, keys.root_signers(), &in_force, is_leader)?;
             Ok(Some(Verified { catalogue, reconciled, snapshot }))
         });
-        match verifying.await? {
+        match verifying.await.ok()? {
             Ok(Some(verified)) => return Some(verified),
             Ok(None) => tracing::debug!(%from, "a transfer of the history was interrupted"),
             Err(problem) if since > 0 => {

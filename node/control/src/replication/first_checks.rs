@@ -34,8 +34,8 @@ pub(super) async fn refused(
             parts.flat_map(|part| unchecked.refused_in(part)).collect::<Vec<_>>()
         })
     });
-    let refused: Option<Vec<_>> = join_all(checks).await.into_iter().collect();
-    Some(refused?.into_iter().flatten().collect())
+    let refused: Result<Vec<_>, _> = join_all(checks).await.into_iter().collect();
+    Some(refused.ok()?.into_iter().flatten().collect())
 }
 
 /// With more threads, reading the documents takes longer than checking them.

@@ -43,7 +43,7 @@ impl MoveFollower {
             let keys = Arc::clone(&self.context.keys);
             let find =
                 move || moving_tenants(&catalogue, change, &keys.rights(&in_force), &in_force.rejected);
-            let Some(tenants) = self.context.background.run(find).await.flatten() else {
+            let Ok(Some(tenants)) = self.context.background.run(find).await else {
                 tracing::error!(change, "cannot hold the writes of a move: its documents are rejected");
                 continue;
             };

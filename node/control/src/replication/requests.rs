@@ -245,7 +245,7 @@ impl Requests {
         };
         let mut claims = self.claims.take();
         let checking = self.context.background.run(move || (check(&mut claims), claims));
-        let (checked, claims) = checking.await.ok_or("the check of the documents has panicked")?;
+        let (checked, claims) = checking.await.map_err(|_| "the check of the documents has panicked")?;
         self.claims.set(claims);
         checked.map_err(|refusal| {
             if matches!(refusal, ChangeRefusal::Signature(_)) {

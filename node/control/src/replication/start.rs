@@ -86,7 +86,7 @@ impl DriverParts {
             Arc::new(TrustedKeys { mesh: own.mesh, node: own.node.clone(), root: history.root.clone() });
         let place = data.store(StoreKind::History);
         let opened = disk_thread.run(move || HistoryFile::open(place, &own.node)).await;
-        let (file, saved) = opened.ok_or("the thread of the history panicked")??;
+        let (file, saved) = opened.map_err(|_| "the thread of the history panicked")??;
         let mut queue = SaveQueue::default();
         if saved.node.is_none() {
             queue.rewrite();
@@ -242,7 +242,7 @@ impl DriverParts {
         let keys = Arc::clone(&self.keys);
         let catalogue = Arc::clone(&self.catalogue);
         let presume = move || DocumentsInForce::presumed(&catalogue, &keys.node, keys.root_signers());
-        let (presumed, unchecked) = self.background.run(presume).await.ok_or(PANICKED)?;
+        let (presumed, unchecked) = self.background.run(presume).await.map_err(|_| PANICKED)?;
         let fleet = presumed.rejected.iter().find(|rejected| rejected.path == DocumentPath::fleet());
         if let Some(RejectedDocument { path, problem, .. }) = fleet
             && presumed.fleet().is_none()
@@ -263,7 +263,7 @@ impl DriverParts {
             let keys = Arc::clone(&self.keys);
             let catalogue = Arc::clone(&self.catalogue);
             let correct = move || presumed.corrected(&refused, &catalogue, &keys.node, keys.root_signers());
-            self.in_force = Arc::new(self.background.run(correct).await.ok_or(PANICKED)?);
+            self.in_force = Arc::new(self.background.run(correct).await.map_err(|_| PANICKED)?);
             self.disk.present(Arc::clone(&self.in_force));
         }
         for RejectedDocument { path, version, problem } in &self.in_force.rejected {

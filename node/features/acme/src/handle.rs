@@ -99,7 +99,7 @@ impl Acme {
         let own_files = files.clone();
         let mirror = Mirror::new(shared);
         let loading = thread.run(move || State::load(own_files, mirror, own_region, policy, certificates));
-        let loaded = loading.await.ok_or("cannot read the certificates in the data directory")?;
+        let loaded = loading.await.map_err(|_| "cannot read the certificates in the data directory")?;
         let mut state = loaded.map_err(|error| {
             format!("cannot list {}: {error}; correct its permissions", files.certificates.path("").display())
         })?;
@@ -145,7 +145,7 @@ impl Acme {
     ) -> Option<T> {
         let acme = Arc::clone(self);
         let job = |state: &mut State, now| (job(state, now), std::mem::take(&mut state.needs_flush));
-        let (result, needs_flush) = self.thread.run(move || acme.with_blocking(job)).await?;
+        let (result, needs_flush) = self.thread.run(move || acme.with_blocking(job)).await.ok()?;
         if needs_flush {
             Box::pin(self.files.flush()).await;
         }

@@ -28,7 +28,7 @@ pub(super) async fn run(uploads: &Uploads, mesh: &Mesh) {
     loop {
         let began = Instant::now();
         let own = certificates.clone();
-        let names = thread.run(move || own.certified_names()).await;
+        let names = thread.run(move || own.certified_names()).await.ok();
         uploads.certified_names.send_replace(names);
         let pause = (began.elapsed() * 50).max(INTERVAL_MIN);
 

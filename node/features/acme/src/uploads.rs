@@ -296,7 +296,7 @@ impl Uploads {
             started.inspect_err(|error| tracing::error!(%error, "cannot start the thread for uploads")).ok()
         });
         let uploads = Arc::clone(self);
-        thread.as_ref()?.run(move || uploads.with_blocking(job)).await
+        thread.as_ref()?.run(move || uploads.with_blocking(job)).await.ok()
     }
 
     fn state_of(&self, saved: Vec<Upload>, now: u64) -> State {

@@ -71,8 +71,8 @@ impl Discovery {
         bytes: usize,
         read: impl FnOnce() -> Result<T, ResponseError> + Send + 'static,
     ) -> Result<T, QueryError> {
-        let result = if bytes <= INLINE_BYTES_MAX { Some(read()) } else { self.background.run(read).await };
-        Ok(result.ok_or(ResponseError::Invalid("caused a panic"))??)
+        let result = if bytes <= INLINE_BYTES_MAX { Ok(read()) } else { self.background.run(read).await };
+        Ok(result.map_err(|_| ResponseError::Invalid("caused a panic"))??)
     }
 
     pub(super) async fn report(&self, service: Arc<Service>, report: SourceReport) {

@@ -71,7 +71,7 @@ impl Publisher {
                     before.filter(|old| served.as_ref().is_none_or(|new| !Arc::ptr_eq(&old.zone, &new.zone)));
                 self.own.name_server.authority.store(Arc::new(Authority { is_ready, served, challenges }));
                 if let Some((indexer, replaced)) = self.indexer.as_ref().zip(replaced) {
-                    indexer.run(move || drop(replaced)).await;
+                    let _ = indexer.run(move || drop(replaced)).await;
                 }
             }
             if is_needed {
@@ -100,7 +100,7 @@ impl Publisher {
         let before_with_policy = before.filter(|before| Arc::ptr_eq(&before.zone.policy, &policy));
         let zone = match (before_with_policy, &self.indexer) {
             (Some(before), _) => Arc::clone(&before.zone),
-            (None, Some(indexer)) => Arc::new(indexer.run(move || Zone::new(&policy)).await??),
+            (None, Some(indexer)) => Arc::new(indexer.run(move || Zone::new(&policy)).await.ok()??),
             (None, None) => Arc::new(Zone::without_names(&policy)?),
         };
         self.update_directory();

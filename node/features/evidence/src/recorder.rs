@@ -258,7 +258,7 @@ impl Recorder {
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, StoreError> {
-        self.reading.run(job).await.ok_or(StoreError::Panicked)
+        self.reading.run(job).await.map_err(|_| StoreError::Panicked)
     }
 
     fn read_time(&self) -> Reading {
@@ -327,7 +327,7 @@ impl Recorder {
             }
             result
         });
-        running.await.ok_or(StoreError::Panicked)?
+        running.await.map_err(|_| StoreError::Panicked)?
     }
 }
 

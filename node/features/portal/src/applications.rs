@@ -111,7 +111,7 @@ pub(crate) async fn names(state: &Applications, actor: &Actor) -> Result<BTreeMa
 /// Returns the applications that [`list`] has, and the deleted ones of the same teams.
 pub(crate) async fn history(state: &Applications, actor: &Actor) -> Result<History, Error> {
     let (overview, _) = overview(state, actor).await?;
-    state.names.background.run(move || History::of(&overview)).await.ok_or_else(Error::internal)
+    state.names.background.run(move || History::of(&overview)).await.map_err(|_| Error::internal())
 }
 
 /// Returns the actor's teams that have applications, each with the ids of those that the actor has created.
@@ -120,7 +120,7 @@ pub(crate) async fn holdings(
     actor: &Actor,
 ) -> Result<BTreeMap<String, Vec<String>>, Error> {
     let (overview, _) = overview(state, actor).await?;
-    state.names.background.run(move || overview.holdings()).await.ok_or_else(Error::internal)
+    state.names.background.run(move || overview.holdings()).await.map_err(|_| Error::internal())
 }
 
 /// Carries out a command, and waits until the live nodes have confirmed it.
@@ -162,7 +162,8 @@ async fn attempt(
         overview.names.merge(left_behind.unwrap_or_default());
         Plan::of(&overview, command, correction)
     });
-    let Plan { edit, names, decisions, key, is_granted } = planning.await.ok_or_else(Error::internal)??;
+    let Plan { edit, names, decisions, key, is_granted } =
+        planning.await.map_err(|_| Error::internal())??;
     let edit = Arc::new(PortalEdit { tenant: actor.tenant.clone(), life: actor.life.clone(), edit });
     let owner = actor.owner();
 
@@ -198,7 +199,7 @@ async fn describe(state: &Applications, actor: &Actor, only: Option<String>) -> 
         is_automatic: overview.is_automatic(),
         missing_nodes: missing.into_iter().collect(),
     });
-    listing.await.ok_or_else(Error::internal)
+    listing.await.map_err(|_| Error::internal())
 }
 
 /// Also returns the nodes whose names are missing.

@@ -130,7 +130,7 @@ impl Providers {
                 let keys = KeySet::parse(&keys).map_err(|_| unexpected(&url, "a JSON Web Key Set"))?;
                 verify(&token, &keys, &attempt, now_s).map_err(SignInError::Token)
             });
-            verifying.await.ok_or(SignInError::Internal)?
+            verifying.await.map_err(|_| SignInError::Internal)?
         };
         let own_keys = endpoints.metadata.keys_of_client(&attempt.client_id);
         let mut claims =

@@ -159,7 +159,7 @@ async fn read(secrets: &PortalSecrets, id: &SecretId) -> io::Result<Vec<u8>> {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
         disk.read(&file, FleetSecret::BYTES_MAX).map_err(named)
     });
-    reading.await.unwrap_or_else(|| Err(io::Error::other("reading it has panicked")))
+    reading.await.unwrap_or_else(|_| Err(io::Error::other("reading it has panicked")))
 }
 
 const FLEET_SECRET: &str = "portal";

@@ -225,8 +225,8 @@ impl Signals<'_> {
             let next = Instant::now() + config.metrics_interval;
             let metrics = Arc::clone(&self.sources.metrics);
             let collected = Arc::clone(&self.sources.shared.snapshot().policy);
-            // `None` means that the collection panicked, which is already logged.
-            if let Some(page) = self.sources.background.run(move || metrics.now()).await {
+            // A panic of the collection is already logged.
+            if let Ok(page) = self.sources.background.run(move || metrics.now()).await {
                 let now = since_1970();
                 let all = match &mut deltas {
                     Some(deltas) => deltas.take(&page, now),

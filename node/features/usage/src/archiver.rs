@@ -69,7 +69,7 @@ impl UsageLog {
             let is_stopping = reason == SaveReason::Stop;
             let saved = Box::pin(archiver.save(is_stopping)).await;
             if is_stopping {
-                archiver.log.with_writer(Writer::close).await;
+                let _ = archiver.log.with_writer(Writer::close).await;
             }
             saved
         });
@@ -276,7 +276,7 @@ impl Archiver {
     ) -> Result<T, ArchiveError> {
         let result = self.log.with_writer(job).await;
         result
-            .ok_or_else(|| ArchiveError::local("the thread for usage has panicked"))?
+            .map_err(|_| ArchiveError::local("the thread for usage has panicked"))?
             .map_err(ArchiveError::local)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::store::{ErasureCursor, UsageError, UsageStore};
 use graticule_node_data::{DataDirectory, ErasureRound, Store, StoreKind};
+use graticule_node_runtime::task::Panicked;
 use graticule_node_state::NodeState;
 
 use super::UsageLog;
@@ -59,7 +60,7 @@ impl UsageLog {
             writer.save();
             writer.has_late_usage = false;
         });
-        saving.await.ok_or_else(panicked)?;
+        saving.await.map_err(panicked)?;
         if !self.queue.is_writable() {
             return Err(io::Error::other("it cannot be saved; see the log of the node").into());
         }
@@ -70,13 +71,13 @@ impl UsageLog {
                 let erased = shared.erased_lives();
                 store.erase_some(cursor, &|id, life| erased.covers(id, life))
             });
-            next = step.await.ok_or_else(panicked)??;
+            next = step.await.map_err(panicked)??;
         }
-        let snapshot = self.with_store(|store| store.snapshot()).await.ok_or_else(panicked)??;
+        let snapshot = self.with_store(|store| store.snapshot()).await.map_err(panicked)??;
         let (disk, data) = file.location();
         let data = data.to_owned();
-        let copy = round.thread.run(move || snapshot.copy(disk, &data)).await.ok_or_else(panicked)??;
-        self.with_store(move |store| store.replace_file(copy)).await.ok_or_else(panicked)?
+        let copy = round.thread.run(move || snapshot.copy(disk, &data)).await.map_err(panicked)??;
+        self.with_store(move |store| store.replace_file(copy)).await.map_err(panicked)?
     }
 
     /// Returns whether records of erased tenants were exported or have got usage since they were last erased.
@@ -84,10 +85,10 @@ impl UsageLog {
         let asking = self.with_writer(|writer| {
             writer.has_late_usage || writer.with_store(|store| store.has_residue()).is_ok_and(|has| has)
         });
-        self.queue.is_writable() && asking.await == Some(true)
+        self.queue.is_writable() && asking.await == Ok(true)
     }
 }
 
-fn panicked() -> UsageError {
+fn panicked(_: Panicked) -> UsageError {
     io::Error::other("the thread for it has panicked").into()
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::store::{Origin, UsageError, UsageStore};
 use graticule_node_config::config::UsageConfig;
 use graticule_node_data::{DataDirectory, StoreKind};
-use graticule_node_runtime::task::Background;
+use graticule_node_runtime::task::{Background, Panicked};
 use graticule_node_runtime::world::World;
 use graticule_node_state::{NodeState, UsageQueue};
 use parking_lot::Mutex;
@@ -58,13 +58,13 @@ impl UsageLog {
 
     /// Saves new usage periodically.
     pub async fn run(self, shared: Arc<NodeState>) {
-        self.with_writer(|writer| writer.shared = Some(shared)).await;
+        let _ = self.with_writer(|writer| writer.shared = Some(shared)).await;
         loop {
             let saving = self.with_writer(|writer| {
                 writer.save();
                 writer.loss.take()
             });
-            if let Some(((cause, span), disks)) = saving.await.flatten().zip(self.disks.get()) {
+            if let Some(((cause, span), disks)) = saving.await.ok().flatten().zip(self.disks.get()) {
                 disks.note_loss(Figures::Usage, cause, None, span);
             }
             tokio::time::sleep(if self.queue.is_writable() { SAVE_INTERVAL } else { RETRY_INTERVAL }).await;
@@ -78,18 +78,18 @@ impl UsageLog {
         }
     }
 
-    /// Runs `call` with the store on the background thread. Returns `None` if it panics.
+    /// Runs `call` with the store on the background thread.
     pub async fn with_store<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError> + Send + 'static,
-    ) -> Option<Result<T, UsageError>> {
+    ) -> Result<Result<T, UsageError>, Panicked> {
         self.with_writer(|writer| writer.with_store(call)).await
     }
 
     async fn with_writer<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut Writer) -> T + Send + 'static,
-    ) -> Option<T> {
+    ) -> Result<T, Panicked> {
         let writer = Arc::clone(&self.writer);
         // After a panic, the writer opens its file again and repeats its batch.
         self.background.run(move || job(&mut writer.lock())).await

@@ -77,7 +77,7 @@ pub async fn run(
                 let new = current.map(|_| affected(&newest())).unwrap_or_default();
                 (**firewall.affected.load() != new).then(|| firewall.affected.store(Arc::new(new)))
             };
-            if background.run(update).await.flatten().is_some() {
+            if background.run(update).await == Ok(Some(())) {
                 on_change();
             }
         }

@@ -8,7 +8,7 @@ use graticule_node_config::config::WebhooksConfig;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::peer_calls::Peers;
 use graticule_node_data::{DataDirectory, StoreKind};
-use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::task::{Background, Panicked, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
 use parking_lot::Mutex;
@@ -111,7 +111,7 @@ impl Webhooks {
         Background::start("webhooks", self.threads)?
             .run(move || files.load(&[]).map(drop))
             .await
-            .ok_or_else(panicked)?
+            .map_err(panicked)?
     }
 
     /// Raises the events for new facts, and saves them. Forgets what is outdated if it `prunes`.
@@ -163,7 +163,7 @@ impl Webhooks {
             reports.publish(statuses);
             result
         });
-        running.await.ok_or_else(panicked)
+        running.await.map_err(panicked)
     }
 
     async fn open(&self) -> io::Result<Opened> {
@@ -178,8 +178,7 @@ impl Webhooks {
             });
             io::Result::Ok(Outboxes { all: all.collect(), files, disk_failure: None })
         });
-        let outboxes =
-            loading.await.ok_or_else(panicked)?.inspect_err(|error| self.report_unreadable(error))?;
+        let outboxes = loading.await.map_err(panicked)?.inspect_err(|error| self.report_unreadable(error))?;
         Ok(Opened { thread, began: Instant::now(), outboxes: Arc::new(Mutex::new(outboxes)) })
     }
 
@@ -221,7 +220,7 @@ impl Outboxes {
     }
 }
 
-fn panicked() -> io::Error {
+fn panicked(_: Panicked) -> io::Error {
     io::Error::other("the thread for webhooks panicked")
 }
 

@@ -46,7 +46,7 @@ impl ErasureRound {
         &self,
         job: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.thread.run(job).await.ok_or_else(|| io::Error::other("the thread that erases has panicked"))?
+        self.thread.run(job).await.map_err(|_| io::Error::other("the thread that erases has panicked"))?
     }
 }
 

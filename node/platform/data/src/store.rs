@@ -224,7 +224,7 @@ impl Store {
         thread
             .run(move || job(&store))
             .await
-            .ok_or_else(|| io::Error::other("the thread of the store has panicked"))?
+            .map_err(|_| io::Error::other("the thread of the store has panicked"))?
     }
 
     /// Returns the path of a file that may be written, after creating its folder.

@@ -77,7 +77,7 @@ impl<K: Ord + Clone + Send + 'static> FairThreads<K> {
             let _turn = turn;
             job()
         };
-        thread.run(job).await
+        thread.run(job).await.ok()
     }
 
     fn enter(&self, tenant: &K) -> (Turn<K>, Arc<Semaphore>) {

@@ -16,7 +16,7 @@ mod drop_queue;
 mod polls;
 mod slices;
 
-pub use background::Background;
+pub use background::{Background, Panicked};
 pub use drop_queue::DropQueue;
 pub use polls::Polls;
 use polls::TaskPolls;

@@ -256,7 +256,7 @@ impl Driver {
             let result = compute(&mut state);
             (state, result)
         });
-        let (state, result) = computed.await?;
+        let (state, result) = computed.await.ok()?;
         self.state = state;
         Some(result)
     }

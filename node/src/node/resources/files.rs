@@ -50,7 +50,7 @@ impl Loader {
             let mut cache = DocumentCache::new(is_copied);
             documents.load_cached(&mut cache).map(|loaded| (documents, loaded, cache))
         };
-        let parsed = thread.run(parse).await.ok_or_else(|| StartError::thread(PANICKED))?;
+        let parsed = thread.run(parse).await.map_err(|_| StartError::thread(PANICKED))?;
         let (documents, loaded, cache) = parsed.map_err(StartError::Documents)?;
         Ok(ParsedFiles { documents, loaded, cache, thread })
     }
@@ -59,7 +59,7 @@ impl Loader {
     pub(super) async fn complete_in_background(self, parsed: ParsedFiles) -> Result<ReadFiles, StartError> {
         let ParsedFiles { documents, loaded, cache, thread } = parsed;
         let read = thread.run(move || self.complete(documents, loaded, cache)).await;
-        let (snapshot, files) = read.ok_or_else(|| StartError::thread(PANICKED))??;
+        let (snapshot, files) = read.map_err(|_| StartError::thread(PANICKED))??;
         Ok(ReadFiles { snapshot, files, thread })
     }
 

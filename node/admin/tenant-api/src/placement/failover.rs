@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{Failover, NewFailover};
-use graticule_node_control::problems::panicked;
 use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::placement::PlacementOrder;
@@ -28,11 +27,8 @@ pub(super) async fn run(
         return Err(invalid("/to", "expected another region with a live node; see `graticule status`"));
     }
     let is_known = snapshot.policy.fleet.region_by_name(&from).is_some();
-    let (orders, mut failover) = state
-        .background
-        .run(move || plan(&snapshot, &from, wanted.to.as_deref(), &standbys))
-        .await
-        .ok_or_else(panicked)?;
+    let (orders, mut failover) =
+        state.background.run(move || plan(&snapshot, &from, wanted.to.as_deref(), &standbys)).await?;
     // A region that was removed from the fleet can still have primaries.
     if !is_known && failover == Failover::default() {
         return Err(invalid("/from", "the fleet has no such region; see `graticule status`"));

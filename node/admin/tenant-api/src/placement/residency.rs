@@ -3,7 +3,7 @@
 use graticule_gossip_core::RegionName;
 use graticule_node_api::tenants::{PlacementSpread, RolloutState, TenantRoute};
 use graticule_node_consensus::history::DocumentPath;
-use graticule_node_control::problems::{ProblemKind, panicked};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
 use graticule_node_policy::policy::PoolName;
 use graticule_node_routing::placement::PlacementOrder;
@@ -149,7 +149,7 @@ impl ResidencyChange<'_> {
             residency.remove("binding");
             Ok(Rules { version: own.version, residency, has_own_residency, has_own_primary, has_own_cell })
         };
-        state.background.run(read).await.ok_or_else(panicked)?
+        state.background.run(read).await?
     }
 
     /// Returns the new version once the live nodes serve it.

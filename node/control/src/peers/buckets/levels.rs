@@ -75,7 +75,7 @@ impl Mesh {
             let region = snapshot.policy.fleet.region_by_name(&link.peer.region).ok_or("unknown region")?;
             let (budgets, now) = (Arc::clone(&snapshot.budgets), self.world.clock.now());
             let encode = move || budgets.levels_for(region, now).iter().map(frames::encode).collect();
-            let mut chunks: Vec<_> = self.buckets.background.run(encode).await.ok_or("no levels")?;
+            let mut chunks: Vec<_> = self.buckets.background.run(encode).await.map_err(|_| "no levels")?;
             sender.write_all_chunks(&mut chunks).await?;
             Ok(sender.finish()?)
         };

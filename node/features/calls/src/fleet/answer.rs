@@ -175,7 +175,7 @@ impl<Q> Inquiry<Q> {
         let reading = timeout(ANSWER_TIME_MAX, Box::pin(self.read(fleet_calls, log, owner)));
         let part =
             reading.await.map_err(|_| unavailable("it is too busy to read its calls; try again"))??;
-        fleet_calls.background.run(move || LargeJson::encode(&part)).await.ok_or_else(panicked)
+        fleet_calls.background.run(move || LargeJson::encode(&part)).await.map_err(|_| panicked())
     }
 
     /// Errors of the storage are only logged, because the answer reaches the tenant.

@@ -65,7 +65,7 @@ async fn forward(fleet_calls: &FleetCalls, log: &CallLog, owner: Owner, batches:
 async fn accept(fleet_calls: &Arc<FleetCalls>, call: RecordCalls) -> Result<Empty<200>, CallRefusal> {
     let log = fleet_calls.log.clone().ok_or(REFUSED)?;
     let recording = fleet_calls.background.run(move || log.record_forwarded(call.owner, &call.batch));
-    recording.await.flatten().map(|()| Empty).ok_or(REFUSED)
+    recording.await.ok().flatten().map(|()| Empty).ok_or(REFUSED)
 }
 
 impl PeerCall for RecordCalls {

@@ -52,7 +52,7 @@ pub(super) async fn gather<Q: Question, T: Send + 'static>(
             },
         )
     });
-    combining.await.ok_or_else(panicked)
+    combining.await.map_err(|_| panicked())
 }
 
 /// Returns the current version of a tenant, if it permits this node to have its calls.

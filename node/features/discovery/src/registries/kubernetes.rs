@@ -82,7 +82,7 @@ impl Scope {
     ) -> Result<Infallible, QueryError> {
         let slices = self.list(client).await?;
         if let Some(previous) = self.update(|mirror| mirror.handle_list(slices)) {
-            self.discovery.background.run(move || drop(previous)).await;
+            let _ = self.discovery.background.run(move || drop(previous)).await;
         }
         loop {
             let next = Instant::now() + WATCH_INTERVAL_MIN;

@@ -56,7 +56,7 @@ pub(super) async fn collect(store: &Arc<NameStore>, owner: &Owner) -> Option<(Na
         }
         (names, missing)
     });
-    merging.await
+    merging.await.ok()
 }
 
 /// Returns the names that nodes outside the tenant's regions have not handed over yet, as just after a move.
@@ -82,7 +82,7 @@ pub(super) async fn left_behind(store: &NameStore, owner: &Owner) -> Option<Name
         }
         names
     });
-    merging.await
+    merging.await.ok()
 }
 
 /// Saves records here and at other nodes. Returns the keepers that have failed, if there are too few copies for that
@@ -104,7 +104,7 @@ pub(super) async fn save(store: &Arc<NameStore>, owner: &Owner, names: Names) ->
 /// Keeps each file at its keepers, and only there, until the future is dropped. It does nothing before there is a file.
 pub(crate) async fn keep(store: &Arc<NameStore>) {
     let own = Arc::clone(store);
-    if store.background.run(move || store::is_empty(&own)).await == Some(true) {
+    if store.background.run(move || store::is_empty(&own)).await == Ok(true) {
         store.first_use.notified().await;
     }
     let mut seen_policy = Weak::new();

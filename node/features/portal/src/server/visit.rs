@@ -121,7 +121,7 @@ impl Visit {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Failure> {
-        self.server.secrets.background().run(work).await.ok_or_else(Failure::internal)
+        self.server.secrets.background().run(work).await.map_err(|_| Failure::internal())
     }
 }
 

@@ -17,6 +17,11 @@ pub struct Background {
     jobs: Option<mpsc::Sender<Job>>,
 }
 
+/// The error of a job that has panicked. The panic is already reported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("a background job has panicked")]
+pub struct Panicked;
+
 type Job = Box<dyn FnOnce() + Send>;
 
 impl Background {
@@ -39,22 +44,26 @@ impl Background {
         std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             Native::lower_thread_priority(niceness);
             while let Some(job) = received.blocking_recv() {
-                // The panic was already reported, and the caller of `run` receives `None`.
+                // The panic was already reported, and the caller of `run` receives `Panicked`.
                 let _ = catch_unwind(AssertUnwindSafe(job));
             }
         })?;
         Ok(Self { name, jobs: Some(jobs) })
     }
 
-    /// Runs `job` and returns its result. Returns `None` if the job panics on the thread, which is
-    /// reported under the thread's name.
-    pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-        let Some(jobs) = &self.jobs else { return Some(job()) };
+    /// Runs `job` and returns its result. A panic on the thread is reported under the thread's name.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Panicked> {
+        let Some(jobs) = &self.jobs else { return Ok(job()) };
         let (done, result) = oneshot::channel();
         let name = self.name;
         // The result is dropped if the caller has stopped waiting for it.
-        jobs.send(Box::new(move || drop(done.send(reporting_panics(name, job))))).await.ok()?;
-        result.await.ok()
+        jobs.send(Box::new(move || drop(done.send(reporting_panics(name, job)))))
+            .await
+            .map_err(|_| Panicked)?;
+        result.await.map_err(|_| Panicked)
     }
 }
 
@@ -91,22 +100,22 @@ mod tests {
     async fn urgent_jobs_keep_the_priority_of_the_process() {
         let background = Background::start_urgent("test", Threads::Own).unwrap();
         let niceness = || getpriority_process(None).unwrap();
-        assert_eq!(background.run(niceness).await, Some(niceness()));
+        assert_eq!(background.run(niceness).await, Ok(niceness()));
     }
 
     #[tokio::test]
     async fn jobs_run_after_one_has_panicked() {
         let background = Background::start("test", Threads::Own).unwrap();
         let before = crate::task::panics();
-        assert_eq!(background.run(|| panic!("on purpose")).await, None::<()>);
+        assert_eq!(background.run(|| panic!("on purpose")).await, Err::<(), _>(Panicked));
         assert!(crate::task::panics() > before);
-        assert_eq!(background.run(|| 2).await, Some(2));
+        assert_eq!(background.run(|| 2).await, Ok(2));
     }
 
     #[tokio::test]
     async fn job_runs_in_place_without_threads() {
         let background = Background::start("test", Threads::This).unwrap();
         let here = std::thread::current().id();
-        assert_eq!(background.run(|| std::thread::current().id()).await, Some(here));
+        assert_eq!(background.run(|| std::thread::current().id()).await, Ok(here));
     }
 }
