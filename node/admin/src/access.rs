@@ -20,7 +20,8 @@ use graticule_node_tenant_api::caller::Caller;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::{AdminState, NodeToken, host, problems};
+use super::problems::{AdminError, unknown_path};
+use super::{AdminState, NodeToken, host};
 
 /// The access rules and rate limit of the admin API.
 #[derive(Debug)]
@@ -103,6 +104,31 @@ impl ApiAccess {
             .map_or(&self.calls, |at| &self.tenant_limits[at].0)
     }
 
+    /// Authorizes a call outside of the tenant API, and counts it for its limit.
+    fn admit(&self, request: &Request, now: Moment) -> Result<(), Problem> {
+        let route = Route::of(request.uri().path());
+        if route.is_some_and(Route::is_open) {
+            return Ok(());
+        }
+        let token = bearer(request.headers());
+        let is_post = request.method() == Method::POST;
+        let role = if route == Some(Route::Purge) && self.tokens.purger(token).is_some() {
+            // The handler checks the tenant, which is in the body.
+            AdminRole::Purger
+        } else if is_post {
+            AdminRole::Operator
+        } else {
+            AdminRole::Viewer
+        };
+        self.tokens.check(token, role)?;
+        self.rate_for(token).admit(now)?;
+        // With another method, a change reaches no handler.
+        if is_post && route.is_some_and(Route::is_change) {
+            check_not_from_browser(request.headers())?;
+        }
+        Ok(())
+    }
+
     /// Authorizes a call of the tenant API, and counts it for the limits of its token.
     pub(super) fn admit_to_tenants(
         &self,
@@ -119,9 +145,7 @@ impl ApiAccess {
             if let Some(viewer) = token.filter(|token| token.role == AdminRole::Viewer) {
                 return Err(insufficient_role(viewer, AdminRole::Operator));
             }
-            if head.headers.contains_key(header::ORIGIN) {
-                return Err(problems::by_a_page());
-            }
+            check_not_from_browser(&head.headers)?;
         }
         let position = self.tokens.all().iter().position(|known| Some(known) == token).unwrap_or_default();
         let (rate, in_progress) = &self.tenant_limits[position];
@@ -237,36 +261,29 @@ fn check_change(route: Option<Route>, view: &View) -> Result<(), Problem> {
     }
 }
 
-/// Middleware for all routes outside of the tenant API. Open routes such as health probes need nothing; the others
-/// require a sufficient role and are rate-limited.
-pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
-    let route = Route::of(request.uri().path());
-    if route.is_some_and(Route::is_open) {
-        return next.run(request).await;
+/// Refuses a change by a web page. Any page that an operator opens could make the browser send a POST request to a
+/// loopback address.
+fn check_not_from_browser(headers: &HeaderMap) -> Result<(), Problem> {
+    if !headers.contains_key(header::ORIGIN) {
+        return Ok(());
     }
-    let role =
-        if route == Some(Route::Purge) && state.access.tokens.purger(bearer(request.headers())).is_some() {
-            // The handler checks the tenant, which is in the body.
-            AdminRole::Purger
-        } else if request.method() == Method::POST {
-            AdminRole::Operator
-        } else {
-            AdminRole::Viewer
-        };
-    let access = &state.access;
+    let detail = "web pages cannot use this call; use `graticule drain` or another client that is no browser";
+    Err(ProblemKind::Browser.with(detail))
+}
+
+/// Middleware for all routes outside of the tenant API. Open routes such as health probes need nothing; the others
+/// require a sufficient role and are rate-limited. Web pages cannot make changes.
+pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
     if request.uri().path().starts_with("/v1/tenants/") {
         // The paths of the tenant API have their own routes, so this one is wrong. Its tokens may learn that.
-        let checked = access.tokens.check(bearer(request.headers()), AdminRole::Tenants);
+        let checked = state.access.tokens.check(bearer(request.headers()), AdminRole::Tenants);
         let uri = request.uri().clone();
         return match checked {
-            Ok(()) => problems::unknown_path(uri).await,
+            Ok(()) => unknown_path(uri).await.into_response(),
             Err(problem) => refusal(problem),
         };
     }
-    let admitted = access
-        .tokens
-        .check(bearer(request.headers()), role)
-        .and_then(|()| access.rate_for(bearer(request.headers())).admit(state.clock.now()));
+    let admitted = state.access.admit(&request, state.clock.now());
     match admitted {
         Ok(()) => next.run(request).await,
         Err(problem) => refusal(problem),
@@ -292,7 +309,7 @@ fn refusal(problem: Problem) -> Response {
         429 => Some([(header::RETRY_AFTER, "1")]),
         _ => None,
     };
-    (hint, problems::problem(problem)).into_response()
+    (hint, AdminError(problem)).into_response()
 }
 
 /// The sustained rate limit, in calls per second.

@@ -3,39 +3,24 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
 use graticule_node_api::{AcmeAccountQuery, AcmeAccounts, Problem};
 use graticule_node_control::problems::{ProblemKind, panicked};
 
 use super::AdminState;
 use super::domains::enabled;
-use super::problems::{self, by_a_page, parameters};
+use super::problems::AdminError;
+use super::query::Query;
 
-pub(super) async fn get(State(state): State<Arc<AdminState>>) -> Response {
-    list(&state).await.map_or_else(problems::problem, |accounts| Json(accounts).into_response())
+pub(super) async fn get(State(state): State<Arc<AdminState>>) -> Result<Json<AcmeAccounts>, AdminError> {
+    Ok(Json(list(&state).await?))
 }
 
 pub(super) async fn post_renew(
     State(state): State<Arc<AdminState>>,
-    headers: HeaderMap,
-    query: Result<Query<AcmeAccountQuery>, QueryRejection>,
-) -> Response {
-    if headers.contains_key(header::ORIGIN) {
-        return problems::problem(by_a_page());
-    }
-    let renewing = async { renew(&state, parameters(query)?).await };
-    renewing.await.map_or_else(problems::problem, |accounts| Json(accounts).into_response())
-}
-
-async fn list(state: &AdminState) -> Result<AcmeAccounts, Problem> {
-    enabled(state)?.accounts().await.ok_or_else(panicked)
-}
-
-async fn renew(state: &AdminState, query: AcmeAccountQuery) -> Result<AcmeAccounts, Problem> {
-    let mut selected = list(state).await?.accounts;
+    Query(query): Query<AcmeAccountQuery>,
+) -> Result<Json<AcmeAccounts>, AdminError> {
+    let mut selected = list(&state).await?.accounts;
     selected.retain(|account| {
         account.state != "unused"
             && query.region.as_ref().is_none_or(|region| *region == account.region)
@@ -47,16 +32,20 @@ async fn renew(state: &AdminState, query: AcmeAccountQuery) -> Result<AcmeAccoun
     }
     if selected.is_empty() {
         let detail = "no account in use matches; `graticule domains accounts` lists them";
-        return Err(ProblemKind::UnknownAccount.with(detail));
+        return Err(ProblemKind::UnknownAccount.with(detail).into());
     }
     let count = selected.len();
     let selected =
         selected.into_iter().filter_map(|account| Some((account.region.parse().ok()?, account.directory)));
-    let errors = enabled(state)?.renew_accounts(selected.collect()).await;
+    let errors = enabled(&state)?.renew_accounts(selected.collect()).await;
     if !errors.is_empty() {
         let detail = format!("{} of {count} accounts were not replaced: {}", errors.len(), errors.join("; "));
-        return Err(ProblemKind::AccountNotRenewed.with(detail));
+        return Err(ProblemKind::AccountNotRenewed.with(detail).into());
     }
     tracing::info!(count, "replaced ACME accounts");
-    list(state).await
+    Ok(Json(list(&state).await?))
+}
+
+async fn list(state: &AdminState) -> Result<AcmeAccounts, Problem> {
+    enabled(state)?.accounts().await.ok_or_else(panicked)
 }

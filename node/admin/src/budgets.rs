@@ -3,32 +3,37 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_api::{BudgetQuery, List, Problem};
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use graticule_node_api::{Budget, BudgetQuery, List, Reported};
 use graticule_node_control::problems::tenant_index;
+use graticule_node_control::tokens::bearer;
 use graticule_node_telemetry_core::access_log::EntryFilter;
 use tokio::time::timeout;
 
 use super::AdminState;
-use super::lists::{Audience, FleetList, ListKey};
+use super::encoding::in_background;
+use super::lists::{Audience, ListKey};
+use super::problems::AdminError;
+use super::query::Query;
 
-/// Returns the list of budgets once every reachable node has been queried.
-pub(super) async fn collect(
-    state: &Arc<AdminState>,
-    query: BudgetQuery,
-    token: Option<&str>,
-) -> Result<Arc<FleetList>, Problem> {
+/// Responds with the list of budgets once every reachable node has been queried.
+pub(super) async fn get(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    Query(query): Query<BudgetQuery>,
+) -> Result<Response, AdminError> {
     if let Some(tenant) = &query.tenant {
         tenant_index(&state.shared.snapshot(), tenant)?;
     }
     let filter = EntryFilter { tenant: query.tenant, ..EntryFilter::default() };
-    let list = state.fleet_lists.open(
-        state,
-        ListKey { list: List::Budgets, filter, audience: Audience::Own },
-        token,
-    );
+    let key = ListKey { list: List::Budgets, filter, audience: Audience::Own };
+    let list = state.fleet_lists.open(&state, key, bearer(&headers));
     // Nodes that have not responded by then are left out.
     let _ = timeout(COLLECTION_TIMEOUT, list.rounds().changed()).await;
-    Ok(list)
+    in_background(state, move |_| Json(list.items::<Reported<Budget>>())).await
 }
 
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(4);

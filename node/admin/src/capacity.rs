@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{Capacity, CapacityQuery, DemandQuery, Problem, client};
 use graticule_node_config::config::AdminRole;
@@ -18,7 +18,9 @@ use graticule_node_control::problems::{panicked, tenant_index};
 use graticule_node_control::tokens::bearer;
 
 use super::AdminState;
-use super::problems::{self, decode_query, parameters};
+use super::encoding::in_background;
+use super::problems::AdminError;
+use super::query::{Query, decode_query};
 
 mod load;
 mod sums;
@@ -29,17 +31,11 @@ use sums::Sums;
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
-    query: Result<Query<CapacityQuery>, QueryRejection>,
-) -> Response {
-    let json = async {
-        let scope = DemandQuery { tenant: parameters(query)?.tenant, pool: None };
-        let capacity = Box::pin(of_fleet(&state, &scope, bearer(&headers))).await?;
-        let encoding = state.background.run(move || serde_json::to_vec(&capacity).unwrap_or_default());
-        encoding.await.map_err(|_| panicked())
-    };
-    json.await.map_or_else(problems::problem, |json| {
-        ([(header::CONTENT_TYPE, "application/json")], json).into_response()
-    })
+    Query(query): Query<CapacityQuery>,
+) -> Result<Response, AdminError> {
+    let scope = DemandQuery { tenant: query.tenant, pool: None };
+    let capacity = Box::pin(of_fleet(&state, &scope, bearer(&headers))).await?;
+    in_background(state, move |_| Json(capacity)).await
 }
 
 /// Asks for the load of the pools at one node.

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
 use graticule_gossip_core::{Member, NodeName, View};
 use graticule_node_api::{DrainQuery, Drained, Problem, Route, UnconfirmedNode};
 use graticule_node_config::config::AdminRole;
@@ -14,22 +13,32 @@ use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::cordons::{CordonTarget, Cordons};
 
+use super::AdminState;
 use super::drain::{bad_query, known};
-use super::{AdminState, problems};
+use super::problems::AdminError;
+use super::query::Query;
 
-mod dial;
+pub(super) mod dial;
 
-pub(super) async fn post(State(state): State<Arc<AdminState>>, headers: HeaderMap, uri: Uri) -> Response {
-    if headers.contains_key(header::ORIGIN) {
-        return problems::problem(problems::by_a_page());
+pub(super) async fn post(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    uri: Uri,
+    query: Result<Query<DrainQuery>, AdminError>,
+) -> Result<Json<Vec<Drained>>, AdminError> {
+    let Query(query) = query.map_err(|AdminError(problem)| bad_query(&problem.detail))?;
+    let target = target(&state, query)?;
+    let is_cordoning = uri.path() == Route::Cordon.path();
+    let mut order = state.cordons.order(target.clone(), is_cordoning);
+    if !is_cordoning && let CordonTarget::Region(region) = &target {
+        order = order.with_dials(dial::reset(&state, region));
     }
-    let token = bearer(&headers);
-    let outcome = if uri.path() == Route::Dial.path() {
-        dial::answer(&state, &uri, token).await
-    } else {
-        answer(&state, &uri, token).await
-    };
-    outcome.map_or_else(problems::problem, |results| Json(results).into_response())
+    let view = Arc::clone(&state.peers.view.borrow());
+    if is_cordoning && !state.cordons.current().agrees_with(&order) {
+        check_remainder(&state.cordons.preview(&order), &view, &target)?;
+    }
+    tracing::info!(%target, cordoned = is_cordoning, "operator has changed a cordon");
+    Ok(Json(distribute(&state, &order, &target, is_cordoning, bearer(&headers)).await))
 }
 
 /// Has a node apply and save a table with one order.
@@ -66,23 +75,6 @@ async fn here(state: &AdminState, order: &Cordons) -> Drained {
     let is_cordoned = state.shared.snapshot().is_cordoned_here() && !state.shared.drain.is_draining();
     let label = if is_cordoned { "cordoned" } else { state.drain_control.stage().label() };
     Drained { node: state.peers.node.clone(), stage: Some(label.to_owned()), error, warning: None }
-}
-
-async fn answer(state: &AdminState, uri: &Uri, token: Option<&str>) -> Result<Vec<Drained>, Problem> {
-    let query = Query::<DrainQuery>::try_from_uri(uri);
-    let Query(query) = query.map_err(|rejection| bad_query(&super::rejection_reason(&rejection)))?;
-    let target = target(state, query)?;
-    let is_cordoning = uri.path() == Route::Cordon.path();
-    let mut order = state.cordons.order(target.clone(), is_cordoning);
-    if !is_cordoning && let CordonTarget::Region(region) = &target {
-        order = order.with_dials(dial::reset(state, region));
-    }
-    let view = Arc::clone(&state.peers.view.borrow());
-    if is_cordoning && !state.cordons.current().agrees_with(&order) {
-        check_remainder(&state.cordons.preview(&order), &view, &target)?;
-    }
-    tracing::info!(%target, cordoned = is_cordoning, "operator has changed a cordon");
-    Ok(distribute(state, &order, &target, is_cordoning, token).await)
 }
 
 /// Returns the results of the target's nodes, and of other nodes that have not confirmed the order.

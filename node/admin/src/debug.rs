@@ -3,28 +3,35 @@
 use std::env::consts::{ARCH, OS};
 use std::sync::Arc;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
-use graticule_node_api::{DebugQuery, DebugReport, Problem};
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use graticule_node_api::{DebugQuery, DebugReport};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallRefusal, CallRouter, LargeJson, PeerCall, Reply};
-use graticule_node_control::problems::{ProblemKind, panicked};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::bearer;
 use graticule_node_diagnosis::RedactedMetrics;
+use graticule_node_runtime::task::Panicked;
 
-use super::{AdminState, problems};
+use super::AdminState;
+use super::encoding::encoded_json;
+use super::problems::AdminError;
+use super::query::Query;
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
-    query: Result<Query<DebugQuery>, QueryRejection>,
-) -> Response {
-    let asking = async { report(&state, problems::parameters(query)?, bearer(&headers)).await };
-    asking.await.map_or_else(problems::problem, |json| {
-        ([(header::CONTENT_TYPE, "application/json")], json.into_answer().body).into_response()
-    })
+    Query(query): Query<DebugQuery>,
+) -> Result<Response, AdminError> {
+    let report = match query.node.filter(|node| *node != state.peers.node) {
+        None => own_report(&state).await?,
+        Some(node) => state.peers.ask(&node, &GetDebugReport, bearer(&headers)).await.map_err(|error| {
+            let detail = format!("cannot ask `{node}`: {error}; if it runs, call its own admin address");
+            ProblemKind::NoReport.with(detail)
+        })?,
+    };
+    Ok(encoded_json(report.into_answer().body))
 }
 
 /// Asks a node for its part of a bug report.
@@ -51,21 +58,7 @@ pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
     router.add(state, async |state, _: GetDebugReport| own_report(state).await.map_err(CallRefusal::from));
 }
 
-async fn report(
-    state: &Arc<AdminState>,
-    query: DebugQuery,
-    token: Option<&str>,
-) -> Result<LargeJson<DebugReport>, Problem> {
-    let Some(node) = query.node.filter(|node| *node != state.peers.node) else {
-        return own_report(state).await;
-    };
-    state.peers.ask(&node, &GetDebugReport, token).await.map_err(|error| {
-        let detail = format!("cannot ask `{node}`: {error}; if it runs, call its own admin address");
-        ProblemKind::NoReport.with(detail)
-    })
-}
-
-async fn own_report(state: &AdminState) -> Result<LargeJson<DebugReport>, Problem> {
+async fn own_report(state: &AdminState) -> Result<LargeJson<DebugReport>, Panicked> {
     let settings = Arc::clone(&state.settings);
     let page = state.metrics.clone();
     let now = state.clock.now();
@@ -79,5 +72,5 @@ async fn own_report(state: &AdminState) -> Result<LargeJson<DebugReport>, Proble
             omitted_metrics: metrics.omitted,
         })
     };
-    state.background.run(encode).await.map_err(|_| panicked())
+    state.background.run(encode).await
 }

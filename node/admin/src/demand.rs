@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Response};
 use futures_util::future::try_join;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{Demand, DemandForecast, DemandParameters, DemandQuery, Problem, client};
@@ -18,23 +16,19 @@ use graticule_node_routing::demand::LocalPool;
 
 use super::AdminState;
 use super::capacity::{self, PEERS_TIMEOUT};
-use super::problems::{self, decode_query, parameters};
+use super::problems::AdminError;
+use super::query::{Query, decode_query};
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
-    query: Result<Query<DemandParameters>, QueryRejection>,
-) -> Response {
-    let demand = async {
-        let DemandParameters { tenant, pool, failover } = parameters(query)?;
-        let query = DemandQuery { tenant, pool };
-        if failover == Some(true) {
-            Box::pin(with_failover(&state, &query, bearer(&headers))).await
-        } else {
-            of_region(&state, &query, bearer(&headers)).await
-        }
-    };
-    demand.await.map_or_else(problems::problem, |demand| Json(demand).into_response())
+    Query(DemandParameters { tenant, pool, failover }): Query<DemandParameters>,
+) -> Result<Json<Demand>, AdminError> {
+    let query = DemandQuery { tenant, pool };
+    if failover == Some(true) {
+        return Ok(Json(Box::pin(with_failover(&state, &query, bearer(&headers))).await?));
+    }
+    Ok(Json(of_region(&state, &query, bearer(&headers)).await?))
 }
 
 /// Asks for the demand at one node.

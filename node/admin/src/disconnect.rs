@@ -4,10 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{DisconnectQuery, Disconnected, Problem, UnconfirmedDisconnect};
 use graticule_node_config::config::AdminRole;
@@ -17,25 +15,19 @@ use graticule_node_control::tokens::bearer;
 use graticule_node_state::Disconnection;
 use tokio::time::timeout;
 
-use super::{AdminState, problems};
+use super::AdminState;
+use super::encoding::order_result;
+use super::problems::AdminError;
+use super::query::Query;
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
-    query: Result<Query<DisconnectQuery>, QueryRejection>,
-) -> Response {
-    let disconnecting = async {
-        if headers.contains_key(header::ORIGIN) {
-            return Err(problems::by_a_page());
-        }
-        let disconnection = checked(&state, &problems::parameters(query)?)?;
-        Ok(everywhere(&state, &disconnection, bearer(&headers)).await)
-    };
-    match disconnecting.await {
-        Ok(result) if result.is_complete() => Json(result).into_response(),
-        Ok(result) => (StatusCode::ACCEPTED, Json(result)).into_response(),
-        Err(problem) => problems::problem(problem),
-    }
+    Query(query): Query<DisconnectQuery>,
+) -> Result<(StatusCode, Json<Disconnected>), AdminError> {
+    let disconnection = checked(&state, &query)?;
+    let result = everywhere(&state, &disconnection, bearer(&headers)).await;
+    Ok(order_result(result.is_complete(), result))
 }
 
 /// Has a node end requests. The reply is their number.

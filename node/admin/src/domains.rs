@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
+use axum::response::Response;
 use graticule_node_acme::{Acme, report};
 use graticule_node_acme_core::Request;
 use graticule_node_api::{Domain, DomainQuery, Problem, RenewQuery};
@@ -16,21 +14,15 @@ use graticule_node_tenant_api::served_domains::collect;
 use graticule_node_tenant_api::zone_records::ZoneChecks;
 
 use super::AdminState;
-use super::problems::{self, by_a_page, parameters};
-
-pub(super) async fn get(
-    State(state): State<Arc<AdminState>>,
-    query: Result<Query<DomainQuery>, QueryRejection>,
-) -> Response {
-    let listing = async {
-        let DomainQuery { tenant, check } = parameters(query)?;
-        list(state, tenant, check).await
-    };
-    listing.await.unwrap_or_else(problems::problem)
-}
+use super::encoding::in_background;
+use super::problems::AdminError;
+use super::query::Query;
 
 /// Responds with the domains of one tenant, or of all.
-async fn list(state: Arc<AdminState>, id: Option<String>, checks: bool) -> Result<Response, Problem> {
+pub(super) async fn get(
+    State(state): State<Arc<AdminState>>,
+    Query(DomainQuery { tenant: id, check }): Query<DomainQuery>,
+) -> Result<Response, AdminError> {
     let snapshot = state.shared.snapshot();
     if snapshot.policy.fleet.dns.is_none() && state.domains.uploads.is_empty() {
         enabled(&state)?;
@@ -41,24 +33,17 @@ async fn list(state: Arc<AdminState>, id: Option<String>, checks: bool) -> Resul
     drop(snapshot);
     let is_for_one = id.is_some();
     let mut domains = collect(&state.domains, id).await?;
-    let checks = ZoneChecks { delegation: checks, records: checks && is_for_one };
+    let checks = ZoneChecks { delegation: check, records: check && is_for_one };
     checks.run(&state.world, &state.domains, &mut domains).await;
-    Ok(problems::in_background(state, move |_: &AdminState| Json(domains).into_response()).await)
+    in_background(state, move |_| Json(domains)).await
 }
 
 pub(super) async fn post_renew(
     State(state): State<Arc<AdminState>>,
-    headers: HeaderMap,
-    query: Result<Query<RenewQuery>, QueryRejection>,
-) -> Response {
-    if headers.contains_key(header::ORIGIN) {
-        return problems::problem(by_a_page());
-    }
-    let renewing = async { renew(&state, enabled(&state)?, parameters(query)?).await };
-    renewing.await.map_or_else(problems::problem, |domain| Json(domain).into_response())
-}
-
-async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result<Domain, Problem> {
+    query: Result<Query<RenewQuery>, AdminError>,
+) -> Result<Json<Domain>, AdminError> {
+    let acme = enabled(&state)?;
+    let Query(query) = query?;
     let pattern: HostPattern = query.host.parse().map_err(bad_query)?;
     let host = pattern.to_string();
     let reporter = Arc::clone(&acme);
@@ -76,16 +61,16 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
     }) else {
         let detail =
             format!("`{host}` gets no automatic certificate; `graticule domains` lists the hosts that do");
-        return Err(ProblemKind::UnknownDomain.with(detail));
+        return Err(ProblemKind::UnknownDomain.with(detail).into());
     };
     if !acme.renew(host.clone(), if query.revoke { Request::RenewAndRevoke } else { Request::Renew }).await {
         let detail = format!(
             "no node that can order for `{host}` has answered; see `graticule domains`, and try again"
         );
-        return Err(ProblemKind::NoOrderer.with(detail));
+        return Err(ProblemKind::NoOrderer.with(detail).into());
     }
     tracing::info!(host, revoke = query.revoke, "requested a new certificate");
-    Ok(domain)
+    Ok(Json(domain))
 }
 
 pub(super) fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {

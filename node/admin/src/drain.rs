@@ -2,42 +2,28 @@
 
 use std::sync::Arc;
 
-use axum::extract::Query;
-use axum::http::Uri;
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
 use graticule_gossip_core::{Member, NodeName};
-use graticule_node_api::{DrainQuery, Drained, Problem};
+use graticule_node_api::{DrainQuery, Drained, Problem, Route};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallError, CallRouter, PeerCall};
-use graticule_node_control::problems::ProblemKind;
+use graticule_node_control::problems::{ProblemKind, no_live_node, unknown_node};
+use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::shutdown::ShutdownInput;
 
 use super::AdminState;
 use super::forecast::endangered_majority;
+use super::problems::AdminError;
+use super::query::Query;
 
-struct Drain;
+/// Has a node drain, or cancel its drain.
+struct DrainOrder<const DRAINS: bool>;
 
-struct Undrain;
-
-impl PeerCall for Drain {
+impl<const DRAINS: bool> PeerCall for DrainOrder<DRAINS> {
     type Reply = Drained;
-    const PREFIX: &'static str = "/v1/drain";
-
-    fn access(&self) -> Access {
-        Access::Role(AdminRole::Operator)
-    }
-
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(arguments: &str) -> Option<Self> {
-        (arguments.is_empty() || arguments.starts_with('?')).then_some(Self)
-    }
-}
-
-impl PeerCall for Undrain {
-    type Reply = Drained;
-    const PREFIX: &'static str = "/v1/undrain";
+    const PREFIX: &'static str = if DRAINS { "/v1/drain" } else { "/v1/undrain" };
 
     fn access(&self) -> Access {
         Access::Role(AdminRole::Operator)
@@ -53,44 +39,35 @@ impl PeerCall for Undrain {
 }
 
 pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
-    router.add(state, async |state, _: Drain| Ok(here(state, ShutdownInput::Drain)));
-    router.add(state, async |state, _: Undrain| Ok(here(state, ShutdownInput::Undrain)));
-}
-
-/// Returns the command that a request path stands for.
-fn input(path: &str) -> Option<ShutdownInput> {
-    match path {
-        Drain::PREFIX => Some(ShutdownInput::Drain),
-        Undrain::PREFIX => Some(ShutdownInput::Undrain),
-        _ => None,
-    }
+    router.add(state, async |state, _: DrainOrder<true>| Ok(here(state, ShutdownInput::Drain)));
+    router.add(state, async |state, _: DrainOrder<false>| Ok(here(state, ShutdownInput::Undrain)));
 }
 
 /// Drains or undrains the selected nodes one after another, so that the results are in the order of
 /// their names.
-pub(super) async fn answer(
-    state: &AdminState,
-    uri: &Uri,
-    token: Option<&str>,
-) -> Result<Vec<Drained>, Problem> {
-    let input = input(uri.path()).ok_or_else(|| bad_query("no such call"))?;
-    let query = Query::<DrainQuery>::try_from_uri(uri);
-    let Query(query) = query.map_err(|rejection| bad_query(&super::rejection_reason(&rejection)))?;
+pub(super) async fn post(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    uri: Uri,
+    query: Result<Query<DrainQuery>, AdminError>,
+) -> Result<Json<Vec<Drained>>, AdminError> {
+    let input = if uri.path() == Route::Drain.path() { ShutdownInput::Drain } else { ShutdownInput::Undrain };
+    let Query(query) = query.map_err(|AdminError(problem)| bad_query(&problem.detail))?;
     let mut results = Vec::new();
     let region = query.region.clone();
-    let leaving = selected_nodes(state, query)?;
+    let leaving = selected_nodes(&state, query)?;
     let dead_members = state.peers.dead_members();
     for node in &leaving {
         results.push(if *node == state.peers.node {
-            here(state, input)
+            here(&state, input)
         } else {
-            send_to_node(state, node.clone(), input, token).await
+            send_to_node(&state, node.clone(), input, bearer(&headers)).await
         });
     }
     let last_success = results.iter_mut().rev().find(|result| result.error.is_none());
     if let Some(last_success) = last_success.filter(|_| input == ShutdownInput::Drain) {
-        let majority = endangered_majority(state, |node| leaving.contains(node));
-        let warnings = [empty_region_warning(state, &leaving), majority.as_ref().map(ToString::to_string)];
+        let majority = endangered_majority(&state, |node| leaving.contains(node));
+        let warnings = [empty_region_warning(&state, &leaving), majority.as_ref().map(ToString::to_string)];
         last_success.warning =
             warnings.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
     }
@@ -101,7 +78,7 @@ pub(super) async fn answer(
             results.push(Drained { node: announcement.node, stage: None, error: None, warning });
         }
     }
-    Ok(results)
+    Ok(Json(results))
 }
 
 /// Applies a command to this node, also for calls that another node has forwarded.
@@ -118,9 +95,9 @@ async fn send_to_node(
     token: Option<&str>,
 ) -> Drained {
     let reply = if input == ShutdownInput::Drain {
-        state.peers.ask(&node, &Drain, token).await
+        state.peers.ask(&node, &DrainOrder::<true>, token).await
     } else {
-        state.peers.ask(&node, &Undrain, token).await
+        state.peers.ask(&node, &DrainOrder::<false>, token).await
     };
     reply.unwrap_or_else(|error| {
         let error = if error.status().is_some() { format!("`{node}`: {error}") } else { error.to_string() };
@@ -140,10 +117,7 @@ fn selected_nodes(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>
     let members = view.members.values().filter(|member| member.alive && member.announcement.region == region);
     let nodes: Vec<_> = members.map(|member| member.announcement.node.clone()).collect();
     if nodes.is_empty() {
-        let detail = format!(
-            "this node knows no live node of region `{region}`; run `graticule status` to list the known ones"
-        );
-        return Err(ProblemKind::UnknownRegion.with(detail));
+        return Err(no_live_node(region));
     }
     Ok(nodes)
 }
@@ -170,8 +144,7 @@ pub(super) fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Prob
     if node == state.peers.node || state.peers.view.borrow().member(&node).is_some() {
         return Ok(node);
     }
-    let detail = format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
-    Err(ProblemKind::UnknownNode.with(detail))
+    Err(unknown_node(node))
 }
 
 pub(super) fn bad_query(what: &str) -> Problem {

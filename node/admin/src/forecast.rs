@@ -4,13 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
 use graticule_gossip_core::{NodeName, RegionName, View};
 use graticule_node_api::{
     EndangeredMajority, Forecast, ForecastMove, ForecastQuery, ForecastRegion, List, Problem, Reported,
     Status, Traffic,
 };
 use graticule_node_base::RegionIndex;
-use graticule_node_control::problems::ProblemKind;
+use graticule_node_control::problems::{ProblemKind, no_live_node, unknown_node};
+use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::mesh::{LOAD_SOFT_LIMIT, TenantLookup};
 use graticule_node_policy::policy::{Region, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
@@ -19,23 +23,25 @@ use tokio::time::timeout;
 
 use super::AdminState;
 use super::lists::{FleetList, ListKey};
+use super::problems::AdminError;
+use super::query::Query;
 
 /// Estimates what happens if the nodes of `query` leave.
-pub(super) async fn answer(
-    state: &Arc<AdminState>,
-    query: &ForecastQuery,
-    token: Option<&str>,
-) -> Result<Forecast, Problem> {
-    let leaving = leaving(state, query)?;
-    let open = |list| state.fleet_lists.open(state, ListKey::whole(list), token);
+pub(super) async fn get(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    Query(query): Query<ForecastQuery>,
+) -> Result<Json<Forecast>, AdminError> {
+    let leaving = leaving(&state, &query)?;
+    let open = |list| state.fleet_lists.open(&state, ListKey::whole(list), bearer(&headers));
     let status = open(List::Status);
     let traffic = open(List::Traffic);
     // Rates that are unknown by then are left out of the forecast.
-    let _ = timeout(RATES_TIMEOUT, rates_are_known(state, &status, &traffic)).await;
+    let _ = timeout(RATES_TIMEOUT, rates_are_known(&state, &status, &traffic)).await;
     let background = Arc::clone(&state.background);
-    let state = Arc::clone(state);
     let forecast = background.run(move || estimate(&state, &leaving, &status.items(), &traffic.items()));
-    forecast.await.map_err(|_| ProblemKind::Panicked.with("the forecast failed; see the log of this node"))
+    let failed = |_| ProblemKind::Panicked.with("the forecast failed; see the log of this node");
+    Ok(Json(forecast.await.map_err(failed)?))
 }
 
 /// Waits until every reachable node has reported its rates, for which it needs two samples.
@@ -64,14 +70,14 @@ fn leaving(state: &AdminState, query: &ForecastQuery) -> Result<BTreeSet<NodeNam
     let mut leaving = BTreeSet::new();
     for name in names(query.nodes.as_deref()) {
         let member = name.parse().ok().and_then(|name: NodeName| view.members.get_key_value(&name));
-        let (node, _) = member.ok_or_else(|| unknown(ProblemKind::UnknownNode, &format!("node `{name}`")))?;
+        let (node, _) = member.ok_or_else(|| unknown_node(name))?;
         leaving.insert(node.clone());
     }
     for name in names(query.regions.as_deref()) {
         let region: Option<RegionName> = name.parse().ok();
         let nodes: Vec<_> = region.iter().flat_map(|region| view.live_in(region)).collect();
         if nodes.is_empty() {
-            return Err(unknown(ProblemKind::UnknownRegion, &format!("live node of region `{name}`")));
+            return Err(no_live_node(name));
         }
         leaving.extend(nodes.into_iter().map(|announcement| announcement.node.clone()));
     }
@@ -83,10 +89,6 @@ fn leaving(state: &AdminState, query: &ForecastQuery) -> Result<BTreeSet<NodeNam
 
 fn names(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty())
-}
-
-fn unknown(kind: ProblemKind, what: &str) -> Problem {
-    kind.with(format!("this node knows no {what}; run `graticule status` to list the known ones"))
 }
 
 fn estimate(

@@ -4,43 +4,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
 use graticule_gossip_core::{MemberState, MeshName, NodeName, View};
 use graticule_node_api::{ForgetQuery, Forgotten, Problem, UnconfirmedForget};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{
     Access, Audience, CallRefusal, CallRouter, Deadline, Pace, PeerCall,
 };
-use graticule_node_control::problems::ProblemKind;
+use graticule_node_control::problems::{ProblemKind, unknown_node};
 use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_mesh::roster::Roster;
 
-use super::{AdminState, problems};
+use super::AdminState;
+use super::encoding::order_result;
+use super::problems::AdminError;
+use super::query::Query;
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
-    query: Result<Query<ForgetQuery>, QueryRejection>,
-) -> Response {
-    let forgetting = async {
-        if headers.contains_key(header::ORIGIN) {
-            return Err(problems::by_a_page());
-        }
-        let view = Arc::clone(&state.peers.view.borrow());
-        let nodes = selected(&state, &view, problems::parameters(query)?)?;
-        tracing::info!(nodes = ?nodes.iter().map(NodeName::as_str).collect::<Vec<_>>(), "operator has forgotten nodes");
-        here(&state, &state.members.roster().forgetting(&nodes)).await?;
-        Ok(at_peers(&state, &view, nodes, bearer(&headers)).await)
-    };
-    match forgetting.await {
-        Ok(result) if result.is_complete() => Json(result).into_response(),
-        Ok(result) => (StatusCode::ACCEPTED, Json(result)).into_response(),
-        Err(problem) => problems::problem(problem),
-    }
+    Query(query): Query<ForgetQuery>,
+) -> Result<(StatusCode, Json<Forgotten>), AdminError> {
+    let view = Arc::clone(&state.peers.view.borrow());
+    let nodes = selected(&state, &view, query)?;
+    tracing::info!(nodes = ?nodes.iter().map(NodeName::as_str).collect::<Vec<_>>(), "operator has forgotten nodes");
+    here(&state, &state.members.roster().forgetting(&nodes)).await?;
+    let result = at_peers(&state, &view, nodes, bearer(&headers)).await;
+    Ok(order_result(result.is_complete(), result))
 }
 
 /// Has a node merge and save a roster with the forgotten nodes.
@@ -101,11 +93,7 @@ fn selected(state: &AdminState, view: &View, query: ForgetQuery) -> Result<Vec<N
             Err(ProblemKind::NodeAlive.with(detail))
         }
         (Some(node), None) if state.members.roster().contains(&node) => Ok(vec![node]),
-        (Some(node), None) => {
-            let detail =
-                format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
-            Err(ProblemKind::UnknownNode.with(detail))
-        }
+        (Some(node), None) => Err(unknown_node(node)),
         (None, Some(region)) => {
             let members = view.members.iter().filter(|(_, member)| member.announcement.region == region);
             let roster = state.members.roster();

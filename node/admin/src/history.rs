@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use graticule_node_api::history::{self as api, UseQuery};
 use graticule_node_api::snapshots::FoundQuery;
 use graticule_node_api::{Problem, UnconfirmedNode};
@@ -19,7 +18,7 @@ use graticule_node_consensus::history::{
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
-use graticule_node_control::problems::{ProblemKind, bad_query, no_history, panicked};
+use graticule_node_control::problems::{ProblemKind, bad_query, no_history};
 use graticule_node_control::snapshots::unconfirmed_archive;
 use graticule_node_control::{feeds, history_position, history_use};
 use graticule_node_tenant_api::texts::{document_texts, kept_texts, signer_name};
@@ -28,30 +27,27 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::AdminState;
-use super::problems::{by_a_page, in_background, parameters, problem};
+use super::encoding::in_background;
+use super::problems::AdminError;
+use super::query::Query;
 use super::requirement::Requirement;
 
 pub(super) mod snapshots;
 
 pub(super) async fn overview(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<api::HistoryQuery>, QueryRejection>,
-) -> Response {
-    let describing = async {
-        let query = parameters(query)?;
-        let Some(history) = &state.history else { return Ok(Json(api::History::default()).into_response()) };
-        let confirmed = query.confirmed && history.state().catalogue.index() > 0;
-        let known = if confirmed {
-            history.confirmed_state().await.map_err(|error| refusal(&error))?
-        } else {
-            history.state()
-        };
-        let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
-        // Each of 1,000 changes can have many documents.
-        let encode = move || Json(api::History { confirmed, ..describe(&known, mesh) }).into_response();
-        state.background.run(encode).await.map_err(|_| panicked())
+    Query(query): Query<api::HistoryQuery>,
+) -> Result<Response, AdminError> {
+    let Some(history) = &state.history else { return Ok(Json(api::History::default()).into_response()) };
+    let confirmed = query.confirmed && history.state().catalogue.index() > 0;
+    let known = if confirmed {
+        history.confirmed_state().await.map_err(|error| refusal(&error))?
+    } else {
+        history.state()
     };
-    describing.await.unwrap_or_else(problem)
+    let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
+    // Each of 1,000 changes can have many documents.
+    in_background(state, move |_| Json(api::History { confirmed, ..describe(&known, mesh) })).await
 }
 
 pub(super) fn describe(history: &HistoryState, mesh: String) -> api::History {
@@ -122,14 +118,12 @@ fn label_and_reason(state: &ChangeState) -> (&'static str, Option<&str>) {
     }
 }
 
-pub(super) async fn documents(State(state): State<Arc<AdminState>>) -> Response {
+pub(super) async fn documents(State(state): State<Arc<AdminState>>) -> Result<Response, AdminError> {
     in_background(state, |state| {
-        let Some(history) = &state.history else {
-            return Json(Vec::<api::HistoryDocument>::new()).into_response();
-        };
+        let Some(history) = &state.history else { return Json(Vec::new()) };
         let catalogue = &history.state().catalogue;
         let documents = catalogue.versions().map(|versions| shown_document(versions, catalogue));
-        Json(documents.collect::<Vec<_>>()).into_response()
+        Json(documents.collect::<Vec<_>>())
     })
     .await
 }
@@ -160,115 +154,103 @@ fn shown_document(versions: DocumentVersions<'_>, catalogue: &Catalogue) -> api:
 
 pub(super) async fn texts(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<api::TextsQuery>, QueryRejection>,
-) -> Response {
-    let path = parameters(query).and_then(|query| {
-        query.path.map_or(Ok(DocumentPath::fleet()), |path| path.parse().map_err(bad_query))
-    });
-    let path = match path {
-        Ok(path) => path,
-        Err(error) => return problem(error),
-    };
+    Query(query): Query<api::TextsQuery>,
+) -> Result<Response, AdminError> {
+    let path = query.path.map_or(Ok(DocumentPath::fleet()), |path| path.parse().map_err(bad_query))?;
     let known = state.history.as_ref().map(HistoryHandle::state).unwrap_or_default();
     let texts = match &state.history {
-        Some(history) => kept_texts(history, &known, &path).await,
-        None => Ok(Vec::new()),
+        Some(history) => kept_texts(history, &known, &path).await?,
+        None => Vec::new(),
     };
-    match texts {
-        Ok(texts) => {
-            in_background(state, move |_| Json(document_texts(&known, &path, texts)).into_response()).await
+    in_background(state, move |_| Json(document_texts(&known, &path, texts))).await
+}
+
+/// A call that changes the history. Extracting it fails at a node without one.
+pub(super) struct ChangeCall {
+    state: Arc<AdminState>,
+    history: HistoryHandle,
+    requirement: Requirement,
+}
+
+impl FromRequestParts<Arc<AdminState>> for ChangeCall {
+    type Rejection = AdminError;
+
+    async fn from_request_parts(head: &mut Parts, state: &Arc<AdminState>) -> Result<Self, AdminError> {
+        let history = state.history.clone().ok_or_else(no_history)?;
+        let requirement = head.extensions.get::<Requirement>().copied().unwrap_or(Requirement::Names);
+        Ok(Self { state: Arc::clone(state), history, requirement })
+    }
+}
+
+impl ChangeCall {
+    /// Responds with the index of a committed entry, and the nodes that have not confirmed it.
+    async fn respond(&self, reply: Reply) -> Result<Json<api::Committed>, AdminError> {
+        let Self { state, history, requirement } = self;
+        let index = committed(reply)?;
+        let mut result = api::Committed {
+            index,
+            unconfirmed_nodes: None,
+            left_nodes: Vec::new(),
+            unconfirmed_archive: None,
+            lacks_feeds: false,
+        };
+        if *requirement != Requirement::Nothing {
+            result.unconfirmed_nodes =
+                Some(confirm(state, history, index, *requirement == Requirement::All).await?);
+            result.left_nodes = state.peers.left_nodes();
+            result.unconfirmed_archive = unconfirmed_archive(&state.peers, history, index).await;
         }
-        Err(error) => problem(error),
+        Ok(Json(result))
     }
 }
 
 pub(super) async fn found(
-    State(state): State<Arc<AdminState>>,
-    Extension(requirement): Extension<Requirement>,
-    headers: HeaderMap,
-    query: Result<Query<FoundQuery>, QueryRejection>,
+    call: ChangeCall,
+    query: Result<Query<FoundQuery>, AdminError>,
     body: Body,
-) -> Response {
-    let founding = async {
-        let history = changeable(&state, &headers)?;
-        let convert = |new: api::NewHistory| new.documents.into_iter().map(signed).collect();
-        let documents: Vec<_> = read_large(&state, body, convert).await?;
-        committed(history.found(documents, parameters(query)?.rebuild).await)
-    };
-    respond(&state, requirement, founding.await).await
+) -> Result<Json<api::Committed>, AdminError> {
+    let convert = |new: api::NewHistory| new.documents.into_iter().map(signed).collect();
+    let documents: Vec<_> = read_large(&call.state, body, convert).await?;
+    let Query(FoundQuery { rebuild }) = query?;
+    call.respond(call.history.found(documents, rebuild).await).await
 }
 
-pub(super) async fn recover(
-    State(state): State<Arc<AdminState>>,
-    Extension(requirement): Extension<Requirement>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Response {
-    let recovering = async {
-        let history = changeable(&state, &headers)?;
-        committed(history.recover(recovery_proof(read(&body)?)?).await)
-    };
-    respond(&state, requirement, recovering.await).await
+pub(super) async fn recover(call: ChangeCall, body: Bytes) -> Result<Json<api::Committed>, AdminError> {
+    let proof = recovery_proof(read(&body)?)?;
+    call.respond(call.history.recover(proof).await).await
 }
 
 pub(super) async fn change(
-    State(state): State<Arc<AdminState>>,
-    Extension(requirement): Extension<Requirement>,
-    headers: HeaderMap,
-    query: Result<Query<api::ChangeQuery>, QueryRejection>,
+    call: ChangeCall,
+    query: Result<Query<api::ChangeQuery>, AdminError>,
     body: Body,
-) -> Response {
-    let changing = async {
-        let history = changeable(&state, &headers)?;
-        let mut change = read_large(&state, body, signed_change).await?;
-        change.forced = parameters(query)?.force.then_some(true);
-        Box::pin(spread_keys(&state.tenants, &change)).await;
-        committed(history.request(Request::Submit(Entry::Change(change))).await)
-    };
-    respond(&state, requirement, changing.await).await
+) -> Result<Json<api::Committed>, AdminError> {
+    let mut change = read_large(&call.state, body, signed_change).await?;
+    let Query(query) = query?;
+    change.forced = query.force.then_some(true);
+    Box::pin(spread_keys(&call.state.tenants, &change)).await;
+    call.respond(call.history.request(Request::Submit(Entry::Change(change))).await).await
 }
 
 pub(super) async fn voters(
-    State(state): State<Arc<AdminState>>,
-    Extension(requirement): Extension<Requirement>,
-    headers: HeaderMap,
-    query: Result<Query<api::VoterQuery>, QueryRejection>,
-) -> Response {
-    let changing = async {
-        let history = changeable(&state, &headers)?;
-        let query = parameters(query)?;
-        let (node, is_voter) = match (query.add, query.remove) {
-            (Some(node), None) => (node, true),
-            (None, Some(node)) => (node, false),
-            _ => return Err(bad_query("expected add=NODE or remove=NODE")),
-        };
-        committed(history.request(Request::SetVoter { node, is_voter }).await)
+    call: ChangeCall,
+    Query(query): Query<api::VoterQuery>,
+) -> Result<Json<api::Committed>, AdminError> {
+    let (node, is_voter) = match (query.add, query.remove) {
+        (Some(node), None) => (node, true),
+        (None, Some(node)) => (node, false),
+        _ => return Err(bad_query("expected add=NODE or remove=NODE").into()),
     };
-    respond(&state, requirement, changing.await).await
+    call.respond(call.history.request(Request::SetVoter { node, is_voter }).await).await
 }
 
 pub(super) async fn halt(
-    State(state): State<Arc<AdminState>>,
-    Extension(requirement): Extension<Requirement>,
-    headers: HeaderMap,
-    query: Result<Query<api::HaltQuery>, QueryRejection>,
-) -> Response {
-    let halting = async {
-        let history = changeable(&state, &headers)?;
-        let query = parameters(query)?;
-        let change = query.change.parse().map_err(|_| bad_query("expected change=NUMBER"))?;
-        let halt = Halt { change, reason: "halted by an operator".to_owned(), is_kept: false };
-        committed(history.request(Request::Submit(Entry::Halt(halt))).await)
-    };
-    respond(&state, requirement, halting.await).await
-}
-
-/// Returns the history, unless this node has none or the caller is a web page.
-fn changeable<'s>(state: &'s AdminState, headers: &HeaderMap) -> Result<&'s HistoryHandle, Problem> {
-    if headers.contains_key(header::ORIGIN) {
-        return Err(by_a_page());
-    }
-    state.history.as_ref().ok_or_else(no_history)
+    call: ChangeCall,
+    Query(query): Query<api::HaltQuery>,
+) -> Result<Json<api::Committed>, AdminError> {
+    let change = query.change.parse().map_err(|_| bad_query("expected change=NUMBER"))?;
+    let halt = Halt { change, reason: "halted by an operator".to_owned(), is_kept: false };
+    call.respond(call.history.request(Request::Submit(Entry::Halt(halt))).await).await
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
@@ -281,10 +263,9 @@ async fn read_large<T: DeserializeOwned + 'static, U: Send + 'static>(
     state: &AdminState,
     body: Body,
     convert: fn(T) -> Result<U, Problem>,
-) -> Result<U, Problem> {
+) -> Result<U, AdminError> {
     let body = long_bodies::read(body, BODY_BYTES_MAX).await?;
-    let converted = state.background.run(move || read(&body).and_then(convert)).await;
-    converted.map_err(|_| panicked())?
+    Ok(state.background.run(move || read(&body).and_then(convert)).await??)
 }
 
 fn recovery_proof(api::NewRecovery { proof, order }: api::NewRecovery) -> Result<RecoveryProof, Problem> {
@@ -341,28 +322,6 @@ fn refusal(error: &SubmitError) -> Problem {
     kind.with(error)
 }
 
-/// Responds with the index of a committed entry, and the nodes that have not confirmed it.
-async fn respond(state: &AdminState, requirement: Requirement, index: Result<u64, Problem>) -> Response {
-    let confirming = async {
-        let index = index?;
-        let history = state.history.as_ref().ok_or_else(no_history)?;
-        let unconfirmed_nodes = match requirement {
-            Requirement::Nothing => None,
-            _ => Some(confirm(state, history, index, requirement == Requirement::All).await?),
-        };
-        let left_nodes = if unconfirmed_nodes.is_some() { state.peers.left_nodes() } else { Vec::new() };
-        let unconfirmed_archive = if unconfirmed_nodes.is_some() {
-            unconfirmed_archive(&state.peers, history, index).await
-        } else {
-            None
-        };
-        let committed =
-            api::Committed { index, unconfirmed_nodes, left_nodes, unconfirmed_archive, lacks_feeds: false };
-        Ok(Json(committed).into_response())
-    };
-    confirming.await.unwrap_or_else(problem)
-}
-
 /// Returns the nodes that have not confirmed an entry. Only a caller that requires all waits for its rollout.
 async fn confirm(
     state: &AdminState,
@@ -394,40 +353,32 @@ async fn confirm(
 
 pub(super) async fn using_nodes(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<UseQuery>, QueryRejection>,
-) -> Response {
-    let asking = async {
-        let index = parameters(query)?.change.map(|change| change.parse::<u64>()).transpose();
-        let index = index.map_err(|_| bad_query("expected change=NUMBER"))?;
-        Ok::<_, Problem>(history_use::using_nodes(&state.peers, state.history.as_ref(), index).await)
-    };
-    asking.await.map_or_else(problem, |nodes| Json(nodes).into_response())
+    Query(query): Query<UseQuery>,
+) -> Result<Json<Vec<String>>, AdminError> {
+    let index = query.change.map(|change| change.parse::<u64>()).transpose();
+    let index = index.map_err(|_| bad_query("expected change=NUMBER"))?;
+    Ok(Json(history_use::using_nodes(&state.peers, state.history.as_ref(), index).await))
 }
 
 pub(super) async fn unconfirmed(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<api::UnconfirmedQuery>, QueryRejection>,
-) -> Response {
-    let asking = async {
-        let history = state.history.as_ref().ok_or_else(no_history)?;
-        let query = parameters(query)?;
-        let names: Result<BTreeSet<_>, _> =
-            query.feeds.iter().flat_map(|names| names.split(',')).map(str::parse).collect();
-        let names = names.map_err(|_| bad_query("expected feeds=NAME,NAME"))?;
-        let index = query.index.unwrap_or_else(|| history.state().catalogue.index());
-        let nodes =
-            history_position::unconfirmed_nodes(&state.peers, history, index, UNCONFIRMED_WAIT_MAX).await;
-        let lacking = feeds::nodes_without(&state.peers, &names, &nodes).await;
-        let committed = api::Committed {
-            index,
-            lacks_feeds: !lacking.is_empty(),
-            unconfirmed_nodes: Some([nodes, lacking].concat()),
-            left_nodes: state.peers.left_nodes(),
-            unconfirmed_archive: unconfirmed_archive(&state.peers, history, index).await,
-        };
-        Ok(Json(committed).into_response())
-    };
-    asking.await.unwrap_or_else(problem)
+    query: Result<Query<api::UnconfirmedQuery>, AdminError>,
+) -> Result<Json<api::Committed>, AdminError> {
+    let history = state.history.as_ref().ok_or_else(no_history)?;
+    let Query(query) = query?;
+    let names: Result<BTreeSet<_>, _> =
+        query.feeds.iter().flat_map(|names| names.split(',')).map(str::parse).collect();
+    let names = names.map_err(|_| bad_query("expected feeds=NAME,NAME"))?;
+    let index = query.index.unwrap_or_else(|| history.state().catalogue.index());
+    let nodes = history_position::unconfirmed_nodes(&state.peers, history, index, UNCONFIRMED_WAIT_MAX).await;
+    let lacking = feeds::nodes_without(&state.peers, &names, &nodes).await;
+    Ok(Json(api::Committed {
+        index,
+        lacks_feeds: !lacking.is_empty(),
+        unconfirmed_nodes: Some([nodes, lacking].concat()),
+        left_nodes: state.peers.left_nodes(),
+        unconfirmed_archive: unconfirmed_archive(&state.peers, history, index).await,
+    }))
 }
 
 /// The limit for the documents in one call. Escapes in JSON can double the size of a description.

@@ -1,11 +1,9 @@
 //! The admin API, which serves the node's state as JSON to operators and other nodes.
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::rejection::QueryRejection;
 use axum::routing::{MethodRouter, get, post};
 use futures_util::future::LocalBoxFuture;
 use graticule_node_api::Route;
@@ -45,6 +43,7 @@ mod demand;
 mod disconnect;
 mod domains;
 mod drain;
+mod encoding;
 mod event_stream;
 mod events;
 mod evidence;
@@ -66,6 +65,7 @@ mod pools;
 mod primaries;
 mod problems;
 mod purge;
+mod query;
 mod quotas;
 mod requirement;
 mod responses;
@@ -251,10 +251,10 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::WafBlocks => get(waf_blocks::get),
         Route::Events => get(handlers::events),
         Route::Watch => get(handlers::watch),
-        Route::Forecast => get(handlers::forecast),
+        Route::Forecast => get(forecast::get),
         Route::Survey => get(survey::get),
         Route::Sources => get(survey::sources),
-        Route::Budgets => get(handlers::budgets),
+        Route::Budgets => get(budgets::get),
         Route::Quotas => get(quotas::get),
         Route::QuotaReset => post(quotas::post_reset),
         Route::Domains => get(domains::get),
@@ -272,8 +272,9 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Webhooks => get(webhooks::get),
         Route::WebhookTest => post(webhooks::post_test),
         Route::Session => get(handlers::session),
-        Route::Drain | Route::Undrain => post(handlers::drain),
-        Route::Cordon | Route::Uncordon | Route::Dial => post(cordon::post),
+        Route::Drain | Route::Undrain => post(drain::post),
+        Route::Cordon | Route::Uncordon => post(cordon::post),
+        Route::Dial => post(cordon::dial::post),
         Route::Forget => post(forget::post),
         Route::History => get(history::overview),
         Route::HistoryDocuments => get(history::documents),
@@ -292,11 +293,6 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Metrics => get(handlers::metrics),
         Route::OpenApi => get(handlers::openapi),
     }
-}
-
-/// Returns why a query was rejected, without the prefix of axum's own message.
-fn rejection_reason(query: &QueryRejection) -> String {
-    query.source().map_or_else(|| "the query cannot be read".to_owned(), ToString::to_string)
 }
 
 #[cfg(test)]

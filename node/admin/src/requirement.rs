@@ -14,7 +14,7 @@ use graticule_node_control::problems::{bad_query, panicked};
 use graticule_node_tenant_api::requirement::{failure, with_left};
 use serde_json::from_slice;
 
-use super::problems::problem;
+use super::problems::AdminError;
 
 /// What the caller of a change wants to know about the other nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,27 +28,24 @@ pub(super) enum Requirement {
 }
 
 /// Moves the [`Requirement`] of a call from its query to its extensions, and applies it to the response.
-pub(super) async fn apply(mut request: Request, next: Next) -> Response {
+pub(super) async fn apply(mut request: Request, next: Next) -> Result<Response, AdminError> {
     let Some(route) = Route::of(request.uri().path()).filter(|route| route.is_confirmed_by_nodes()) else {
-        return next.run(request).await;
+        return Ok(next.run(request).await);
     };
-    let (requirement, uri) = match take(route, request.uri()) {
-        Ok(taken) => taken,
-        Err(error) => return problem(error),
-    };
+    let (requirement, uri) = take(route, request.uri())?;
     *request.uri_mut() = uri;
     request.extensions_mut().insert(requirement);
     let response = next.run(request).await;
     if requirement != Requirement::All || !response.status().is_success() {
-        return response;
+        return Ok(response);
     }
     let (head, body) = response.into_parts();
-    let Ok(body) = to_bytes(body, usize::MAX).await else { return problem(panicked()) };
-    match missing(route, &body) {
-        Ok((nodes, regions)) if nodes.is_empty() && regions.is_empty() => (head, body).into_response(),
-        Ok((nodes, regions)) => failure(nodes, regions, &body),
-        Err(_) => problem(panicked()),
+    let body = to_bytes(body, usize::MAX).await.map_err(|_| panicked())?;
+    let (nodes, regions) = missing(route, &body).map_err(|_| panicked())?;
+    if nodes.is_empty() && regions.is_empty() {
+        return Ok((head, body).into_response());
     }
+    Ok(failure(nodes, regions, &body))
 }
 
 /// Returns the requirement in a query, and the target without it.

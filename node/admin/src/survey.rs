@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{List, PoolSurvey, Reported, SourceFile, Survey};
@@ -20,9 +20,10 @@ use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::bearer;
 use tokio::time::timeout;
 
+use super::encoding::in_background;
 use super::forecast::rates_are_known;
 use super::lists::ListKey;
-use super::problems::{in_background, problem};
+use super::problems::AdminError;
 use super::{AdminState, backend_probes};
 
 /// Reads the paths and contents of the documents in use and of their files, or says why that is impossible.
@@ -36,18 +37,19 @@ impl fmt::Debug for SourceReader {
     }
 }
 
-pub(super) async fn sources(State(state): State<Arc<AdminState>>) -> Response {
-    in_background(state, |state| match state.source_reader.0() {
-        Ok(files) => {
-            let encode = |(path, contents)| SourceFile { path, base64: BASE64_STANDARD.encode(contents) };
-            Json(files.into_iter().map(encode).collect::<Vec<_>>()).into_response()
-        }
-        Err(detail) => problem(ProblemKind::DocumentsNotInUse.with(detail)),
-    })
-    .await
+pub(super) async fn sources(State(state): State<Arc<AdminState>>) -> Result<Response, AdminError> {
+    let read = |state: &AdminState| -> Result<Json<Vec<SourceFile>>, AdminError> {
+        let files = state.source_reader.0().map_err(|detail| ProblemKind::DocumentsNotInUse.with(detail))?;
+        let encode = |(path, contents)| SourceFile { path, base64: BASE64_STANDARD.encode(contents) };
+        Ok(Json(files.into_iter().map(encode).collect()))
+    };
+    in_background(state, read).await
 }
 
-pub(super) async fn get(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
+pub(super) async fn get(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+) -> Result<Response, AdminError> {
     let [status, tunnels, traffic] = [List::Status, List::Tunnels, List::Traffic]
         .map(|list| state.fleet_lists.open(&state, ListKey::whole(list), bearer(&headers)));
     // The status of a node shows whether its rates are still unknown by then.
@@ -55,7 +57,6 @@ pub(super) async fn get(State(state): State<Arc<AdminState>>, headers: HeaderMap
     let (_, pools) = tokio::join!(rates, pools(&state, bearer(&headers)));
     in_background(state, move |_| {
         Json(Survey { status: status.items(), tunnels: tunnels.items(), traffic: traffic.items(), pools })
-            .into_response()
     })
     .await
 }

@@ -4,15 +4,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::response::{IntoResponse, Response};
-use graticule_node_api::{Problem, TenantText, TenantTextQuery};
+use axum::extract::State;
+use axum::response::Response;
+use graticule_node_api::{TenantText, TenantTextQuery};
 use graticule_node_control::problems::{ProblemKind, tenant_index};
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
 
-use super::problems::{in_background, parameters, problem};
+use super::encoding::in_background;
+use super::problems::AdminError;
+use super::query::Query;
 use super::{AdminState, responses};
 
 /// Where this node reads its documents. Those of a history are files of `disk`, too.
@@ -24,17 +25,12 @@ pub struct DocumentDirectory {
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<TenantTextQuery>, QueryRejection>,
-) -> Response {
-    in_background(state, |state| {
-        parameters(query)
-            .and_then(|query| read(state, &query.tenant))
-            .map_or_else(problem, |text| Json(text).into_response())
-    })
-    .await
+    Query(query): Query<TenantTextQuery>,
+) -> Result<Response, AdminError> {
+    in_background(state, move |state| read(state, &query.tenant).map(Json)).await
 }
 
-fn read(state: &AdminState, id: &str) -> Result<TenantText, Problem> {
+fn read(state: &AdminState, id: &str) -> Result<TenantText, AdminError> {
     let snapshot = state.shared.snapshot();
     let plan = snapshot.policy.tenant(tenant_index(&snapshot, id)?).and_then(|tenant| tenant.plan.as_ref());
     let directory = &state.documents;

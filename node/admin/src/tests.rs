@@ -36,6 +36,7 @@ use super::server::Limits;
 use super::*;
 
 mod described;
+mod errors;
 mod events;
 mod forecast;
 mod shared_pools;

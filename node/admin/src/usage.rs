@@ -4,10 +4,8 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
+use axum::response::Response;
 use graticule_node_api::{
     Problem, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
@@ -22,69 +20,58 @@ use graticule_node_usage::UsageLog;
 use graticule_node_usage::departed::{self, ArchiveCursor};
 use graticule_node_usage::store::{Cursor, Selection, UsageError, UsageStore};
 use graticule_node_usage_core::{is_month, month_of};
-use serde::Serialize;
 
 use super::AdminState;
-use super::problems::{self, parameters};
+use super::encoding::in_background;
+use super::problems::AdminError;
+use super::query::Query;
 
 pub(super) async fn totals(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<UsageQuery>, QueryRejection>,
-) -> Response {
-    let totals = async {
-        let log = enabled(&state)?;
-        let UsageQuery { month, tenant, by_plan, disk } = parameters(query)?;
-        let month = month.unwrap_or_else(|| month_of(log.queue().now_s()));
-        if !is_month(&month) {
-            return Err(bad_query("invalid month; expected a year and a month such as `2026-12`"));
-        }
-        let tenant = tenant.map(|tenant| tenant.parse::<TenantId>()).transpose().map_err(bad_query)?;
-        let selection = Selection { tenant, life: None, by_plan, has_consumers: true };
-        let totals = match disk {
-            Some(disk) => Box::pin(archived_totals(&state, &disk, month, selection)).await?,
-            None => Box::pin(own_totals(&state, log, month, selection)).await?,
-        };
-        respond(&state, totals).await
+    query: Result<Query<UsageQuery>, AdminError>,
+) -> Result<Response, AdminError> {
+    let log = enabled(&state)?;
+    let Query(UsageQuery { month, tenant, by_plan, disk }) = query?;
+    let month = month.unwrap_or_else(|| month_of(log.queue().now_s()));
+    if !is_month(&month) {
+        return Err(bad_query("invalid month; expected a year and a month such as `2026-12`").into());
+    }
+    let tenant = tenant.map(|tenant| tenant.parse::<TenantId>()).transpose().map_err(bad_query)?;
+    let selection = Selection { tenant, life: None, by_plan, has_consumers: true };
+    let totals = match disk {
+        Some(disk) => Box::pin(archived_totals(&state, &disk, month, selection)).await?,
+        None => Box::pin(own_totals(&state, log, month, selection)).await?,
     };
-    totals.await.unwrap_or_else(problems::problem)
+    in_background(state, move |_| Json(totals)).await
 }
 
 pub(super) async fn records(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<UsagePageQuery>, QueryRejection>,
-) -> Response {
-    let page = async {
-        let log = enabled(&state)?;
-        let UsagePageQuery { after } = parameters(query)?;
-        respond(&state, Box::pin(page(&state, log, after)).await?).await
-    };
-    page.await.unwrap_or_else(problems::problem)
+    query: Result<Query<UsagePageQuery>, AdminError>,
+) -> Result<Response, AdminError> {
+    let log = enabled(&state)?;
+    let Query(UsagePageQuery { after }) = query?;
+    let page = Box::pin(page(&state, log, after)).await?;
+    in_background(state, move |_| Json(page)).await
 }
 
 pub(super) async fn acknowledge(
     State(state): State<Arc<AdminState>>,
-    headers: HeaderMap,
-    query: Result<Query<UsageAcknowledgeQuery>, QueryRejection>,
-) -> Response {
-    if headers.contains_key(header::ORIGIN) {
-        return problems::problem(problems::by_a_page());
-    }
-    let acknowledged = async {
-        let log = enabled(&state)?;
-        let UsageAcknowledgeQuery { cursor } = parameters(query)?;
-        let removed = if let Some((cursor, archive)) =
-            ArchiveCursor::parse(&cursor).zip(DiskArchive::of(&state.tenants.disks))
-        {
-            from_archive(departed::acknowledge(&archive, cursor)).await?
-        } else {
-            let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
-            let removed = from_store(log, move |store| store.acknowledge(&cursor)).await?;
-            log.archive_soon();
-            removed
-        };
-        respond(&state, UsageAcknowledged { removed }).await
+    query: Result<Query<UsageAcknowledgeQuery>, AdminError>,
+) -> Result<Json<UsageAcknowledged>, AdminError> {
+    let log = enabled(&state)?;
+    let Query(UsageAcknowledgeQuery { cursor }) = query?;
+    let removed = if let Some((cursor, archive)) =
+        ArchiveCursor::parse(&cursor).zip(DiskArchive::of(&state.tenants.disks))
+    {
+        from_archive(departed::acknowledge(&archive, cursor)).await?
+    } else {
+        let cursor = cursor.parse::<Cursor>().map_err(bad_query)?;
+        let removed = from_store(log, move |store| store.acknowledge(&cursor)).await?;
+        log.archive_soon();
+        removed
     };
-    acknowledged.await.unwrap_or_else(problems::problem)
+    Ok(Json(UsageAcknowledged { removed }))
 }
 
 async fn own_totals(
@@ -150,11 +137,6 @@ async fn page(state: &AdminState, log: &UsageLog, after: Option<String>) -> Resu
         page.gaps = from_archive(departed::gaps(disks, exporter.as_ref())).await?;
     }
     Ok(page)
-}
-
-/// Encodes a result on another thread, because it can be large.
-async fn respond<T: Serialize + Send + 'static>(state: &AdminState, result: T) -> Result<Response, Problem> {
-    state.background.run(move || Json(result).into_response()).await.map_err(|_| panicked())
 }
 
 async fn from_archive<T>(reading: impl Future<Output = Result<T, ArchiveError>>) -> Result<T, Problem> {

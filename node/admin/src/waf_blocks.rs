@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Response};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_api::{WafBlock, WafBlockQuery, WafBlocks, WafMatch};
 use graticule_node_base::waf_outcome::Verdict;
@@ -19,17 +17,15 @@ use graticule_node_routing::decide::permitted_regions;
 use graticule_node_telemetry_core::access_log::rfc_3339;
 use graticule_node_waf_core::Block;
 
-use super::{AdminState, problems};
+use super::AdminState;
+use super::query::Query;
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
-    query: Result<Query<WafBlockQuery>, QueryRejection>,
-) -> Response {
-    match problems::parameters(query) {
-        Ok(query) => Json(everywhere(&state, &query.request_id, bearer(&headers)).await).into_response(),
-        Err(problem) => problems::problem(problem),
-    }
+    Query(query): Query<WafBlockQuery>,
+) -> Json<WafBlocks> {
+    Json(everywhere(&state, &query.request_id, bearer(&headers)).await)
 }
 
 /// Asks for the blocks of a request, as this region may see them.

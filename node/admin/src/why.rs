@@ -13,7 +13,7 @@ use graticule_node_mesh::mesh::{Condition, TunnelStatus};
 use graticule_node_policy::policy::{ClientCountry, Tenant, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain_portal};
 
-use super::problems::decode_query;
+use super::query::decode_query;
 use super::why_gate::{self, GateExplanation, Request};
 use super::why_model::{self, ModelQuestion};
 use super::{

@@ -28,6 +28,19 @@ pub fn panicked() -> Problem {
     ProblemKind::Panicked.with(detail)
 }
 
+/// Returns the error for a query that names a node which gossip does not know.
+pub fn unknown_node(node: impl Display) -> Problem {
+    let detail = format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
+    ProblemKind::UnknownNode.with(detail)
+}
+
+/// Returns the error for a query that needs a live node of a region.
+pub fn no_live_node(region: impl Display) -> Problem {
+    ProblemKind::UnknownRegion.with(format!(
+        "this node knows no live node of region `{region}`; run `graticule status` to list the known ones"
+    ))
+}
+
 /// Returns the tenant that a query names.
 pub fn tenant_index(snapshot: &Snapshot, id: &str) -> Result<TenantIndex, Problem> {
     let unknown = |detail: String| ProblemKind::UnknownTenant.with(detail);

@@ -1,33 +1,37 @@
 //! Turns a dial, which cordons a region for a percentage of its requests.
 
-use axum::extract::Query;
-use axum::http::Uri;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
 use graticule_gossip_core::RegionName;
 use graticule_node_api::{DialQuery, DrainQuery, Drained, Problem};
 use graticule_node_control::problems::{ProblemKind, bad_query, tenant_index};
+use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::cordons::{CordonTarget, Cordons, DialTarget, Dials, Ramp};
 use graticule_node_policy::policy::{Life, Tenant};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::spill::Cause;
 
 use crate::AdminState;
-use crate::problems::parameters;
+use crate::problems::AdminError;
+use crate::query::Query;
 
-pub(super) async fn answer(
-    state: &AdminState,
-    uri: &Uri,
-    token: Option<&str>,
-) -> Result<Vec<Drained>, Problem> {
-    let DialQuery { region, tenant, percent, over_s } = parameters(Query::try_from_uri(uri))?;
+pub(crate) async fn post(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    Query(DialQuery { region, tenant, percent, over_s }): Query<DialQuery>,
+) -> Result<Json<Vec<Drained>>, AdminError> {
     if percent > 100 || over_s > RAMP_S_MAX {
-        return Err(bad_query(format!("expected at most 100 percent, over at most {RAMP_S_MAX} s")));
+        return Err(bad_query(format!("expected at most 100 percent, over at most {RAMP_S_MAX} s")).into());
     }
     let id = tenant.as_deref().map(str::parse).transpose().map_err(|error| bad_query(format!("{error}")))?;
     let target = DialTarget { region: region.clone(), tenant: id };
     let cordons = state.cordons.current();
     let before = cordons.dials().ramp(&target);
     // A dial can be turned back even if its region or tenant is gone.
-    let life = match check_target(state, &target, percent) {
+    let life = match check_target(&state, &target, percent) {
         Err(_) if percent == 0 && before.is_some() => None,
         checked => checked?,
     };
@@ -42,13 +46,11 @@ pub(super) async fn answer(
     let ramp = Ramp { from_percent, to_percent: percent, start_unix_ms, duration_ms: over_s * 1_000 };
     let order = order.with_dials(cordons.dials().order(target, life, ramp));
     if percent > 0 && state.cordons.preview(&order).dials().turned_count() > Dials::TURNED_MAX {
-        return Err(refusal(format!(
-            "at most {} dials can be in use; uncordon another one first",
-            Dials::TURNED_MAX
-        )));
+        let detail = format!("at most {} dials can be in use; uncordon another one first", Dials::TURNED_MAX);
+        return Err(ProblemKind::CordonRefused.with(detail).into());
     }
     tracing::info!(%region, tenant, percent, over_s, "operator has turned a dial");
-    Ok(super::distribute(state, &order, &nodes, percent == 100, token).await)
+    Ok(Json(super::distribute(&state, &order, &nodes, percent == 100, bearer(&headers)).await))
 }
 
 /// Returns the order that turns a region's dial for all tenants back at once, if it is in use.
@@ -103,14 +105,10 @@ fn check_target(state: &AdminState, target: &DialTarget, percent: u8) -> Result<
         Some(tenant) if percent == 0 || can_move(tenant) => {
             Ok(tenant.is_life_written.then(|| tenant.life.clone()))
         }
-        _ => Err(refusal(format!(
+        _ => Err(ProblemKind::CordonRefused.with(format!(
             "only {region} may and can serve `{id}`; give it a pool in another permitted region first"
         ))),
     }
-}
-
-fn refusal(detail: String) -> Problem {
-    ProblemKind::CordonRefused.with(detail)
 }
 
 const RAMP_S_MAX: u32 = 24 * 3_600;

@@ -2,44 +2,40 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, header};
+use axum::extract::State;
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use futures_util::{StreamExt, stream};
 use graticule_node_api::Problem;
-use graticule_node_api::snapshots::{ArchivedSnapshot, NewRestore, SnapshotQuery};
+use graticule_node_api::history::Committed;
+use graticule_node_api::snapshots::{ArchivedSnapshot, NewRestore, RegionSnapshots, SnapshotQuery};
 use graticule_node_consensus::history::{Snapshot, Timeline};
 use graticule_node_control::history::{BackupError, Frames, HistoryHandle};
-use graticule_node_control::problems::{ProblemKind, no_history, panicked};
+use graticule_node_control::problems::{ProblemKind, no_history};
 use graticule_node_control::snapshots;
 use graticule_node_tenant_api::long_bodies;
 
-use super::{changeable, committed, read, recovery_proof, refusal, respond};
+use super::{ChangeCall, read, recovery_proof, refusal};
 use crate::AdminState;
-use crate::problems::{self, parameters};
-use crate::requirement::Requirement;
+use crate::problems::AdminError;
+use crate::query::Query;
 
-pub(crate) async fn list(State(state): State<Arc<AdminState>>) -> Response {
-    Json(snapshots::list(&state.peers, state.history.as_ref()).await).into_response()
+pub(crate) async fn list(State(state): State<Arc<AdminState>>) -> Json<Vec<RegionSnapshots>> {
+    Json(snapshots::list(&state.peers, state.history.as_ref()).await)
 }
 
 pub(crate) async fn save(
     State(state): State<Arc<AdminState>>,
-    query: Result<Query<SnapshotQuery>, QueryRejection>,
-) -> Response {
-    let saving = async {
-        let query = parameters(query)?;
-        let history = state.history.as_ref().ok_or_else(no_history)?;
-        match query.archived {
-            Some(index) => archived(&state, history, index).await,
-            None => present(&state, history, query.stale).await,
-        }
+    Query(query): Query<SnapshotQuery>,
+) -> Result<Response, AdminError> {
+    let history = state.history.as_ref().ok_or_else(no_history)?;
+    let body = match query.archived {
+        Some(index) => archived(&state, history, index).await?,
+        None => present(&state, history, query.stale).await?,
     };
-    let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
-    saving.await.map_or_else(problems::problem, |body| (headers, body).into_response())
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }
 
 async fn present(state: &AdminState, history: &HistoryHandle, may_be_stale: bool) -> Result<Body, Problem> {
@@ -70,32 +66,20 @@ async fn archived(state: &AdminState, history: &HistoryHandle, index: u64) -> Re
     })))
 }
 
-pub(crate) async fn restore(
-    State(state): State<Arc<AdminState>>,
-    Extension(requirement): Extension<Requirement>,
-    headers: HeaderMap,
-    body: Body,
-) -> Response {
-    let restoring = async {
-        let history = changeable(&state, &headers)?;
-        let body = long_bodies::read(body, BODY_BYTES_MAX).await?;
-        let json = body[..body.len().min(JSON_BYTES_MAX)].split(|byte| *byte == 0).next().unwrap_or_default();
-        let NewRestore { recovery, archived } = read(json)?;
-        let proof = recovery_proof(recovery)?;
-        let snapshot = if let Some(archived) = archived {
-            load(&state, history, &archived).await?
-        } else {
-            let start = body.len().min(json.len() + 1);
-            let decoded = state
-                .background
-                .run(move || Snapshot::decode(&body[start..]))
-                .await
-                .map_err(|_| panicked())?;
-            Box::new(decoded.map_err(|error| ProblemKind::BadSnapshot.with(error))?)
-        };
-        committed(history.restore(snapshot, proof).await)
+pub(crate) async fn restore(call: ChangeCall, body: Body) -> Result<Json<Committed>, AdminError> {
+    let ChangeCall { state, history, .. } = &call;
+    let body = long_bodies::read(body, BODY_BYTES_MAX).await?;
+    let json = body[..body.len().min(JSON_BYTES_MAX)].split(|byte| *byte == 0).next().unwrap_or_default();
+    let NewRestore { recovery, archived } = read(json)?;
+    let proof = recovery_proof(recovery)?;
+    let snapshot = if let Some(archived) = archived {
+        load(state, history, &archived).await?
+    } else {
+        let start = body.len().min(json.len() + 1);
+        let decoded = state.background.run(move || Snapshot::decode(&body[start..])).await?;
+        Box::new(decoded.map_err(|error| ProblemKind::BadSnapshot.with(error))?)
     };
-    respond(&state, requirement, Box::pin(restoring).await).await
+    call.respond(history.restore(snapshot, proof).await).await
 }
 
 async fn load(

@@ -2,10 +2,10 @@
 
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{Catalogue, Signature, VoterChange};
-use graticule_node_link::testing::{fields, run};
+use graticule_node_link::testing::run;
 
 use super::*;
-use crate::tests::{start, state};
+use crate::tests::start;
 
 fn document(version: u64, text: Option<&str>) -> api::SignedDocument {
     api::SignedDocument {
@@ -83,12 +83,6 @@ fn refused_change_is_a_conflict_and_missing_majority_is_unavailability() {
     let title = |reason: &str| problem(SubmitError::Unavailable(reason.to_owned())).title;
     assert_eq!(title("no majority of the voters has responded"), "No majority");
     assert_eq!(title("this node lacks changes that the leader has"), "Not confirmed");
-}
-
-#[test]
-fn web_page_cannot_change_the_history() {
-    let problem = changeable(&state().0, &fields(&[("origin", "null")])).map(drop).unwrap_err();
-    assert_eq!((problem.status, problem.r#type.as_str()), (403, "urn:graticule:admin:browser"));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use super::super::AdminState;
 use super::fleet::{FleetKey, Reader};
 use super::{Audience, ListKey};
-use crate::problems::decode_query;
+use crate::query::decode_query;
 
 /// Another node's part of a list.
 #[derive(Debug, Deserialize)]
