@@ -40,6 +40,7 @@ pub fn call_router(state: &Arc<AdminState>) -> CallRouter {
     weights::add_calls(&mut router, shared);
 
     graticule_node_tenant_api::add_calls(&mut router, &state.tenants);
+    graticule_node_usage::fleet::add_calls(&mut router, &state.tenants.usage);
     graticule_node_calls::fleet::add_calls(&mut router, &state.tenants.calls);
     graticule_node_evidence::reports::add_calls(&mut router, &state.evidence);
     graticule_node_webhooks::add_calls(&mut router, &state.webhooks);

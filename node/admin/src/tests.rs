@@ -26,6 +26,7 @@ use graticule_node_tenant_api::TenantApiState;
 use graticule_node_tenant_api::served_domains::ServedDomains;
 use graticule_node_tls::identity::PeerIdentity;
 use graticule_node_tls::identity::testing::{authority, identity};
+use graticule_node_usage::fleet::FleetUsage;
 use graticule_node_webhooks::WebhooksSetup;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -141,7 +142,7 @@ fn tenant_api(shared: &Arc<NodeState>, peers: &Peers, background: &Arc<Backgroun
             }),
             name_server: Arc::default(),
         }),
-        usage: None,
+        usage: FleetUsage { disks: Arc::clone(&disks), log: None },
         disks: Arc::clone(&disks),
         calls: Arc::new(FleetCalls {
             disks: Arc::clone(&disks),

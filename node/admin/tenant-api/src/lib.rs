@@ -19,15 +19,16 @@ use graticule_node_control::key_uses;
 use graticule_node_control::peer_calls::{CallRouter, Peers};
 use graticule_node_control::placements::PlacementStore;
 use graticule_node_control::problems::no_history;
+use graticule_node_control::regional::find_tenant;
 use graticule_node_control::service::supervise;
 use graticule_node_editing::{Action, Object, Target};
 use graticule_node_evidence::reports::Evidence;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Policy, Tenant, TenantId};
 use graticule_node_portal::secrets::PortalSecrets;
 use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
-use graticule_node_usage::UsageLog;
+use graticule_node_usage::fleet::FleetUsage;
 use tokio::sync::{Mutex, MutexGuard};
 
 mod amendment;
@@ -96,8 +97,7 @@ pub struct TenantApiState {
     /// `None` unless this node has a signing key.
     pub publisher: Option<TenantPublisher>,
     pub domains: Arc<ServedDomains>,
-    /// The usage records, if they are enabled.
-    pub usage: Option<UsageLog>,
+    pub usage: FleetUsage,
     pub disks: Arc<Disks>,
     pub placements: Arc<PlacementStore>,
     pub placement_calls: Arc<PlacementCalls>,
@@ -107,6 +107,13 @@ pub struct TenantApiState {
     /// The port of the HTTP listener, for links to local portals.
     pub http_port: u16,
     pub has_https: bool,
+}
+
+impl TenantApiState {
+    /// Returns the tenant that this node serves with an id, and the documents that it is part of.
+    fn served_tenant(&self, id: &TenantId) -> Result<(Arc<Policy>, Arc<Tenant>), Refusal> {
+        find_tenant(&self.shared, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))
+    }
 }
 
 /// What a node with `admin.signing_key` needs to change tenants.
@@ -145,13 +152,12 @@ async fn take_turn<'t>(turns: &'t [Mutex<()>], tenant: &TenantId) -> MutexGuard<
     turns[hasher.finish() as usize % turns.len()].lock().await
 }
 
-/// Adds the calls with which other nodes confirm changes and add up usage.
+/// Adds the calls with which other nodes confirm changes.
 pub fn add_calls(router: &mut CallRouter, state: &Arc<TenantApiState>) {
     router.add(state, serving::answer_peer);
     router.add(state, certificate::answer_peer);
     destination::add_calls(router, state);
     router.add(state, erasure::answer_peer);
-    router.add(state, usage::answer_peer);
 }
 
 /// Starts the services of a node that can sign. They send changes and the proofs of domains to the leader.

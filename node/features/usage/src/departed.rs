@@ -23,7 +23,7 @@ pub struct ArchiveCursor {
 }
 
 /// Returns the totals of a disk, and how far they reach.
-pub async fn totals(
+pub(super) async fn totals(
     archive: &DiskArchive,
     disk: DiskId,
     month: String,
@@ -43,7 +43,7 @@ pub async fn totals(
 }
 
 /// Returns the archive if this node exports for its region, and a disk may have left records there.
-pub async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
+pub(super) async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
     let archive = DiskArchive::of(disks)?;
     disks.refresh().await;
     let may_have_records = disks.list().disks.iter().any(|(disk, record)| {
@@ -59,7 +59,10 @@ pub async fn exporter(disks: &Arc<Disks>) -> Option<DiskArchive> {
 }
 
 /// Returns records of the first partition that has any. The next one follows when these are acknowledged.
-pub async fn page(archive: &DiskArchive, after: Option<&ArchiveCursor>) -> Result<UsagePage, ArchiveError> {
+pub(super) async fn page(
+    archive: &DiskArchive,
+    after: Option<&ArchiveCursor>,
+) -> Result<UsagePage, ArchiveError> {
     for objects in partitions(archive).await? {
         let bundles = identify(&objects);
         let after = after.filter(|after| after.bundles == bundles).map(|after| after.key.clone());
@@ -85,7 +88,7 @@ pub async fn page(archive: &DiskArchive, after: Option<&ArchiveCursor>) -> Resul
 }
 
 /// Marks the records of a partition up to a cursor as exported. Returns their number.
-pub async fn acknowledge(archive: &DiskArchive, cursor: ArchiveCursor) -> Result<u64, ArchiveError> {
+pub(super) async fn acknowledge(archive: &DiskArchive, cursor: ArchiveCursor) -> Result<u64, ArchiveError> {
     let partitions = partitions(archive).await?;
     let Some(objects) = partitions.iter().find(|objects| identify(objects) == cursor.bundles) else {
         return Ok(0);
@@ -101,7 +104,7 @@ pub async fn acknowledge(archive: &DiskArchive, cursor: ArchiveCursor) -> Result
 }
 
 /// Returns the recent periods of which this region's departed disks may have taken records with them.
-pub async fn gaps(disks: &Disks, exporter: Option<&DiskArchive>) -> Result<Vec<Gap>, ArchiveError> {
+pub(super) async fn gaps(disks: &Disks, exporter: Option<&DiskArchive>) -> Result<Vec<Gap>, ArchiveError> {
     let span = Span::since(disks.now_s().saturating_sub(RECENT_S));
     let mut gaps = Vec::new();
     for (disk, record) in &disks.list().disks {

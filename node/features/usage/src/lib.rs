@@ -18,6 +18,8 @@ use graticule_node_control::disks::{Disks, Figures};
 mod archiver;
 pub mod departed;
 mod erasure;
+pub mod export;
+pub mod fleet;
 mod folders;
 pub mod store;
 mod writer;

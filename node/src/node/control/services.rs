@@ -24,6 +24,7 @@ use graticule_node_runtime::task::{Background, Task};
 use graticule_node_runtime::world::World;
 use graticule_node_tenant_api::served_domains::ServedDomains;
 use graticule_node_tenant_api::{TenantApiState, TenantPublisher};
+use graticule_node_usage::fleet::FleetUsage;
 use graticule_node_webhooks::{WebhookReports, Webhooks, WebhooksSetup};
 use tokio::sync::watch;
 
@@ -207,7 +208,7 @@ fn tenant_api(
         }),
         placements: PlacementStore::open(peers.clone(), history.clone(), &setup.resources.data),
         placement_calls: Arc::default(),
-        usage: setup.usage.clone(),
+        usage: FleetUsage { disks: Arc::clone(&disks), log: setup.usage.clone() },
         disks: Arc::clone(&disks),
         calls: Arc::new(FleetCalls {
             disks: Arc::clone(&disks),
