@@ -7,6 +7,7 @@
 
 mod acme_accounts;
 mod budgets;
+mod call;
 mod capacity;
 pub mod client;
 mod confirmation;

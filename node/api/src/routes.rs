@@ -1,12 +1,14 @@
-//! The table of routes of the admin API, from which the server and the API description are built.
+//! The table of routes of the admin API, from which the server, the client and the API description are built.
 
 use std::marker::PhantomData;
 
 use schemars::generate::SchemaGenerator;
 use schemars::{JsonSchema, Schema};
+use serde::de::DeserializeOwned;
 
 use crate::acme_accounts::{AcmeAccountQuery, AcmeAccounts};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::call::{Call, Method};
 use crate::capacity::{Capacity, CapacityQuery};
 use crate::debug::{DebugQuery, DebugReport};
 use crate::disconnect::{DisconnectQuery, Disconnected};
@@ -35,12 +37,29 @@ use crate::waf::{WafBlockQuery, WafBlocks};
 use crate::webhooks::{WebhookStatus, WebhookTest, WebhookTestQuery};
 use crate::why::{Why, WhyQuery};
 
+/// Declares the function of the client for one route, if the table names one.
+macro_rules! call {
+    ($route:ident $path:literal $summary:literal [] $($types:tt)*) => {};
+    (
+        $route:ident $path:literal $summary:literal [$(#[$note:meta])* $call:ident]
+        [$($query:ty)?] [$($body:ty)?] [$response:ty]
+    ) => {
+        #[doc = concat!("`", $path, "`: ", $summary, ".")]
+        $(#[$note])*
+        pub fn $call($(query: &$query,)? $(body: &$body,)?) -> Call<$response> {
+            Route::$route.call() $(.with_query::<$query>(query))? $(.with_body::<$body>(body))?
+        }
+    };
+}
+
 /// Declares [`Route`]: for each route its path, a one-line description for users of the API, the types of its query
-/// and of its JSON body if it has them, and the [`Content`] of its response.
+/// and of its JSON body if it has them, and the [`Content`] of its response. `call` names the function of the client
+/// that takes exactly these types.
 macro_rules! routes {
     ($(
         $name:ident: $path:literal, $summary:literal,
-        $(query: $query:ty,)? $(body: $body:ty,)? response: $response:ty;
+        $($(#[$note:meta])* call: $call:ident,)?
+        $(query: $query:ty,)? $(body: $body:ty,)? response: $content:ident $(<$item:ty>)?;
     )*) => {
         /// A route of the admin API.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,11 +90,19 @@ macro_rules! routes {
                     $(Self::$name => RouteTypes {
                         query: routes!(@optional $(SchemaGenerator::into_root_schema_for::<$query>)?),
                         body: routes!(@optional $(SchemaGenerator::subschema_for::<$body>)?),
-                        media_type: <$response>::MEDIA_TYPE,
-                        response: <$response>::schema,
+                        media_type: <$content $(<$item>)?>::MEDIA_TYPE,
+                        response: <$content $(<$item>)?>::schema,
                     },)*
                 }
             }
+        }
+
+        /// The functions of the client that the table declares.
+        pub(crate) mod calls {
+            #[allow(clippy::wildcard_imports, reason = "they take and return the types of the table")]
+            use super::*;
+
+            $(call! { $name $path $summary [$($(#[$note])* $call)?] [$($query)?] [$($body)?] [$($item)?] })*
         }
     };
     (@optional) => { None };
@@ -84,119 +111,125 @@ macro_rules! routes {
 
 routes! {
     Health: "/v1/health", "The node's name, region and version",
-        response: Json<Health>;
+        /// It succeeds whenever the process is running.
+        call: health, response: Json<Health>;
     Ready: "/v1/ready", "Whether the node is ready for requests: 200 if so, else 503 with the same type",
         query: ReadyQuery, response: Json<Ready>;
     Problems: "/v1/problems", "What is wrong in the fleet now, worst first",
-        response: Json<Vec<Finding>>;
+        call: problems, response: Json<Vec<Finding>>;
     Nodes: "/v1/nodes", "Every node that this one knows by gossip, by name",
-        response: Json<Vec<Node>>;
+        call: nodes, response: Json<Vec<Node>>;
     Regions: "/v1/regions", "Every region of the fleet document, by name",
-        response: Json<Vec<Region>>;
+        call: regions, response: Json<Vec<Region>>;
     Tenants: "/v1/tenants", "Every tenant, by id",
-        response: Json<Vec<Tenant>>;
+        call: tenants, response: Json<Vec<Tenant>>;
     Document: "/v1/document", "The text of a tenant's document and of its plan",
-        query: TenantTextQuery, response: Json<TenantText>;
+        call: tenant_text, query: TenantTextQuery, response: Json<TenantText>;
     Pools: "/v1/pools", "The pools of this node's region",
-        response: Json<Vec<Pool>>;
+        call: pools, response: Json<Vec<Pool>>;
     Demand: "/v1/demand", "The requests for a pool at all nodes of this region, for autoscalers",
-        query: DemandParameters, response: Json<Demand>;
+        call: demand_with, query: DemandParameters, response: Json<Demand>;
     Capacity: "/v1/capacity", "Whether the pools of each region could carry the demand after the loss of another",
-        query: CapacityQuery, response: Json<Capacity>;
+        call: capacity, query: CapacityQuery, response: Json<Capacity>;
     Tunnels: "/v1/tunnels", "The peers that this node keeps control tunnels to",
-        response: Json<Vec<Tunnel>>;
+        call: tunnels, response: Json<Vec<Tunnel>>;
     Reloads: "/v1/reloads", "Whether the node uses the current version of its files, and why not",
-        response: Json<Vec<Reload>>;
+        call: reloads, response: Json<Vec<Reload>>;
     Why: "/v1/why", "The routing decision for a request, with all candidate regions",
-        query: WhyQuery, response: Json<Why>;
+        /// The request is not sent.
+        call: why, query: WhyQuery, response: Json<Why>;
     WafBlocks: "/v1/waf/blocks", "Why the firewall of any node has refused the request with an id",
-        query: WafBlockQuery, response: Json<WafBlocks>;
+        call: waf_blocks, query: WafBlockQuery, response: Json<WafBlocks>;
     Events: "/v1/events", "Changes at this node from now on, as server-sent events",
         response: Events<Change>;
     Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events",
         query: WatchQuery, response: Updates;
     Forecast: "/v1/forecast", "The estimated effect of nodes leaving",
-        query: ForecastQuery, response: Json<Forecast>;
+        call: forecast, query: ForecastQuery, response: Json<Forecast>;
     Survey: "/v1/survey", "The status, tunnels and traffic of all nodes at one moment",
-        response: Json<Survey>;
+        call: survey, response: Json<Survey>;
     Sources: "/v1/sources", "The documents that this node uses, with the files that they name",
-        response: Json<Vec<SourceFile>>;
+        call: sources, response: Json<Vec<SourceFile>>;
     Budgets: "/v1/budgets", "The budgets of tenants at every node",
-        query: BudgetQuery, response: Json<Vec<Reported<Budget>>>;
+        call: budgets, query: BudgetQuery, response: Json<Vec<Reported<Budget>>>;
     Quotas: "/v1/quotas", "What a tenant has used of its quotas in the whole fleet, and when they begin again",
-        query: QuotaQuery, response: Json<Vec<QuotaUsage>>;
+        call: quotas, query: QuotaQuery, response: Json<Vec<QuotaUsage>>;
     QuotaReset: "/v1/quotas/reset", "Sets what is used of a quota to 0",
-        query: QuotaResetQuery, response: Json<Vec<QuotaUsage>>;
+        call: reset_quota, query: QuotaResetQuery, response: Json<Vec<QuotaUsage>>;
     Domains: "/v1/domains", "The hosts of tenants, with the state of their automatic certificates",
-        query: DomainQuery, response: Json<Domains>;
+        call: domains, query: DomainQuery, response: Json<Domains>;
     DomainRenew: "/v1/domains/renew", "Begins to replace the certificate of a host, and returns its state before",
-        query: RenewQuery, response: Json<Domain>;
+        call: renew_domain, query: RenewQuery, response: Json<Domain>;
     AcmeAccounts: "/v1/domains/accounts", "The accounts of each region at each CA",
-        response: Json<AcmeAccounts>;
+        call: acme_accounts, response: Json<AcmeAccounts>;
     AcmeAccountRenew: "/v1/domains/accounts/renew", "Replaces accounts at CAs with new ones, and returns all accounts",
-        query: AcmeAccountQuery, response: Json<AcmeAccounts>;
+        call: renew_acme_accounts, query: AcmeAccountQuery, response: Json<AcmeAccounts>;
     Purge: "/v1/purge", "Removes responses of a tenant from the caches of all nodes",
-        body: NewPurge, response: Json<Purged>;
+        /// Check [`Purged::is_complete`].
+        call: purge, body: NewPurge, response: Json<Purged>;
     Disconnect: "/v1/disconnect", "Ends the requests in flight and open connections of a tenant at all nodes",
-        query: DisconnectQuery, response: Json<Disconnected>;
+        /// Check [`Disconnected::is_complete`].
+        call: disconnect, query: DisconnectQuery, response: Json<Disconnected>;
     Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer",
-        query: UsageQuery, response: Json<UsageTotals>;
+        call: usage, query: UsageQuery, response: Json<UsageTotals>;
     UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first",
-        query: UsagePageQuery, response: Json<UsagePage>;
+        call: usage_records, query: UsagePageQuery, response: Json<UsagePage>;
     UsageAcknowledge: "/v1/usage/acknowledge", "Removes the usage records up to a cursor, after their export",
-        query: UsageAcknowledgeQuery, response: Json<UsageAcknowledged>;
+        /// Call it only when the records are durable elsewhere.
+        call: acknowledge_usage, query: UsageAcknowledgeQuery, response: Json<UsageAcknowledged>;
     EvidenceCheckpoint: "/v1/evidence/checkpoint", "The newest signed record of every node, for an auditor",
-        response: Json<EvidenceDocument>;
+        call: evidence_checkpoint, response: Json<EvidenceDocument>;
     EvidenceCheckpoints: "/v1/evidence/checkpoints", "The daily checkpoints of this node, the oldest first, up to 7 at a time",
-        query: CheckpointQuery, response: Json<Vec<DailyCheckpoint>>;
+        call: evidence_checkpoints, query: CheckpointQuery, response: Json<Vec<DailyCheckpoint>>;
     EvidenceReport: "/v1/evidence/report", "The signed records of all nodes for a month, with what they say about one tenant",
-        query: EvidenceQuery, response: Json<EvidenceDocument>;
+        call: evidence_report, query: EvidenceQuery, response: Json<EvidenceDocument>;
     Webhooks: "/v1/webhooks", "How this node delivers events to each destination",
-        response: Json<Vec<WebhookStatus>>;
+        call: webhooks, response: Json<Vec<WebhookStatus>>;
     WebhookTest: "/v1/webhooks/test", "Sends a test event from this node, and resumes the delivery if it is accepted",
-        query: WebhookTestQuery, response: Json<Vec<WebhookTest>>;
+        /// It fails unless all selected destinations accept the event.
+        call: test_webhooks, query: WebhookTestQuery, response: Json<Vec<WebhookTest>>;
     Session: "/v1/session", "The name and role of the caller's token",
-        response: Json<Session>;
+        call: session, response: Json<Session>;
     Drain: "/v1/drain", "Drains nodes without losing requests",
-        query: DrainQuery, response: Json<Vec<Drained>>;
+        call: drain, query: DrainQuery, response: Json<Vec<Drained>>;
     Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections",
-        query: DrainQuery, response: Json<Vec<Drained>>;
+        call: undrain, query: DrainQuery, response: Json<Vec<Drained>>;
     Cordon: "/v1/cordon", "Takes traffic away from a node or a region, which keeps running",
-        query: DrainQuery, response: Json<Vec<Drained>>;
+        call: cordon, query: DrainQuery, response: Json<Vec<Drained>>;
     Uncordon: "/v1/uncordon", "Lifts the cordon of a node or a region",
-        query: DrainQuery, response: Json<Vec<Drained>>;
+        call: uncordon, query: DrainQuery, response: Json<Vec<Drained>>;
     Dial: "/v1/dial", "Moves a percentage of a region's requests to other regions",
-        query: DialQuery, response: Json<Vec<Drained>>;
+        call: dial, query: DialQuery, response: Json<Vec<Drained>>;
     Forget: "/v1/forget", "Forgets nodes that are gone for good, at all other nodes",
-        query: ForgetQuery, response: Json<Forgotten>;
+        call: forget, query: ForgetQuery, response: Json<Forgotten>;
     History: "/v1/history", "The history of the fleet's documents: changes, voters and leader",
         query: HistoryQuery, response: Json<History>;
     HistoryDocuments: "/v1/history/documents", "The documents of the history, with their texts",
-        response: Json<Vec<HistoryDocument>>;
+        call: history_documents, response: Json<Vec<HistoryDocument>>;
     HistoryTexts: "/v1/history/texts", "The last 100 texts of a document",
-        query: TextsQuery, response: Json<DocumentTexts>;
+        call: history_texts, query: TextsQuery, response: Json<DocumentTexts>;
     HistoryUse: "/v1/history/use", "The live nodes that confirm that they use the history up to a change",
-        query: UseQuery, response: Json<Vec<String>>;
+        call: history_use, query: UseQuery, response: Json<Vec<String>>;
     HistoryUnconfirmed: "/v1/history/unconfirmed", "The known nodes that do not confirm that they use the called node's history",
-        query: UnconfirmedQuery, response: Json<Committed>;
+        call: unconfirmed_nodes, query: UnconfirmedQuery, response: Json<Committed>;
     HistoryFound: "/v1/history/found", "Begins the history of a fleet",
         query: FoundQuery, body: NewHistory, response: Json<Committed>;
     HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter",
-        body: NewRecovery, response: Json<Committed>;
+        call: order_recovery, body: NewRecovery, response: Json<Committed>;
     HistoryChanges: "/v1/history/changes", "Publishes signed documents",
         query: ChangeQuery, body: NewChange, response: Json<Committed>;
     HistoryVoters: "/v1/history/voters", "Adds or removes a voter",
-        query: VoterQuery, response: Json<Committed>;
+        call: change_voters, query: VoterQuery, response: Json<Committed>;
     HistoryHalt: "/v1/history/halt", "Halts the rollout of a change",
-        query: HaltQuery, response: Json<Committed>;
+        call: halt_change, query: HaltQuery, response: Json<Committed>;
     HistorySnapshot: "/v1/history/snapshot", "A snapshot of all replicated state",
         query: SnapshotQuery, response: Binary;
     HistorySnapshots: "/v1/history/snapshots", "The snapshots in the archive of each region",
-        response: Json<Vec<RegionSnapshots>>;
+        call: snapshots, response: Json<Vec<RegionSnapshots>>;
     HistoryRestore: "/v1/history/restore", "Restores a snapshot in a fleet without history",
         body: NewRestore, response: Json<Committed>;
     DebugReport: "/v1/debug", "The settings and metrics of any node without secrets, for a bug report",
-        query: DebugQuery, response: Json<DebugReport>;
+        call: debug_report, query: DebugQuery, response: Json<DebugReport>;
     Metrics: "/metrics", "The node's metrics, in Prometheus's text format",
         response: Text;
     OpenApi: "/openapi.json", "This description",
@@ -207,6 +240,11 @@ impl Route {
     /// Returns the route of a path without a query.
     pub fn of(path: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|route| route.path() == path)
+    }
+
+    /// Returns a call without a query and a body.
+    pub(crate) fn call<T: DeserializeOwned>(self) -> Call<T> {
+        Call::new(if self.is_change() { Method::Post } else { Method::Get }, self.path())
     }
 
     /// Returns whether the route changes something and therefore requires `POST`.

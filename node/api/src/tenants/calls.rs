@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::routes::{Parameter, TenantRoute};
 use super::types::TenantProblem;
-use crate::client::{ClientError, escape};
+use crate::call::{ClientError, escape};
 
 /// A call of a route whose response has the type `T`.
 #[derive(Debug, Clone, PartialEq, Eq)]
