@@ -132,9 +132,7 @@ pub(super) async fn answer_peer(state: &Arc<TenantApiState>, call: HasUpload) ->
 
 /// Checks that the tenant exists. A sign-up service cannot change the certificates of the operator's own tenants.
 fn check_tenant(state: &TenantApiState, call: &Call, id: &TenantId) -> Result<(), Refusal> {
-    let snapshot = state.shared.snapshot();
-    let tenant = snapshot.policy.tenant_by_id(id).and_then(|index| snapshot.policy.tenant(index));
-    let tenant = tenant.ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
+    let (_, tenant) = state.served_tenant(id)?;
     let is_entitled = call.caller.role == AdminRole::Operator || call.caller.tenants.is_some();
     if call.route == TenantRoute::GetCertificate
         || is_entitled
@@ -158,10 +156,7 @@ fn show(state: &TenantApiState, tenant: &TenantId) -> Result<Response, Refusal> 
 
 /// Returns the certificate and the key of a body. Errors quote nothing of it.
 fn texts(mut body: Object) -> Result<[String; 2], Refusal> {
-    let bad = |pointer: &str, detail: &str| {
-        let error = FieldError { pointer: pointer.to_owned(), detail: detail.to_owned(), help: None };
-        Refusal::new(ProblemKind::BadBody, "").with_errors(vec![error])
-    };
+    let bad = |pointer: &str, detail: &str| Refusal::at(ProblemKind::BadBody, pointer, detail);
     let Some(Value::String(certificate)) = body.remove("certificate") else {
         return Err(bad(
             "/certificate",

@@ -438,16 +438,7 @@ impl Proposal<'_> {
     /// Returns the refusal of a match that another tenant has. It goes before the signer's limits for claims, because no
     /// grant would help.
     fn taken_match(&self, revision: &Revision) -> Option<Refusal> {
-        let revisions = vec![revision.clone()];
-        let change = Change {
-            accepted_ms: 0,
-            note: String::new(),
-            revisions,
-            immediate: false,
-            summary: None,
-            memos: None,
-            forced: None,
-        };
+        let change = Change { immediate: false, ..immediate_change(String::new(), vec![revision.clone()]) };
         let root = RootSigners { mesh: self.mesh(), keys: &self.signer.root };
         let mut claims = self.signer.claims.lock();
         match check_change_with(&mut claims, &self.history.catalogue, root, &change) {
@@ -468,9 +459,7 @@ impl Proposal<'_> {
         checked.map_err(|refusal| match refusal {
             ChangeRefusal::Signature(problem) => signer_refusal(&problem),
             ChangeRefusal::Conflict(problem) => conflict(self.call, &problem),
-            ChangeRefusal::Invalid(detail) => {
-                Refusal::invalid(vec![FieldError { pointer: String::new(), detail, help: None }])
-            }
+            ChangeRefusal::Invalid(detail) => Refusal::at(ProblemKind::InvalidDocument, "", detail),
         })
     }
 
@@ -491,6 +480,11 @@ impl Proposal<'_> {
     fn mesh(&self) -> &MeshName {
         &self.policy.fleet.mesh
     }
+}
+
+/// Returns a change that applies at once, before the leader has added to it.
+pub(super) fn immediate_change(note: String, revisions: Vec<Revision>) -> Change {
+    Change { accepted_ms: 0, note, revisions, immediate: true, summary: None, memos: None, forced: None }
 }
 
 /// Refuses a claim of another tenant's requests. A token for certain tenants does not learn whose they are.

@@ -118,7 +118,7 @@ impl DomainSource for TenantApiState {
 
     fn statuses<'a>(&'a self, tenant: &'a TenantId) -> LocalBoxFuture<'a, Option<Vec<Domain>>> {
         Box::pin(async move {
-            match self.history.as_ref().filter(|history| history.state().catalogue.index() > 0) {
+            match self.founded_history() {
                 Some(history) => domains::statuses(self, history, tenant).await,
                 None => {
                     Some(served_domains::collect(&self.domains, Some(tenant.to_string())).await.ok()?.domains)

@@ -110,6 +110,11 @@ pub struct TenantApiState {
 }
 
 impl TenantApiState {
+    /// Returns the history if this node takes part in one, and the fleet has begun it.
+    fn founded_history(&self) -> Option<&HistoryHandle> {
+        self.history.as_ref().filter(|history| history.state().catalogue.index() > 0)
+    }
+
     /// Returns the tenant that this node serves with an id, and the documents that it is part of.
     fn served_tenant(&self, id: &TenantId) -> Result<(Arc<Policy>, Arc<Tenant>), Refusal> {
         find_tenant(&self.shared, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))

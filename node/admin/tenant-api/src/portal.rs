@@ -1,14 +1,16 @@
 //! The calls about a tenant's portal: making a link that signs a user in, and ending all sessions.
 
+use std::fmt::Display;
+
 use axum::Json;
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::Domain;
-use graticule_node_api::tenants::{FieldError, NewPortalLink, PortalLink, PortalRole};
+use graticule_node_api::tenants::{NewPortalLink, PortalLink, PortalRole};
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::problems::{ProblemKind, panicked};
-use graticule_node_control::regional::{find_tenant, is_permitted};
+use graticule_node_control::regional::is_permitted;
 use graticule_node_editing::{Object, Target};
 use graticule_node_policy::policy::{Policy, Portal, Tenant};
 use graticule_node_portal::origin::Origin;
@@ -31,8 +33,7 @@ pub(super) async fn create_link(
     body: Body,
 ) -> Result<Response, Refusal> {
     let id = call.tenant()?;
-    let (policy, tenant) =
-        find_tenant(&state.shared, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
+    let (policy, tenant) = state.served_tenant(id)?;
     let Some(host) = tenant.portal_host.as_deref() else {
         let detail = format!(
             "`{id}` has no portal, or its host is unproven; add `[portal]` to the tenant or its plan"
@@ -80,7 +81,7 @@ pub(super) async fn end_sessions(
 
 /// Returns the hosts of a tenant as the tenant API shows them, or without a history as this node serves them.
 pub(crate) async fn domains(state: &TenantApiState, tenant: &Tenant) -> Option<Vec<Domain>> {
-    let Some(history) = state.history.as_ref().filter(|history| history.state().catalogue.index() > 0) else {
+    let Some(history) = state.founded_history() else {
         return Some(
             crate::served_domains::collect(&state.domains, Some(tenant.id.to_string())).await.ok()?.domains,
         );
@@ -100,9 +101,9 @@ fn read_link(body: Object) -> Result<NewPortalLink, Refusal> {
         let mut sample = json!({ "subject": "", "name": "", "role": "developer" });
         sample[key] = value.clone();
         serde_json::from_value::<NewPortalLink>(sample)
-            .map_err(|error| bad_body(&format!("/{}", Token::new(key).encoded()), error.to_string()))?;
+            .map_err(|error| bad_body(&format!("/{}", Token::new(key).encoded()), error))?;
     }
-    serde_json::from_value(Value::Object(body)).map_err(|error| bad_body("", error.to_string()))
+    serde_json::from_value(Value::Object(body)).map_err(|error| bad_body("", error))
 }
 
 fn link(new: NewPortalLink) -> Result<Link, Refusal> {
@@ -116,28 +117,23 @@ fn link(new: NewPortalLink) -> Result<Link, Refusal> {
             UserError::Name => "/name",
             UserError::Team | UserError::TooManyTeams => "/teams",
         };
-        bad_body(pointer, error.to_string())
+        bad_body(pointer, error)
     })?;
     if new.port == Some(0) {
-        return Err(bad_body("/port", "expected 1 to 65535".to_owned()));
+        return Err(bad_body("/port", "expected 1 to 65535"));
     }
-    let next = new.path.as_deref().map_or_else(|| Some(LocalPath::default()), LocalPath::parse).ok_or_else(
-        || {
-            bad_body(
-                "/path",
-                format!("expected a path such as `/usage`, of at most {} bytes", LocalPath::BYTES_MAX),
-            )
-        },
-    )?;
+    let next = new.path.as_deref().map_or_else(|| Some(LocalPath::default()), LocalPath::parse);
+    let next = next.ok_or_else(|| {
+        bad_body(
+            "/path",
+            format!("expected a path such as `/usage`, of at most {} bytes", LocalPath::BYTES_MAX),
+        )
+    })?;
     Ok(Link { user, next })
 }
 
-fn bad_body(pointer: &str, detail: String) -> Refusal {
-    Refusal::new(ProblemKind::BadBody, "").with_errors(vec![FieldError {
-        pointer: pointer.to_owned(),
-        detail,
-        help: None,
-    }])
+fn bad_body(pointer: &str, detail: impl Display) -> Refusal {
+    Refusal::at(ProblemKind::BadBody, pointer, detail)
 }
 
 fn elsewhere(state: &TenantApiState, policy: &Policy, tenant: &Tenant) -> Refusal {

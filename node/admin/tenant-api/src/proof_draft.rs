@@ -9,7 +9,7 @@ use graticule_node_editing::set_proof;
 use graticule_node_policy::document::{Plans, TenantDocument};
 use graticule_node_policy::policy::{HostPattern, Policy, ProofState, TenantId};
 
-use crate::draft::{NOTE_PREFIX, NextVersion, Signer};
+use crate::draft::{NOTE_PREFIX, NextVersion, Signer, immediate_change};
 use crate::resources::Latest;
 
 /// An unproven claim, and the state that its proof applies to.
@@ -65,16 +65,7 @@ impl ProofDraft<'_> {
     }
 
     fn examined(&self, revisions: Vec<Revision>) -> Result<Change, Obstacle> {
-        let note = format!("{NOTE_PREFIX}proof by DNS");
-        let mut change = Change {
-            accepted_ms: 0,
-            note,
-            revisions,
-            immediate: true,
-            summary: None,
-            memos: None,
-            forced: None,
-        };
+        let mut change = immediate_change(format!("{NOTE_PREFIX}proof by DNS"), revisions);
         match self.signer()?.examine(&self.history.catalogue, &self.policy.fleet.mesh, &mut change) {
             Ok(()) => Ok(change),
             Err(ChangeRefusal::Conflict(_)) => Err(Obstacle::Taken),

@@ -71,7 +71,7 @@ pub fn reset<'a>(
 
 /// Returns the nodes that may lack a reset that has just succeeded. Without a history, all live ones have answered it.
 async fn without_reset(state: &TenantApiState) -> Vec<UnconfirmedNode> {
-    let Some(history) = state.history.as_ref().filter(|history| history.state().catalogue.index() > 0) else {
+    let Some(history) = state.founded_history() else {
         return state.peers.dead_nodes();
     };
     // The reset is an entry of the history. If its index is unknown, no node can confirm it.

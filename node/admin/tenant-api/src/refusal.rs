@@ -35,6 +35,12 @@ impl Refusal {
         refusal
     }
 
+    /// Refuses the value of the body that `pointer` names. An empty one stands for the whole body.
+    pub(super) fn at(kind: ProblemKind, pointer: &str, detail: impl Display) -> Self {
+        let error = FieldError { pointer: pointer.to_owned(), detail: detail.to_string(), help: None };
+        Self::new(kind, "").with_errors(vec![error])
+    }
+
     /// Refuses a document with these errors.
     pub(super) fn invalid(errors: Vec<FieldError>) -> Self {
         Self::new(ProblemKind::InvalidDocument, "").with_errors(errors)

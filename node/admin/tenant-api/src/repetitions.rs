@@ -81,8 +81,7 @@ impl<'s> Repetition<'s> {
         let request =
             || Canonical::default().bytes(body).text(consumer).number(call.options.require_all.into());
         let identity = Identity::of(call, request);
-        let history = state.history.as_ref().filter(|history| history.state().catalogue.index() > 0);
-        let Some((identity, history)) = identity.zip(history) else {
+        let Some((identity, history)) = identity.zip(state.founded_history()) else {
             return Ok(Self { state, identity: None, is_repeated: false });
         };
         let known = history.confirmed_state().await?;

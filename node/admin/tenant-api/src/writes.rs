@@ -75,13 +75,7 @@ pub(super) async fn create_key(
     call: Call,
     mut new: Object,
 ) -> Result<Response, Refusal> {
-    let invalid = |pointer: &str, detail: &str| {
-        Refusal::invalid(vec![FieldError {
-            pointer: pointer.to_owned(),
-            detail: detail.to_owned(),
-            help: None,
-        }])
-    };
+    let invalid = |pointer: &str, detail: &str| Refusal::at(ProblemKind::InvalidDocument, pointer, detail);
     let Target::Consumer(consumer) = call.target.clone() else {
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };

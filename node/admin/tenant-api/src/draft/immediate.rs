@@ -9,7 +9,7 @@ use graticule_node_editing::{Action, Edit, Object, Target, restrictions_of};
 use graticule_node_policy::document::ListedCredential;
 use graticule_node_policy::policy::TenantId;
 
-use super::{Draft, NextVersion, Proposal};
+use super::{Draft, NextVersion, Proposal, immediate_change};
 use crate::amendment::Amendment;
 use crate::refusal::Refusal;
 use crate::resources::Latest;
@@ -117,14 +117,7 @@ impl Proposal<'_> {
         });
         let memos =
             memo.filter(|memo| memo.call.is_some() || !memo.revoked.is_empty()).map(|memo| vec![memo]);
-        Change {
-            accepted_ms: 0,
-            note: self.note(is_erasure),
-            revisions,
-            immediate: true,
-            summary: None,
-            memos,
-            forced: self.call.options.force.then_some(true),
-        }
+        let forced = self.call.options.force.then_some(true);
+        Change { memos, forced, ..immediate_change(self.note(is_erasure), revisions) }
     }
 }

@@ -13,7 +13,7 @@ use graticule_node_editing::{METADATA, Object, PATH_PREFIX};
 use graticule_node_policy::policy::TenantId;
 use serde_json::Value;
 
-use super::{NOTE_PREFIX, Proposal, Signer};
+use super::{NOTE_PREFIX, Proposal, Signer, immediate_change};
 use crate::refusal::Refusal;
 
 impl Signer {
@@ -33,16 +33,7 @@ impl Signer {
         if revisions.is_empty() {
             return None;
         }
-        let note = format!("{NOTE_PREFIX}unused descriptions");
-        let mut change = Change {
-            accepted_ms: 0,
-            note,
-            revisions,
-            immediate: true,
-            summary: None,
-            memos: None,
-            forced: None,
-        };
+        let mut change = immediate_change(format!("{NOTE_PREFIX}unused descriptions"), revisions);
         self.examine(&history.catalogue, mesh, &mut change).ok().map(|()| change)
     }
 

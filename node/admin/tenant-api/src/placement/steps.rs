@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_api::UnconfirmedNode;
-use graticule_node_api::tenants::{
-    FieldError, PlacementChange, PlacementResource, PlacementSpread, TenantRoute,
-};
+use graticule_node_api::tenants::{PlacementChange, PlacementResource, PlacementSpread, TenantRoute};
 use graticule_node_consensus::history::{PlacementStep, SubmitError};
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::placements::{HoldStarts, record};
@@ -35,11 +33,7 @@ pub(super) struct Coordinator<'c> {
 
 impl<'c> Coordinator<'c> {
     pub(super) fn new(state: &'c TenantApiState, call: &'c Call) -> Result<Self, Refusal> {
-        let history = state
-            .history
-            .as_ref()
-            .filter(|history| history.state().catalogue.index() > 0)
-            .ok_or_else(no_history)?;
+        let history = state.founded_history().ok_or_else(no_history)?;
         let id = call.tenant()?;
         let snapshot = state.shared.snapshot();
         let tenant = snapshot.policy.tenant_by_id(id).and_then(|index| snapshot.policy.tenant(index));
@@ -285,8 +279,7 @@ pub(super) async fn catch_up(state: &TenantApiState) {
 }
 
 pub(super) fn invalid(pointer: &str, detail: impl Display) -> Refusal {
-    let error = FieldError { pointer: pointer.to_owned(), detail: detail.to_string(), help: None };
-    Refusal::new(ProblemKind::InvalidValue, "").with_errors(vec![error])
+    Refusal::at(ProblemKind::InvalidValue, pointer, detail)
 }
 
 pub(super) fn no_primary(id: &TenantId) -> Refusal {
