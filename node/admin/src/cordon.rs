@@ -3,32 +3,42 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
 use graticule_gossip_core::{Member, NodeName, View};
 use graticule_node_api::{DrainQuery, Drained, Problem, Route, UnconfirmedNode};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, Audience, CallError, CallRouter, Deadline, Pace, PeerCall};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::cordons::{CordonTarget, Cordons};
 
+use super::AdminState;
 use super::drain::{bad_query, known};
-use super::{AdminState, problem, problems};
+use super::problems::AdminError;
+use super::query::Query;
 
-mod dial;
+pub(super) mod dial;
 
-pub(super) async fn post(State(state): State<Arc<AdminState>>, headers: HeaderMap, uri: Uri) -> Response {
-    if headers.contains_key(header::ORIGIN) {
-        return problems::problem(problems::by_a_page());
+pub(super) async fn post(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    uri: Uri,
+    query: Result<Query<DrainQuery>, AdminError>,
+) -> Result<Json<Vec<Drained>>, AdminError> {
+    let Query(query) = query.map_err(|AdminError(problem)| bad_query(&problem.detail))?;
+    let target = target(&state, query)?;
+    let is_cordoning = uri.path() == Route::Cordon.path();
+    let mut order = state.cordons.order(target.clone(), is_cordoning);
+    if !is_cordoning && let CordonTarget::Region(region) = &target {
+        order = order.with_dials(dial::reset(&state, region));
     }
-    let token = bearer(&headers);
-    let outcome = if uri.path() == Route::Dial.path() {
-        dial::answer(&state, &uri, token).await
-    } else {
-        answer(&state, &uri, token).await
-    };
-    outcome.map_or_else(problems::problem, |results| Json(results).into_response())
+    let view = Arc::clone(&state.peers.view.borrow());
+    if is_cordoning && !state.cordons.current().agrees_with(&order) {
+        check_remainder(&state.cordons.preview(&order), &view, &target)?;
+    }
+    tracing::info!(%target, cordoned = is_cordoning, "operator has changed a cordon");
+    Ok(Json(distribute(&state, &order, &target, is_cordoning, bearer(&headers)).await))
 }
 
 /// Has a node apply and save a table with one order.
@@ -59,23 +69,6 @@ async fn here(state: &AdminState, order: &Cordons) -> Drained {
     let is_cordoned = state.shared.snapshot().is_cordoned_here() && !state.shared.drain.is_draining();
     let label = if is_cordoned { "cordoned" } else { state.drain_control.stage().label() };
     Drained { node: state.peers.node.clone(), stage: Some(label.to_owned()), error, warning: None }
-}
-
-async fn answer(state: &AdminState, uri: &Uri, token: Option<&str>) -> Result<Vec<Drained>, Problem> {
-    let query = Query::<DrainQuery>::try_from_uri(uri);
-    let Query(query) = query.map_err(|rejection| bad_query(&super::rejection_reason(&rejection)))?;
-    let target = target(state, query)?;
-    let is_cordoning = uri.path() == Route::Cordon.path();
-    let mut order = state.cordons.order(target.clone(), is_cordoning);
-    if !is_cordoning && let CordonTarget::Region(region) = &target {
-        order = order.with_dials(dial::reset(state, region));
-    }
-    let view = Arc::clone(&state.peers.view.borrow());
-    if is_cordoning && !state.cordons.current().agrees_with(&order) {
-        check_remainder(&state.cordons.preview(&order), &view, &target)?;
-    }
-    tracing::info!(%target, cordoned = is_cordoning, "operator has changed a cordon");
-    Ok(distribute(state, &order, &target, is_cordoning, token).await)
 }
 
 /// Returns the results of the target's nodes, and of other nodes that have not confirmed the order.
@@ -140,7 +133,7 @@ fn target(state: &AdminState, query: DrainQuery) -> Result<CordonTarget, Problem
             }
             let detail =
                 format!("the fleet has no region `{region}`; run `graticule status` to list its regions");
-            Err(problem(404, "unknown-region", "Unknown region", detail))
+            Err(ProblemKind::UnknownRegion.with(detail))
         }
         (Some(_), Some(_)) => Err(bad_query("`node` and `region` are both given")),
     }
@@ -163,7 +156,7 @@ fn check_remainder(after: &Cordons, view: &View, target: &CordonTarget) -> Resul
         return Ok(());
     };
     let detail = format!("{target} was not cordoned: {reason}; uncordon or start another node first");
-    Err(problem(409, "cordon-refused", "The cordon is refused", detail))
+    Err(ProblemKind::CordonRefused.with(detail))
 }
 
 /// Returns the result of a node. Its failure is an error if it is a live node of the target, and otherwise a warning.

@@ -4,42 +4,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
 use graticule_gossip_core::{MemberState, MeshName, NodeName, View};
 use graticule_node_api::{ForgetQuery, Forgotten, Problem, UnconfirmedForget};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{
     Access, Audience, CallRefusal, CallRouter, Deadline, Pace, PeerCall,
 };
+use graticule_node_control::problems::{ProblemKind, unknown_node};
 use graticule_node_control::tokens::bearer;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_mesh::roster::Roster;
 
-use super::{AdminState, problem, problems};
+use super::AdminState;
+use super::encoding::order_result;
+use super::problems::AdminError;
+use super::query::Query;
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
-    query: Result<Query<ForgetQuery>, QueryRejection>,
-) -> Response {
-    let forgetting = async {
-        if headers.contains_key(header::ORIGIN) {
-            return Err(problems::by_a_page());
-        }
-        let view = Arc::clone(&state.peers.view.borrow());
-        let nodes = selected(&state, &view, problems::parameters(query)?)?;
-        tracing::info!(nodes = ?nodes.iter().map(NodeName::as_str).collect::<Vec<_>>(), "operator has forgotten nodes");
-        here(&state, &state.members.roster().forgetting(&nodes)).await?;
-        Ok(at_peers(&state, &view, nodes, bearer(&headers)).await)
-    };
-    match forgetting.await {
-        Ok(result) if result.is_complete() => Json(result).into_response(),
-        Ok(result) => (StatusCode::ACCEPTED, Json(result)).into_response(),
-        Err(problem) => problems::problem(problem),
-    }
+    Query(query): Query<ForgetQuery>,
+) -> Result<(StatusCode, Json<Forgotten>), AdminError> {
+    let view = Arc::clone(&state.peers.view.borrow());
+    let nodes = selected(&state, &view, query)?;
+    tracing::info!(nodes = ?nodes.iter().map(NodeName::as_str).collect::<Vec<_>>(), "operator has forgotten nodes");
+    here(&state, &state.members.roster().forgetting(&nodes)).await?;
+    let result = at_peers(&state, &view, nodes, bearer(&headers)).await;
+    Ok(order_result(result.is_complete(), result))
 }
 
 /// Has a node merge and save a roster with the forgotten nodes.
@@ -79,12 +72,7 @@ pub(super) fn add_calls(router: &mut CallRouter, state: &Arc<AdminState>) {
 async fn here(state: &AdminState, order: &Roster) -> Result<(), Problem> {
     state.members.merge(order);
     state.members.save().await.map_err(|error| {
-        problem(
-            500,
-            "not-saved",
-            "Not saved",
-            format!("cannot save the order, so a restart may undo it: {error}"),
-        )
+        ProblemKind::OrderNotSaved.with(format!("cannot save the order, so a restart may undo it: {error}"))
     })
 }
 
@@ -102,14 +90,10 @@ fn selected(state: &AdminState, view: &View, query: ForgetQuery) -> Result<Vec<N
             let detail = format!(
                 "`{node}` is alive, or has responded in the last seconds; run `graticule drain {node}` to remove it"
             );
-            Err(problem(409, "forget-refused", "The node is alive", detail))
+            Err(ProblemKind::NodeAlive.with(detail))
         }
         (Some(node), None) if state.members.roster().contains(&node) => Ok(vec![node]),
-        (Some(node), None) => {
-            let detail =
-                format!("this node knows no node `{node}`; run `graticule status` to list the known ones");
-            Err(problem(404, "unknown-node", "Unknown node", detail))
-        }
+        (Some(node), None) => Err(unknown_node(node)),
         (None, Some(region)) => {
             let members = view.members.iter().filter(|(_, member)| member.announcement.region == region);
             let roster = state.members.roster();
@@ -118,11 +102,11 @@ fn selected(state: &AdminState, view: &View, query: ForgetQuery) -> Result<Vec<N
             let lost: BTreeSet<_> = nodes.filter(|node| !is_alive(node)).collect();
             if lost.is_empty() {
                 let detail = format!("this node knows no node of region `{region}` that is down");
-                return Err(problem(409, "forget-refused", "No node is down", detail));
+                return Err(ProblemKind::NoNodeDown.with(detail));
             }
             Ok(lost.into_iter().collect())
         }
-        _ => Err(problem(400, "bad-query", "Bad query", "expected node=NODE, or region=REGION".to_owned())),
+        _ => Err(ProblemKind::BadQuery.with("expected node=NODE, or region=REGION")),
     }
 }
 

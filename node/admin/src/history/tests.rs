@@ -2,10 +2,10 @@
 
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{Catalogue, Signature, VoterChange};
-use graticule_node_link::testing::{fields, run};
+use graticule_node_link::testing::run;
 
 use super::*;
-use crate::tests::{start, state};
+use crate::tests::start;
 
 fn document(version: u64, text: Option<&str>) -> api::SignedDocument {
     api::SignedDocument {
@@ -84,12 +84,6 @@ fn refused_change_is_a_conflict_and_missing_majority_is_unavailability() {
     assert_eq!((conflict.status, conflict.detail.as_str()), (409, "conflict: two tenants claim a host"));
     assert_eq!(problem(SubmitError::NoMajority(String::new())).title, "No majority");
     assert_eq!(problem(SubmitError::Unavailable(String::new())).title, "Not confirmed");
-}
-
-#[test]
-fn web_page_cannot_change_the_history() {
-    let problem = changeable(&state().0, &fields(&[("origin", "null")])).map(drop).unwrap_err();
-    assert_eq!((problem.status, problem.r#type.as_str()), (403, "urn:graticule:admin:browser"));
 }
 
 #[test]

@@ -8,10 +8,11 @@ use futures_util::FutureExt;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_api::{Finding, List};
 use graticule_node_control::peer_calls::{Access, CallRefusal, LargeJson, PeerCall};
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_diagnosis::ProblemSeries;
 use tokio::time::{Instant, sleep};
 
-use super::super::{AdminState, problem};
+use super::super::AdminState;
 use super::ListKey;
 use super::fleet::{FleetKey, FleetList, Reader};
 
@@ -64,7 +65,7 @@ async fn copy(state: &AdminState, sources: &[NodeName]) -> Option<ProblemSeries>
     for source in sources {
         if let Ok(json) = state.peers.ask(source, &CopySeries, None).await {
             let parse = move || json.parse().ok().map(ProblemSeries::from_iter);
-            return state.background.run(parse).await.flatten();
+            return state.background.run(parse).await.ok()?;
         }
     }
     None
@@ -72,7 +73,7 @@ async fn copy(state: &AdminState, sources: &[NodeName]) -> Option<ProblemSeries>
 
 async fn series_of(state: &AdminState, list: Arc<FleetList>) -> Option<ProblemSeries> {
     let _ = list.rounds().wait_for(|rounds| *rounds > 0).await;
-    state.background.run(move || ProblemSeries::of(&list.items::<Finding>())).await
+    state.background.run(move || ProblemSeries::of(&list.items::<Finding>())).await.ok()
 }
 
 /// Asks for the series of the metric of problems.
@@ -98,9 +99,7 @@ pub(super) async fn answer_peer(
     _: CopySeries,
 ) -> Result<LargeJson<Counts>, CallRefusal> {
     let series = state.problem_metrics.read(ANSWER_PATIENCE).await;
-    let series = series.ok_or_else(|| {
-        problem(503, "not-known", "Not known yet", "the node is collecting reports".to_owned())
-    })?;
+    let series = series.ok_or_else(|| ProblemKind::NotKnown.with("the node is collecting reports"))?;
     Ok(LargeJson::encode(&series.counts().map(|(labels, count)| (labels.clone(), count)).collect()))
 }
 

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use graticule_node_api::{List, Problem, Update, WatchQuery, client};
 use graticule_node_config::config::AdminRole;
 use graticule_node_control::peer_calls::{Access, CallRefusal, LargeJson, PeerCall};
-use graticule_node_control::problems::bad_query;
+use graticule_node_control::problems::{ProblemKind, bad_query};
 use graticule_node_telemetry_core::access_log::EntryFilter;
 use graticule_node_telemetry_core::change_log::{Delta, LogPosition};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::super::{AdminState, problem};
+use super::super::AdminState;
 use super::fleet::{FleetKey, Reader};
 use super::{Audience, ListKey};
-use crate::problems::decode_query;
+use crate::query::decode_query;
 
 /// Another node's part of a list.
 #[derive(Debug, Deserialize)]
@@ -103,8 +103,8 @@ pub(super) async fn answer_peer(
             written(&delta)
         )
     });
-    let failed = || problem(500, "panicked", "Internal error", "the list could not be read".to_owned());
-    Ok(LargeJson::from_encoded(report.await.ok_or_else(failed)?))
+    let failed = |_| ProblemKind::Panicked.with("the list could not be read");
+    Ok(LargeJson::from_encoded(report.await.map_err(failed)?))
 }
 
 /// Serializes a delta as an [`Update`]. Its values are JSON already.

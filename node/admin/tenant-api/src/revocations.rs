@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{
     Action, Edit, OWNER, Object, Target, credentials, digest_of, is_from_controller, keep_expiries,
     remove_credentials,
@@ -27,7 +28,7 @@ pub(super) fn settle(
     let readmit = |name: &str| new.get("consumers")?.get(name)?.get("readmit")?.as_u64();
     let mut revived = after.difference(&before).filter(|added| earlier.contains(&added.fingerprint()));
     if let Some(detail) = revived.find_map(|credential| credential.objection(latest, readmit)) {
-        return Err(Refusal::new(409, "key-revoked", "Key revoked", detail));
+        return Err(Refusal::new(ProblemKind::KeyRevoked, detail));
     }
     let Some(old) = old else { return Ok(()) };
     if let Some(key) = dropped_key(edit, old, new) {

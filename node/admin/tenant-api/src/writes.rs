@@ -11,7 +11,7 @@ use graticule_node_consensus::history::{
     CallRecord, Change, DocumentPath, KeptText, SubmitError, permits_less,
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_control::problems::panicked;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_control::tokens::new_api_key;
 use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
 use graticule_node_policy::document::Canonical;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::call::{Call, EXPECTED_NAME, is_name, no_randomness};
 use crate::draft::{Draft, DraftKind, Proposal, conflict};
-use crate::refusal::{IN_PROGRESS, Refusal};
+use crate::refusal::Refusal;
 use crate::repetitions::{Identity, mark_as_replayed};
 use crate::resources::{Shown, failed_change};
 use crate::texts::kept_texts;
@@ -75,13 +75,7 @@ pub(super) async fn create_key(
     call: Call,
     mut new: Object,
 ) -> Result<Response, Refusal> {
-    let invalid = |pointer: &str, detail: &str| {
-        Refusal::invalid(vec![FieldError {
-            pointer: pointer.to_owned(),
-            detail: detail.to_owned(),
-            help: None,
-        }])
-    };
+    let invalid = |pointer: &str, detail: &str| Refusal::at(ProblemKind::InvalidDocument, pointer, detail);
     let Target::Consumer(consumer) = call.target.clone() else {
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };
@@ -113,7 +107,7 @@ async fn identity(state: &TenantApiState, call: &Call, body: &Object) -> Result<
         let uploaded = call.upload.iter().map(|upload| upload.digest());
         Identity::of(&call, || uploaded.fold(request, |request, digest| request.bytes(&digest.0)))
     };
-    state.background.run(hashing).await.ok_or_else(|| panicked().into())
+    Ok(state.background.run(hashing).await?)
 }
 
 /// A call that changes a tenant.
@@ -152,7 +146,7 @@ impl<'w> Write<'w> {
         let publisher = state.publisher.as_ref().ok_or_else(no_signing_key)?;
         if history.state().catalogue.index() == 0 {
             let detail = "the fleet has no history yet; begin one with `graticule history init DIR`";
-            return Err(Refusal::new(409, "no-history", "No history", detail));
+            return Err(Refusal::new(ProblemKind::NoHistory, detail));
         }
         Ok(Self {
             state,
@@ -235,7 +229,7 @@ impl<'w> Write<'w> {
                 };
                 let target = self.edit.target.clone();
                 let encode = move || shown.respond(&target, found, secret);
-                self.state.background.run(encode).await.ok_or_else(panicked)?
+                self.state.background.run(encode).await?
             }
         };
         let response = (status, location, [(header::CACHE_CONTROL, "no-store")], body).into_response();
@@ -320,7 +314,7 @@ impl<'w> Write<'w> {
                 let advice = if waits { "later" } else { "with `?wait`" };
                 let detail =
                     format!("change {earlier} of this tenant is being rolled out; repeat the call {advice}");
-                return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
+                return Err(Refusal::new(ProblemKind::RolloutInProgress, detail));
             }
             rollouts::until_ended(self.history, earlier, left).await;
             if !is_immediate {
@@ -397,7 +391,7 @@ impl<'w> Write<'w> {
                 kept_texts(self.history, known, &path).await?
             } else {
                 let catalogue = Arc::clone(&known.catalogue);
-                self.state.background.run(move || catalogue.texts(&path)).await.ok_or_else(panicked)?
+                self.state.background.run(move || catalogue.texts(&path)).await?
             };
         Ok(texts.into_iter().find(|text| text.version == first.version))
     }
@@ -423,7 +417,7 @@ impl<'w> Write<'w> {
             }
             .draft(is_thorough)
         });
-        let mut draft = drafting.await.ok_or_else(panicked)??;
+        let mut draft = drafting.await??;
         if draft.kind == DraftKind::Whole
             && let Some(relocation) = draft.relocation.take()
         {
@@ -481,7 +475,7 @@ fn latest_version(change: &Change) -> u64 {
 pub(super) fn no_signing_key() -> Refusal {
     let detail =
         "this node cannot sign; set `admin.signing_key` in its node.toml, or call a node that has one";
-    Refusal::new(409, "no-signing-key", "No signing key", detail)
+    Refusal::new(ProblemKind::NoSigningKey, detail)
 }
 
 fn remaining_files(tenant: &TenantId) -> FieldError {

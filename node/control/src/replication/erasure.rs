@@ -83,11 +83,11 @@ async fn replace_file(context: &Context, thread: &Background) -> Result<(), Eras
         }
     });
     let write_copy = beginning.await.ok_or(ErasureError::Panicked)??;
-    let copy = thread.run(write_copy).await.ok_or(ErasureError::Panicked)?;
+    let copy = thread.run(write_copy).await.map_err(|_| ErasureError::Panicked)?;
     let finishing =
         context.consensus.after_save(move |_| move |file: &mut HistoryFile| file.finish_copy(copy));
     let former = finishing.await.ok_or(ErasureError::Panicked)??;
-    thread.run(move || drop(former)).await;
+    let _ = thread.run(move || drop(former)).await;
     Ok(())
 }
 

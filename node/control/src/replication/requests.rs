@@ -245,8 +245,8 @@ impl Requests {
         };
         let mut claims = self.claims.take();
         let checking = self.context.background.run(move || (check(&mut claims), claims));
-        let panicked = || SubmitError::Rejected("the check of the documents has panicked".to_owned());
-        let (checked, claims) = checking.await.ok_or_else(panicked)?;
+        let panicked = |_| SubmitError::Rejected("the check of the documents has panicked".to_owned());
+        let (checked, claims) = checking.await.map_err(panicked)?;
         self.claims.set(claims);
         checked.map_err(|refusal| {
             if matches!(refusal, ChangeRefusal::Signature(_)) {

@@ -8,11 +8,12 @@ use graticule_node_consensus::history::{
     Catalogue, Change, Contents, DocumentPath, Revision, SignedDocument,
 };
 use graticule_node_control::history::HistoryState;
+use graticule_node_control::problems::ProblemKind;
 use graticule_node_editing::{METADATA, Object, PATH_PREFIX};
 use graticule_node_policy::policy::TenantId;
 use serde_json::Value;
 
-use super::{NOTE_PREFIX, Proposal, Signer};
+use super::{NOTE_PREFIX, Proposal, Signer, immediate_change};
 use crate::refusal::Refusal;
 
 impl Signer {
@@ -32,16 +33,7 @@ impl Signer {
         if revisions.is_empty() {
             return None;
         }
-        let note = format!("{NOTE_PREFIX}unused descriptions");
-        let mut change = Change {
-            accepted_ms: 0,
-            note,
-            revisions,
-            immediate: true,
-            summary: None,
-            memos: None,
-            forced: None,
-        };
+        let mut change = immediate_change(format!("{NOTE_PREFIX}unused descriptions"), revisions);
         self.examine(&history.catalogue, mesh, &mut change).ok().map(|()| change)
     }
 
@@ -56,7 +48,7 @@ impl Signer {
         let sign = |later: u64, contents| {
             let version = catalogue.latest_version(path).saturating_add(later);
             let signed = self.key.sign(mesh, path.clone(), version, contents);
-            signed.map_err(|error| Refusal::new(500, "cannot-sign", "Internal error", error))
+            signed.map_err(|error| Refusal::new(ProblemKind::CannotSign, error))
         };
         Ok(Revision { document: sign(1, new)?, fallback: sign(2, old)? })
     }
@@ -94,7 +86,7 @@ impl Proposal<'_> {
         if published.is_some() && catalogue.is_named_by_others(&upload.path) {
             let detail =
                 format!("an operator has named `{}` in another document; choose another name", upload.path);
-            return Err(Refusal::new(409, "description-shared", "Description shared", detail));
+            return Err(Refusal::new(ProblemKind::DescriptionShared, detail));
         }
         let others = catalogue.uploads(tenant).into_iter().filter(|other| other.path != upload.path);
         let bytes: usize =
@@ -103,7 +95,7 @@ impl Proposal<'_> {
             let limit = TENANT_BYTES_MAX >> 20;
             let detail =
                 format!("the descriptions of a tenant have at most {limit} MiB together; remove one first");
-            return Err(Refusal::new(409, "too-many-descriptions", "Too many descriptions", detail));
+            return Err(Refusal::new(ProblemKind::TooManyDescriptions, detail));
         }
         Ok(Some(revision))
     }
