@@ -43,7 +43,9 @@ pub enum Command {
     Drain(DrainAction, Vec<DrainQuery>),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A change to whether a node takes traffic. `into_str` returns the name of its command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum DrainAction {
     /// Drain the nodes: they finish their requests and exit.
     Drain,
@@ -67,16 +69,6 @@ pub fn target(query: &DrainQuery) -> String {
 }
 
 impl DrainAction {
-    /// Returns the name of the command.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Drain => "drain",
-            Self::Undrain => "undrain",
-            Self::Cordon => "cordon",
-            Self::Uncordon => "uncordon",
-        }
-    }
-
     /// Returns whether the operator must see where traffic goes before confirming it.
     pub(crate) fn needs_forecast(self) -> bool {
         matches!(self, Self::Drain | Self::Cordon)

@@ -1,6 +1,5 @@
 //! Places, by which rules refer to regions: `country:DE`, `set:EU`, `label:x`, or a region's name.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -23,15 +22,19 @@ pub struct SetName(String);
 pub struct Label(String);
 
 /// A place in the syntax that operators use.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub enum Place {
     /// `country:DE`: every region in that country.
+    #[display("country:{_0}")]
     Country(Country),
     /// `set:EU`: every region in a country of that set, which the fleet document defines.
+    #[display("set:{}", _0.0)]
     Set(SetName),
     /// `label:x`: every region with that label.
+    #[display("label:{}", _0.0)]
     Label(Label),
     /// `region:eu-central`, or just `eu-central`: that region.
+    #[display("region:{_0}")]
     Region(String),
 }
 
@@ -60,17 +63,6 @@ impl FromStr for Place {
             Some(("region", name)) if is_region_name(name) => Ok(Self::Region(name.to_owned())),
             None if text != "any" && is_region_name(text) => Ok(Self::Region(text.to_owned())),
             _ => Err(PlaceError::Kind(text.chars().take(80).collect())),
-        }
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Country(country) => write!(f, "country:{country}"),
-            Self::Set(name) => write!(f, "set:{}", name.0),
-            Self::Label(label) => write!(f, "label:{}", label.0),
-            Self::Region(name) => write!(f, "region:{name}"),
         }
     }
 }

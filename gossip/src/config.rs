@@ -1,6 +1,5 @@
 //! The configuration of gossip: identity, seeds, and timing.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersio
 use graticule_gossip_core::{Announcement, Generation, MeshName};
 
 /// The configuration for [`Gossip::start`](crate::Gossip::start).
+#[derive(derive_more::Debug)]
 pub struct GossipConfig {
     /// The name of the mesh. Messages of other meshes are rejected.
     pub mesh: MeshName,
@@ -19,18 +19,8 @@ pub struct GossipConfig {
     /// The interval of gossip, and the limits for failure detection.
     pub timing: Timing,
     /// Returns a new generation for each restart of chitchat.
+    #[debug(skip)]
     pub next_generation: Box<dyn FnMut() -> Generation + Send>,
-}
-
-impl fmt::Debug for GossipConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GossipConfig")
-            .field("mesh", &self.mesh)
-            .field("announcement", &self.announcement)
-            .field("seeds", &self.seeds)
-            .field("timing", &self.timing)
-            .finish_non_exhaustive()
-    }
 }
 
 /// The interval of gossip, and the limits for failure detection. Chitchat reads them only at its start;

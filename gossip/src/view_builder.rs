@@ -1,7 +1,6 @@
 //! Builds the view of the mesh from chitchat's state.
 
 use std::collections::HashSet;
-use std::fmt;
 use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatId, NodeState};
@@ -112,23 +111,13 @@ impl ViewContext<'_> {
 }
 
 /// The reason why an announcement is not in the view.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, derive_more::Display)]
 enum Rejection {
     Unreadable(AnnouncementError),
+    #[display("another certificate speaks from its address")]
     Contradicted,
+    #[display("another node has this node's name and a newer generation; names must be unique")]
     OwnName,
-}
-
-impl fmt::Display for Rejection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(error) => write!(f, "{error}"),
-            Self::Contradicted => f.write_str("another certificate speaks from its address"),
-            Self::OwnName => {
-                f.write_str("another node has this node's name and a newer generation; names must be unique")
-            }
-        }
-    }
 }
 
 /// Formats an id for the log. Names are untrusted, so they are truncated and escaped.

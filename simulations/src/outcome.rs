@@ -70,8 +70,10 @@ pub struct Outcome {
 }
 
 /// The environment that a scenario ran in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// `into_str` returns the name that is used in all output.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum World {
     /// In memory, in virtual time.
     Memory,
@@ -80,14 +82,6 @@ pub enum World {
 }
 
 impl World {
-    /// Returns the name that is used in all output.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Memory => "memory",
-            Self::Live => "live",
-        }
-    }
-
     /// Returns the shell command that runs a scenario in this environment.
     pub(crate) fn command(self, scenario: &str, seed: u64) -> String {
         let verb = match self {

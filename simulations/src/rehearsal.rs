@@ -91,7 +91,7 @@ fn evaluate(
         let (effects, unaffected) =
             effects::Comparison { setting, incident, usual, during, criteria }.of_all(&subjects);
         findings.incidents.push(IncidentFindings {
-            kind: incident.kind(),
+            kind: incident.into_str(),
             region: incident.region().map(|region| setting.name(region).to_owned()).unwrap_or_default(),
             other_region: incident.other_region().map(|region| setting.name(region).to_owned()),
             detours: trial.detours.clone(),

@@ -38,7 +38,7 @@ impl State {
     pub(super) fn open_confirmation(&mut self, action: DrainAction) {
         let Some(drained) = self.screen().target else {
             self.notice =
-                Some((format!("go to :nodes or :fleet to {} there", action.label()), Level::Warning));
+                Some((format!("go to :nodes or :fleet to {} there", action.into_str()), Level::Warning));
             return;
         };
         if let Some(reason) = self.obstacle() {
@@ -99,7 +99,8 @@ impl State {
             self.notice = Some((reason, Level::Warning));
             return;
         }
-        self.notice = Some((format!("{}: sent to {}", change.action.label(), change.names()), Level::Normal));
+        self.notice =
+            Some((format!("{}: sent to {}", change.action.into_str(), change.names()), Level::Normal));
         self.commands.push(Command::Drain(change.action, change.targets));
         self.table_mut().marked.clear();
     }

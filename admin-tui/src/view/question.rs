@@ -24,7 +24,7 @@ pub(super) fn draw(state: &State, change: &Change, body: Rect) -> (Paragraph<'st
     let height = (lines.len() + 2).min(body.height.into()) as u16;
     let x = body.x + (body.width - width) / 2;
     let y = body.y + (body.height - height) / 2;
-    let block = Block::bordered().title(format!(" {} ", change.action.label()));
+    let block = Block::bordered().title(format!(" {} ", change.action.into_str()));
     (Paragraph::new(lines.join("\n")).block(block), Rect { x, y, width, height })
 }
 

@@ -15,7 +15,8 @@ pub struct Member {
 }
 
 /// The state of a node, as reported by metrics, events and the admin API.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum MemberState {
     /// Its heartbeats arrive.
     Alive,
@@ -30,16 +31,6 @@ pub enum MemberState {
 impl MemberState {
     /// Every state.
     pub const ALL: [Self; 4] = [Self::Alive, Self::Draining, Self::Left, Self::Dead];
-
-    /// Returns the name of the state.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Alive => "alive",
-            Self::Draining => "draining",
-            Self::Left => "left",
-            Self::Dead => "dead",
-        }
-    }
 }
 
 impl Member {

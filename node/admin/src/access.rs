@@ -147,7 +147,7 @@ impl ApiAccess {
         let role = known.map_or(AdminRole::Operator, |known| known.role);
         Session {
             name: known.map(|known| known.name.clone()),
-            role: role.label().to_owned(),
+            role: role.into_str().to_owned(),
             lists: List::ALL.map(|list| list.name().to_owned()).into(),
         }
     }

@@ -63,7 +63,7 @@ async fn here(state: &AdminState, order: &Cordons) -> Drained {
         Ok(()) => Some("another order has a later time; check the clocks, and try again".to_owned()),
     };
     let is_cordoned = state.shared.snapshot().is_cordoned_here() && !state.shared.drain.is_draining();
-    let label = if is_cordoned { "cordoned" } else { state.drain_control.stage().label() };
+    let label = if is_cordoned { "cordoned" } else { state.drain_control.stage().into_str() };
     Drained { node: state.peers.node.clone(), stage: Some(label.to_owned()), error, warning: None }
 }
 

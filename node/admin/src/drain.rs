@@ -106,7 +106,7 @@ pub(super) async fn answer(
 /// Applies a command to this node, also for calls that another node has forwarded.
 fn here(state: &AdminState, input: ShutdownInput) -> Drained {
     let error = state.drain_control.tell(input).err().map(|error| error.to_string());
-    let label = state.drain_control.stage().label().to_owned();
+    let label = state.drain_control.stage().into_str().to_owned();
     Drained { node: state.peers.node.clone(), stage: Some(label), error, warning: None }
 }
 

@@ -1,6 +1,5 @@
 //! Caches the metrics page, so that requests at about the same time share one.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +9,8 @@ use parking_lot::Mutex;
 
 /// The metrics page for Prometheus. It is rendered at most once a second, regardless of the number of
 /// requests. Cheap to clone.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("MetricsPage")]
 pub struct MetricsPage {
     write: Arc<dyn Fn() -> String + Send + Sync>,
     /// Only callers of the admin API contend for this lock.
@@ -35,12 +35,6 @@ impl MetricsPage {
         let page = Bytes::from((self.write)());
         *last = Some((now, page.clone()));
         page
-    }
-}
-
-impl fmt::Debug for MetricsPage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("MetricsPage")
     }
 }
 

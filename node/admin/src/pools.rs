@@ -149,7 +149,7 @@ pub(super) fn sources_of(snapshot: &Snapshot, tenant: TenantIndex, now: Moment) 
 fn source(status: &SourceStatus, now: Moment) -> api::PoolSource {
     api::PoolSource {
         source: status.to_string(),
-        state: status.state.label().to_owned(),
+        state: status.state.into_str().to_owned(),
         endpoints: status.endpoints.unwrap_or_default() as u32,
         age_s: status.age(now).as_secs(),
         last_error: status.last_error.as_deref().map(str::to_owned),

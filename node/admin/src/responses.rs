@@ -38,7 +38,7 @@ fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node
     api::Node {
         name: announcement.node.clone(),
         region: announcement.region.clone(),
-        state: member.state().label().to_owned(),
+        state: member.state().into_str().to_owned(),
         alive: member.alive,
         this,
         draining: announcement.draining,
@@ -103,7 +103,7 @@ pub(super) fn reloads(state: &AdminState) -> Vec<api::Reload> {
         let (since, refusal) = refused.remove(&what).unzip();
         let refusal = refusal.unwrap_or_default();
         api::Reload {
-            what: what.label().to_owned(),
+            what: what.into_str().to_owned(),
             successful: since.is_none(),
             refused_for_ms: since.map(|since| now.since(since).as_millis() as u64),
             errors: refusal.errors,
@@ -133,7 +133,7 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
         suspended: tenant.suspended,
         claims: tenant.claims.iter().map(ToString::to_string).collect(),
         tiers: tenant.residency.permission.tiers.iter().map(|tier| names(*tier)).collect(),
-        receive: tenant.residency.receive.name().to_owned(),
+        receive: tenant.residency.receive.into_str().to_owned(),
         pools: names(tenant.backend_regions()),
         shared_pool: tenant.shared_pool.as_ref().map(ToString::to_string),
         placement: snapshot
@@ -168,11 +168,11 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
             unreachable_ports: unreachable_ports.unwrap_or_default(),
             workers_without_tunnel,
             via: tunnel.detour.as_ref().map(|detour| detour.via.clone()),
-            detour_cause: tunnel.detour.as_ref().map(|detour| detour.cause.label().to_owned()),
+            detour_cause: tunnel.detour.as_ref().map(|detour| detour.cause.into_str().to_owned()),
             traffic: tunnel.traffic.map(|traffic| api::TunnelTraffic {
                 bytes_per_second: traffic.bytes_per_second,
                 loss: traffic.loss,
-                limit: traffic.limit.label().to_owned(),
+                limit: traffic.limit.into_str().to_owned(),
             }),
         }
     };

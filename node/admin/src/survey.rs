@@ -1,7 +1,6 @@
 //! Serves what a rehearsal needs: this node's documents, and one sample of the fleet's traffic.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,15 +23,11 @@ use super::problems::{in_background, problem};
 use super::{AdminState, backend_probes};
 
 /// Reads the paths and contents of the documents in use and of their files, or says why that is impossible.
+#[derive(derive_more::Debug)]
+#[debug("SourceReader")]
 pub struct SourceReader(pub Box<dyn Fn() -> Result<Files, String> + Send + Sync>);
 
 type Files = Vec<(String, Vec<u8>)>;
-
-impl fmt::Debug for SourceReader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SourceReader")
-    }
-}
 
 pub(super) async fn sources(State(state): State<Arc<AdminState>>) -> Response {
     in_background(state, |state| match state.source_reader.0() {

@@ -97,7 +97,7 @@ fn here(state: &AdminState, FindBlocks { region, request_id }: &FindBlocks) -> V
             time: rfc_3339(block.time_s),
             node: state.peers.node.clone(),
             tenant: block.tenant.to_string(),
-            result: block.outcome.result.label().to_owned(),
+            result: block.outcome.result.into_str().to_owned(),
             score: verdict.map(|verdict| verdict.score),
             matches: verdict.map(|verdict| matches(verdict, has_fields)).unwrap_or_default(),
             fields_withheld: !has_fields,

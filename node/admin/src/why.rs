@@ -280,12 +280,13 @@ impl RegionNames<'_> {
 
     fn candidate(&self, candidate: decide::Candidate, tunnels: &[TunnelStatus]) -> Candidate {
         let dial = (candidate.dial_percent > 0).then_some((candidate.dial_percent, "dial"));
-        let moved = dial.into_iter().chain(candidate.shift.map(|shift| (shift.percent, shift.cause.label())));
+        let moved =
+            dial.into_iter().chain(candidate.shift.map(|shift| (shift.percent, shift.cause.into_str())));
         Candidate {
             region: self.name(candidate.region),
             tier: candidate.tier,
             cost_ms: responses::cost_ms(candidate.cost),
-            verdict: candidate.verdict.label().to_owned(),
+            verdict: candidate.verdict.into_str().to_owned(),
             via: detour_to(self.snapshot, tunnels, candidate.region),
             moved: moved.map(|(percent, cause)| MovedTraffic { percent, cause: cause.to_owned() }).collect(),
         }
@@ -315,7 +316,7 @@ fn describe(
         tenant: request.query.tenant.clone(),
         path: request.target.to_owned(),
         client_country: country_label(rationale.client),
-        decision: decision.label().to_owned(),
+        decision: decision.into_str().to_owned(),
         region: names.serving(*decision),
         reason: refusal.map(|row| row.label.to_owned()),
         status: refusal.map(|row| row.status),

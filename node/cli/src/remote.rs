@@ -1,7 +1,5 @@
 //! The options and calls with which the simulator reaches an admin API like the commands of this program.
 
-use std::fmt;
-
 use graticule_cli_common::Origin;
 use graticule_node_api::Call;
 use serde::de::DeserializeOwned;
@@ -10,7 +8,8 @@ use super::client::{AdminAccess, block_on, call_as};
 use super::output::Failure;
 
 /// The admin APIs of a fleet. It is displayed as the address in use.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, derive_more::Display)]
+#[display("{}", self.access.at())]
 pub struct RemoteAccess {
     #[command(flatten)]
     access: AdminAccess,
@@ -30,11 +29,5 @@ impl RemoteAccess {
     /// Calls the admin API, and blocks until it has responded.
     pub fn call<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, Failure> {
         block_on(call_as(self.access.at(), call))?
-    }
-}
-
-impl fmt::Display for RemoteAccess {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.access.at().fmt(f)
     }
 }

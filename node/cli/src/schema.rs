@@ -19,7 +19,9 @@ pub(super) struct SchemaOptions {
     kind: FileKind,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
+/// A kind of file. `into_str` returns its name, which is also that of its top-level table in [`DECLARATIONS`].
+#[derive(Debug, Clone, Copy, ValueEnum, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 enum FileKind {
     Tenant,
     Plan,
@@ -35,7 +37,7 @@ pub(super) fn run(options: &SchemaOptions) -> Result<(), Failure> {
 /// Returns the schemas that `directory` lacks, each with the path by which the starter files refer to it.
 pub(super) fn missing_in(directory: &Path) -> Result<Vec<(String, String)>, Failure> {
     let tables = tables()?;
-    let file = |kind: &FileKind| (format!("schemas/{}.json", kind.name()), kind.schema(&tables) + "\n");
+    let file = |kind: &FileKind| (format!("schemas/{}.json", kind.into_str()), kind.schema(&tables) + "\n");
     let files = FileKind::value_variants().iter().map(file);
     Ok(files.filter(|(name, _)| !directory.join(name).exists()).collect())
 }
@@ -56,25 +58,16 @@ pub(super) fn add_if_referred<T: AsRef<[u8]> + From<String>>(
 }
 
 impl FileKind {
-    /// Returns the name of the kind, and of its top-level table in [`DECLARATIONS`].
-    fn name(self) -> &'static str {
-        match self {
-            Self::Tenant => "tenant",
-            Self::Plan => "plan",
-            Self::Fleet => "fleet",
-            Self::Node => "node",
-        }
-    }
-
     fn shape(self) -> Shape {
-        Shape { table: Some(self.name().to_owned()), ..Shape::default() }
+        Shape { table: Some(self.into_str().to_owned()), ..Shape::default() }
     }
 
     fn schema(self, tables: &Tables) -> String {
         let mut schema = self.shape().schema(tables);
         // Taplo documents support for no later draft.
         schema["$schema"] = json!("http://json-schema.org/draft-04/schema#");
-        schema["title"] = json!(format!("A {} file of Graticule {}", self.name(), env!("CARGO_PKG_VERSION")));
+        schema["title"] =
+            json!(format!("A {} file of Graticule {}", self.into_str(), env!("CARGO_PKG_VERSION")));
         format!("{schema:#}")
     }
 }

@@ -88,7 +88,11 @@ pub fn insufficient_role(token: &AdminToken, needed: AdminRole) -> Problem {
         AdminRole::Purger => format!("the token of `{name}` may only purge the tenants that it lists"),
         AdminRole::Tenants => format!("the token of `{name}` is for the tenant API only"),
         role => {
-            format!("the token of `{name}` is a {}'s, and this needs an {}'s", role.label(), needed.label())
+            format!(
+                "the token of `{name}` is a {}'s, and this needs an {}'s",
+                role.into_str(),
+                needed.into_str()
+            )
         }
     };
     problem(403, "role", "Insufficient role", detail)

@@ -70,7 +70,7 @@ fn publish(shared: &NodeState, weights: Weights) {
     match (before.weights.shifts().next(), weights.shifts().next()) {
         (None, Some((tenant, pool, shift))) => {
             let region = before.policy.fleet.region(pool.region).map(|region| region.name.as_str());
-            tracing::info!(%tenant, region, cause = shift.cause.label(), "started spilling requests to other regions");
+            tracing::info!(%tenant, region, cause = shift.cause.into_str(), "started spilling requests to other regions");
         }
         (Some(_), None) => tracing::info!("stopped spilling requests to other regions"),
         _ => {}

@@ -48,11 +48,13 @@ enum Coding {
 }
 
 /// Why a message cannot be written.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// The body has failed.
+    #[error("{0}")]
     Body(BodyError),
     /// The connection accepts no more data.
+    #[error("{0}")]
     Connection(io::Error),
 }
 
@@ -280,17 +282,6 @@ impl Output {
         let piece = written.min(self.piece.len());
         self.piece.advance(piece);
         self.back = self.back.get(written - piece..).unwrap_or_default();
-    }
-}
-
-impl std::error::Error for WriteError {}
-
-impl fmt::Display for WriteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Body(error) => error.fmt(f),
-            Self::Connection(error) => error.fmt(f),
-        }
     }
 }
 

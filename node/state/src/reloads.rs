@@ -10,7 +10,9 @@ use graticule_node_policy::policy::TenantId;
 use tokio::sync::watch;
 
 /// The kinds of files that a running node reloads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// `into_str` returns the label in metrics and the admin API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Reloadable {
     /// node.toml.
     Configuration,
@@ -28,17 +30,6 @@ impl Reloadable {
     /// All kinds.
     pub const ALL: [Self; 5] =
         [Self::Configuration, Self::Documents, Self::Identity, Self::Certificates, Self::Geo];
-
-    /// Returns the label in metrics and the admin API.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Configuration => "configuration",
-            Self::Documents => "documents",
-            Self::Identity => "identity",
-            Self::Certificates => "certificates",
-            Self::Geo => "geo",
-        }
-    }
 }
 
 /// The reasons why the current contents of files are refused.

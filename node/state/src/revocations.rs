@@ -7,11 +7,12 @@ use graticule_node_policy::document::changes::MovingTenants;
 use graticule_node_policy::policy::{ConsumerName, TenantId};
 use graticule_node_routing::demand::FailoverSample;
 use parking_lot::{Mutex, MutexGuard};
+use strum::VariantArray;
 use tokio::sync::{mpsc, oneshot};
 
 #[derive(Debug, Default)]
 pub struct Revocations {
-    counts: [AtomicU64; Revocation::ALL.len()],
+    counts: [AtomicU64; Revocation::VARIANTS.len()],
     workers: Mutex<Vec<mpsc::Sender<ReviewOrder>>>,
 }
 
@@ -48,9 +49,9 @@ impl Revocations {
 
     /// Returns the label of each cause with its count.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        Revocation::ALL
-            .into_iter()
-            .map(|cause| (cause.label(), self.counts[cause as usize].load(Ordering::Relaxed)))
+        Revocation::VARIANTS
+            .iter()
+            .map(|&cause| (cause.into_str(), self.counts[cause as usize].load(Ordering::Relaxed)))
     }
 
     /// Adds a worker, which must carry out the orders that it receives.

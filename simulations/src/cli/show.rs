@@ -65,7 +65,7 @@ fn verdict(outcome: &Outcome) -> Vec<String> {
     let status = if outcome.passed { "passed" } else { "FAILED" };
     let mut lines = vec![
         format!("{} with seed {}: {status}", outcome.scenario, outcome.seed),
-        format!("  {}: {}", outcome.world.name(), judged(outcome)),
+        format!("  {}: {}", outcome.world.into_str(), judged(outcome)),
     ];
     lines.extend(outcome.detours.first().map(|DetourFacts { at_ms, from, to, via, .. }| {
         let count = counted(outcome.detours.len() as u64, "detour");

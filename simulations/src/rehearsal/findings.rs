@@ -108,16 +108,22 @@ pub(super) struct Effect {
 }
 
 /// What an incident does to a tenant, the worst first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::IntoStaticStr, strum::VariantArray,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub(super) enum Outcome {
     Refused,
+    #[strum(serialize = "refused, accepted")]
     Accepted,
     /// Requests stay with a region that fails them.
     Degraded,
     /// Refused until an operator orders a failover, for which there is a standby.
+    #[strum(serialize = "primary lost")]
     PrimaryLost,
     /// Only for clients that cannot reach or may not use any other region.
+    #[strum(serialize = "refused locally")]
     RefusedLocally,
     Moved,
     Slower,
@@ -306,30 +312,6 @@ impl Group {
             slower_ms => format!("+{slower_ms} ms for clients near {}", latency.clients),
         }));
         parts.join(": ")
-    }
-}
-
-impl Outcome {
-    pub(super) const ALL: [Self; 7] = [
-        Self::Refused,
-        Self::Accepted,
-        Self::Degraded,
-        Self::PrimaryLost,
-        Self::RefusedLocally,
-        Self::Moved,
-        Self::Slower,
-    ];
-
-    pub(super) fn label(self) -> &'static str {
-        match self {
-            Self::Refused => "refused",
-            Self::Accepted => "refused, accepted",
-            Self::Degraded => "degraded",
-            Self::PrimaryLost => "primary lost",
-            Self::RefusedLocally => "refused locally",
-            Self::Moved => "moved",
-            Self::Slower => "slower",
-        }
     }
 }
 

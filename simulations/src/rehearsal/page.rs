@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use strum::VariantArray;
+
 use super::findings::{Findings, IncidentFindings, Outcome, RegionFindings, Verdict};
 use crate::report::hash;
 
@@ -61,7 +63,7 @@ fn overview(findings: &Findings) -> String {
         } else {
             format!("<a href=\"#{}\">{title}</a>", anchor(incident))
         }];
-        row.extend(Outcome::ALL.map(|outcome| match incident.tenants_with(outcome).count() {
+        row.extend(Outcome::VARIANTS.iter().map(|&outcome| match incident.tenants_with(outcome).count() {
             0 => NOTHING.to_owned(),
             count => badge(outcome, &count.to_string()),
         }));
@@ -160,7 +162,7 @@ fn details(incident: &IncidentFindings) -> String {
             (Some(latency), _) => format!("{} ms instead of {} ms", latency.after_ms, latency.before_ms),
             (None, reason) => element("code", &escaped(reason.as_deref().unwrap_or_default())),
         };
-        vec![badge(outcome, outcome.label()), names(&group.tenants), escaped(&group.detail()), seen]
+        vec![badge(outcome, outcome.into_str()), names(&group.tenants), escaped(&group.detail()), seen]
     });
     section(&anchor(incident), &incident.title, &["Result", "Tenants", "Detail", "Clients see"], rows)
 }

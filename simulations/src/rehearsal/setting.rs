@@ -58,7 +58,8 @@ pub(crate) struct Demand {
 }
 
 /// A failure, with the region in which it occurs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub(super) enum Incident {
     Nothing,
     RegionLost(usize),
@@ -207,18 +208,6 @@ impl Incident {
     pub(super) fn isolates(self, region: usize) -> bool {
         self == Self::RegionCutOff(region)
             || matches!(self, Self::LinkCut(one, other) if [one, other].contains(&region))
-    }
-
-    pub(super) fn kind(self) -> &'static str {
-        match self {
-            Self::Nothing => "nothing",
-            Self::RegionLost(_) => "region-lost",
-            Self::RegionCutOff(_) => "region-cut-off",
-            Self::LeaderLost(_) => "leader-lost",
-            Self::LinkCut(..) => "link-cut",
-            Self::RegionSlow(_) => "region-slow",
-            Self::RegionFailing(_) => "region-failing",
-        }
     }
 
     pub(super) fn title(self, setting: &Setting) -> String {

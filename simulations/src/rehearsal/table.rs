@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_cli::output::table;
+use strum::VariantArray;
 
 use super::findings::{Detour, Findings, Outcome, PoolFindings, RegionFindings, Unrehearsed};
 use crate::words::counted;
@@ -26,9 +27,9 @@ pub(crate) fn text(findings: &Findings) -> String {
     add_section("no failure", section);
     for incident in &findings.incidents {
         let mut section = Vec::new();
-        for outcome in Outcome::ALL {
+        for &outcome in Outcome::VARIANTS {
             let groups = incident.effects.iter().filter(|group| group.effect.outcome == outcome);
-            let label = if outcome == Outcome::Refused { "REFUSED" } else { outcome.label() };
+            let label = if outcome == Outcome::Refused { "REFUSED" } else { outcome.into_str() };
             section.extend(limited(label, groups.map(|group| (&*group.tenants, group.detail()))));
         }
         section.extend(overloads(&incident.regions));

@@ -36,7 +36,7 @@ written! {
 impl Primary {
     /// Returns its line in the tenant's document.
     pub(super) fn document(&self) -> String {
-        format!("primary = {{ region = \"{}\", requests = \"{}\" }}\n", self.region, self.requests.name())
+        format!("primary = {{ region = \"{}\", requests = \"{}\" }}\n", self.region, self.requests.into_str())
     }
 }
 

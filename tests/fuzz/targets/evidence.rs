@@ -11,7 +11,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));
 /// The input is a report, or a checkpoint for the genuine report.
 pub(crate) fn fuzz(input: &[u8]) {
     let Some(audit) = audit(input) else { return };
-    assert!(audit.to_string().contains(audit.verdict.name()) && audit.html().ends_with("</html>\n"));
+    assert!(audit.to_string().contains(audit.verdict.into_str()) && audit.html().ends_with("</html>\n"));
     if audit.verdict == Verdict::Consistent {
         let served = audit.regions.iter().map(|region| (region.region.as_str(), region.counts.get("served")));
         assert_eq!(served.collect::<Vec<_>>(), [("eu-central", Some(&3)), ("us-east", None)]);

@@ -56,7 +56,7 @@ fn documents_seeds_pass() {
 #[test]
 fn evidence_seeds_pass_and_stay_consistent() {
     replay("evidence", evidence::fuzz);
-    replay("evidence", |seed| assert_eq!(evidence::audit(seed).unwrap().verdict.name(), "consistent"));
+    replay("evidence", |seed| assert_eq!(evidence::audit(seed).unwrap().verdict.into_str(), "consistent"));
 }
 
 #[test]

@@ -167,7 +167,7 @@ fn draining_node_without_heartbeats_has_left() {
     let announcement =
         view(&[ReceivedAnnouncement::of("n1", 1, true)]).member(&name("n1")).unwrap().announcement.clone();
     let state = |alive, draining| {
-        Member { announcement: Announcement { draining, ..announcement.clone() }, alive }.state().label()
+        Member { announcement: Announcement { draining, ..announcement.clone() }, alive }.state().into_str()
     };
     assert_eq!([state(true, false), state(true, true)], ["alive", "draining"]);
     assert_eq!([state(false, true), state(false, false)], ["left", "dead"]);

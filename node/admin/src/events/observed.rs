@@ -38,7 +38,7 @@ impl ObservedState {
         conditions.insert(("ready", state.peers.node.to_string()), ready);
         conditions.insert(("documents", state.peers.node.to_string()), snapshot.policy.digest.to_string());
         for (name, member) in &state.peers.view.borrow().members {
-            conditions.insert(("node", name.to_string()), member.state().label().to_owned());
+            conditions.insert(("node", name.to_string()), member.state().into_str().to_owned());
         }
         for tunnel in responses::tunnels(state) {
             conditions
@@ -135,7 +135,7 @@ fn changes(before: &State, after: &State) -> Vec<Change> {
 
 fn describe(order: &PlacementOrder) -> String {
     let cell = order.pool.as_ref().map(|pool| format!("/{pool}")).unwrap_or_default();
-    format!("{}{cell} {}, epoch {}", order.region, order.phase.name(), order.epoch)
+    format!("{}{cell} {}, epoch {}", order.region, order.phase.into_str(), order.epoch)
 }
 
 fn event(change: &Change) -> String {

@@ -309,7 +309,7 @@ fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
     let others = view.members.iter().filter(|(_, member)| member.state() != MemberState::Alive);
     api::Status {
         error: None,
-        stage: state.drain_control.stage().label().to_owned(),
+        stage: state.drain_control.stage().into_str().to_owned(),
         unready: shared.unready_reasons().map(str::to_owned).collect(),
         // More digits would change with every sample.
         load: (shared.capacity.load() * 100.0).round() / 100.0,
@@ -325,7 +325,7 @@ fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
         alive: view.members.values().filter(|member| member.alive).count(),
         others: others
             .take(OTHERS_MAX)
-            .map(|(name, member)| (name.clone(), member.state().label().to_owned()))
+            .map(|(name, member)| (name.clone(), member.state().into_str().to_owned()))
             .collect(),
         records_evidence: Some(shared.accounting.evidence.get().is_some()),
         ..state.starts.status(&*state.clock)

@@ -78,7 +78,7 @@ fn call(path: &str, token: Option<&str>) -> AdminCall {
 fn describe(access: &Access) -> String {
     match access {
         Access::Member => "member".to_owned(),
-        Access::Role(role) => role.label().to_owned(),
+        Access::Role(role) => role.into_str().to_owned(),
         Access::Purge(tenant) => format!("purger of {tenant}"),
         Access::Reader(tenant) => format!("reader of {tenant}"),
         Access::ReaderOrPortal(tenant, life) => format!("reader or portal of {tenant} in life {life}"),

@@ -127,7 +127,7 @@ fn require_role(call: &Call, role: AdminRole, reason: &str) -> Result<(), Refusa
         403,
         "role",
         "Insufficient role",
-        format!("{reason}; use a token of the role `{}`", role.label()),
+        format!("{reason}; use a token of the role `{}`", role.into_str()),
     ))
 }
 

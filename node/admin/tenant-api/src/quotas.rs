@@ -167,7 +167,7 @@ async fn inquire(
 
 /// Returns the unit as the admin API has it.
 pub fn unit_shown(unit: BudgetUnit) -> Option<String> {
-    (unit != BudgetUnit::Requests).then(|| unit.label().to_owned())
+    (unit != BudgetUnit::Requests).then(|| unit.into_str().to_owned())
 }
 
 /// How long a reset waits for the leader, and then for the nodes.

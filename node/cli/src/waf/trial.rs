@@ -95,7 +95,7 @@ pub(super) fn run(options: &TestOptions) -> Result<(), Failure> {
     let Verdict { rules, matches, .. } = outcome.verdict.unwrap_or_default();
     let shown = |RuleMatch { rule, message, field }| WafMatch { rule, message: Some(message), field };
     let report = Report {
-        result: outcome.result.label(),
+        result: outcome.result.into_str(),
         score,
         threshold: waf.threshold,
         rules,

@@ -267,7 +267,7 @@ impl Navigator<'_> {
             mesh.shared.paths.change_path(node);
             mesh.shared.paths.resume(node);
             if let Some(Detour { via, cause, rtt }) = self.published.get(node) {
-                tracing::warn!(%node, %via, cause = cause.label(), rtt_ms = rtt.as_millis() as u64, "tunnels take a detour");
+                tracing::warn!(%node, %via, cause = cause.into_str(), rtt_ms = rtt.as_millis() as u64, "tunnels take a detour");
                 mesh.tracking.detoured(node, *rtt);
                 mesh.links.reached(node.clone());
             } else {

@@ -51,17 +51,13 @@ pub struct StoredRecords {
 }
 
 /// The value of a record, which can have megabytes, without a copy.
+#[derive(derive_more::Debug)]
+#[debug("StoredValue {{ .. }}")]
 pub struct StoredValue<'s>(AccessGuard<'s, &'static [u8]>);
 
 impl AsRef<[u8]> for StoredValue<'_> {
     fn as_ref(&self) -> &[u8] {
         self.0.value()
-    }
-}
-
-impl std::fmt::Debug for StoredValue<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StoredValue").finish_non_exhaustive()
     }
 }
 

@@ -6,7 +6,8 @@ pub struct CacheOutcome {
     pub reason: Option<CacheReason>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum CacheResult {
     Hit,
     Stale,
@@ -23,17 +24,6 @@ impl CacheResult {
     pub const ALL: [Self; 6] =
         [Self::Hit, Self::Stale, Self::Collapsed, Self::Revalidated, Self::Miss, Self::Bypass];
 
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Hit => "hit",
-            Self::Stale => "stale",
-            Self::Collapsed => "collapsed",
-            Self::Revalidated => "revalidated",
-            Self::Miss => "miss",
-            Self::Bypass => "bypass",
-        }
-    }
-
     /// Returns whether the cache has responded in place of a backend.
     pub const fn is_hit(self) -> bool {
         matches!(self, Self::Hit | Self::Stale | Self::Collapsed)
@@ -41,7 +31,8 @@ impl CacheResult {
 }
 
 /// Why a response is not stored, a request bypasses the cache, or a stale response is served.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum CacheReason {
     NoStore,
     Private,
@@ -65,33 +56,4 @@ pub enum CacheReason {
     Primary,
     StaleWhileRevalidate,
     StaleIfError,
-}
-
-impl CacheReason {
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::NoStore => "no-store",
-            Self::Private => "private",
-            Self::SetCookie => "set-cookie",
-            Self::Credentials => "credentials",
-            Self::Status => "status",
-            Self::NoFreshness => "no-freshness",
-            Self::Vary => "vary",
-            Self::TooLarge => "too-large",
-            Self::Stream => "stream",
-            Self::Head => "head",
-            Self::Range => "range",
-            Self::Memory => "memory",
-            Self::Purged => "purged",
-            Self::Skew => "skew",
-            Self::Method => "method",
-            Self::Upgrade => "upgrade",
-            Self::Body => "body",
-            Self::Precondition => "precondition",
-            Self::Cookie => "cookie",
-            Self::Primary => "primary",
-            Self::StaleWhileRevalidate => "stale-while-revalidate",
-            Self::StaleIfError => "stale-if-error",
-        }
-    }
 }

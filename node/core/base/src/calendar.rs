@@ -3,7 +3,9 @@
 use std::fmt;
 
 /// How the calendar is divided.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the name in documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Period {
     Minute,
     Hour,
@@ -49,18 +51,6 @@ impl Period {
         [Self::Minute, Self::Hour, Self::Day, Self::Week { first_day: 0 }, Self::Month { first_day: 1 }];
     pub const WEEKDAYS: [&str; 7] =
         ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
-
-    /// Returns the name in documents.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Minute => "minute",
-            Self::Hour => "hour",
-            Self::Day => "day",
-            Self::Week { .. } => "week",
-            Self::Month { .. } => "month",
-            Self::Lifetime => "lifetime",
-        }
-    }
 
     /// Returns the window that contains a time in seconds since 1970.
     pub fn window(self, time_s: u64) -> Window {
@@ -169,7 +159,7 @@ impl fmt::Display for Period {
                 write!(f, "week from {}", Self::WEEKDAYS[usize::from(day)])
             }
             Self::Month { first_day: day @ 2.. } => write!(f, "month from day {day}"),
-            _ => f.write_str(self.name()),
+            _ => f.write_str(self.into_str()),
         }
     }
 }

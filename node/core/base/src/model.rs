@@ -1,24 +1,18 @@
 //! The terms of model APIs that documents, translations and accounting share.
 
 /// The format of the requests, responses and errors of a model API.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+/// `into_str` returns the name in documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase", const_into_str)]
 pub enum ModelApi {
     OpenAi,
     Anthropic,
 }
 
-impl ModelApi {
-    /// Returns the name in documents.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::OpenAi => "openai",
-            Self::Anthropic => "anthropic",
-        }
-    }
-}
-
 /// A format in which a model is asked for an answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the name in documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum ModelFormat {
     Chat,
     Responses,
@@ -28,15 +22,6 @@ pub enum ModelFormat {
 impl ModelFormat {
     /// In the order in which a translation prefers them.
     pub const ALL: [Self; 3] = [Self::Chat, Self::Responses, Self::Messages];
-
-    /// Returns the name in documents.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Chat => "chat",
-            Self::Responses => "responses",
-            Self::Messages => "messages",
-        }
-    }
 }
 
 /// The formats that a provider speaks.
@@ -95,7 +80,9 @@ pub struct Tokens {
 }
 
 /// A kind of processing with other prices than the standard one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+/// `into_str` returns the name in documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum ServiceTier {
     Flex,
     Scale,
@@ -106,22 +93,12 @@ pub enum ServiceTier {
 impl ServiceTier {
     pub const ALL: [Self; 4] = [Self::Flex, Self::Scale, Self::Priority, Self::Ultrafast];
 
-    /// Returns the name in documents.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Flex => "flex",
-            Self::Scale => "scale",
-            Self::Priority => "priority",
-            Self::Ultrafast => "ultrafast",
-        }
-    }
-
     /// Reads a value of `service_tier` or `speed`. A request for `fast` is reported as `priority`.
     pub fn named(name: &str) -> Option<Self> {
         if name == "fast" {
             Some(Self::Priority)
         } else {
-            Self::ALL.into_iter().find(|tier| tier.name() == name)
+            Self::ALL.into_iter().find(|tier| tier.into_str() == name)
         }
     }
 }

@@ -8,7 +8,9 @@ use crate::Reason;
 use crate::cache_outcome::CacheOutcome;
 
 /// The role of this node for a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// `into_str` returns the role in one word, for logs and metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Role {
     /// This node holds the client's connection.
     Edge,
@@ -19,15 +21,6 @@ pub enum Role {
 impl Role {
     /// Both roles.
     pub const ALL: [Self; 2] = [Self::Edge, Self::Serving];
-
-    /// Returns the role in one word, for logs and metrics.
-    #[inline]
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Edge => "edge",
-            Self::Serving => "serving",
-        }
-    }
 }
 
 /// The protocol by which a request has reached this node.
@@ -169,7 +162,9 @@ pub enum Interruption {
 }
 
 /// What the client has got. Everything that tells failures from successes uses this.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// `into_str` returns the label in logs, spans and metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum RequestResult {
     ServerError,
     GrpcError,
@@ -201,19 +196,6 @@ impl RequestResult {
     #[inline]
     pub fn is_failure(self) -> bool {
         Self::FAILURES.contains(&self)
-    }
-
-    /// Returns the label in logs, spans and metrics.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::ServerError => "server-error",
-            Self::GrpcError => "grpc-error",
-            Self::Broken => "broken",
-            Self::TimedOut => "timed-out",
-            Self::Succeeded => "succeeded",
-            Self::Rejected => "rejected",
-            Self::Cancelled => "cancelled",
-        }
     }
 }
 

@@ -3,7 +3,9 @@
 use crate::Reason;
 
 /// Why a request in flight is no longer permitted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the label in metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Revocation {
     /// The region that serves it is no longer permitted.
     Residency,
@@ -39,50 +41,6 @@ pub enum Revocation {
 }
 
 impl Revocation {
-    /// All causes, in the order of their counters.
-    pub const ALL: [Self; 17] = [
-        Self::Residency,
-        Self::Receive,
-        Self::Provider,
-        Self::KeyRevoked,
-        Self::KeyExpired,
-        Self::ConsumerRemoved,
-        Self::ConsumerPending,
-        Self::TenantSuspended,
-        Self::TenantRemoved,
-        Self::Service,
-        Self::Operator,
-        Self::RulesUnconfirmed,
-        Self::Fields,
-        Self::ScopeWithdrawn,
-        Self::Primary,
-        Self::Network,
-        Self::Anonymous,
-    ];
-
-    /// Returns the label in metrics.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Residency => "residency",
-            Self::Receive => "receive",
-            Self::Provider => "provider",
-            Self::KeyRevoked => "key-revoked",
-            Self::KeyExpired => "key-expired",
-            Self::ConsumerRemoved => "consumer-removed",
-            Self::ConsumerPending => "consumer-pending",
-            Self::TenantSuspended => "tenant-suspended",
-            Self::TenantRemoved => "tenant-removed",
-            Self::Service => "service",
-            Self::Operator => "operator",
-            Self::RulesUnconfirmed => "rules-unconfirmed",
-            Self::Fields => "fields",
-            Self::ScopeWithdrawn => "scope-withdrawn",
-            Self::Primary => "primary",
-            Self::Network => "network",
-            Self::Anonymous => "anonymous",
-        }
-    }
-
     /// Returns the reason that the client and the access log get.
     pub const fn reason(self) -> Reason {
         match self {
@@ -107,17 +65,19 @@ impl Revocation {
 
 #[cfg(test)]
 mod tests {
+    use strum::VariantArray;
+
     use super::*;
 
     #[test]
     fn causes_are_listed_in_the_order_of_their_counters() {
-        assert!(Revocation::ALL.into_iter().enumerate().all(|(at, cause)| cause as usize == at));
+        assert!(Revocation::VARIANTS.iter().enumerate().all(|(at, cause)| *cause as usize == at));
     }
 
     /// Otherwise a request that a backend has received would be sent again, by an edge or, after 421, by a browser.
     #[test]
     fn no_reason_claims_that_the_request_is_unprocessed() {
-        for reason in Revocation::ALL.map(Revocation::reason) {
+        for reason in Revocation::VARIANTS.iter().copied().map(Revocation::reason) {
             let row = reason.row();
             assert!(!row.unprocessed && row.status != 421, "{reason}");
         }

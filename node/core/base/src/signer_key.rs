@@ -18,8 +18,9 @@ pub struct SignedBy {
 }
 
 /// The public key of a signer (Ed25519), written as `ed25519:` and 64 hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(derive_more::Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
+#[debug("{self}")]
 pub struct SignerKey(#[cbor(n(0), with = "minicbor::bytes")] [u8; KEY_BYTES]);
 
 /// The error for a text that is not a public key.
@@ -50,12 +51,6 @@ impl fmt::Display for SignerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(PREFIX)?;
         fmt::Display::fmt(&Hex(&self.0), f)
-    }
-}
-
-impl fmt::Debug for SignerKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

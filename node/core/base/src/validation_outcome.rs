@@ -1,7 +1,8 @@
 //! What the validation of a request has found, for logs and metrics.
 
 /// The result of validating one request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum ValidationResult {
     Passed,
     /// It is invalid, and was served.
@@ -16,16 +17,6 @@ pub enum ValidationResult {
 
 impl ValidationResult {
     pub const ALL: [Self; 5] = [Self::Passed, Self::Detected, Self::Blocked, Self::TooLarge, Self::Unchecked];
-
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Passed => "passed",
-            Self::Detected => "detected",
-            Self::Blocked => "blocked",
-            Self::TooLarge => "too-large",
-            Self::Unchecked => "unchecked",
-        }
-    }
 }
 
 /// A result with the first mistakes that have led to it.

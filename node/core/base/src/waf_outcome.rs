@@ -27,7 +27,8 @@ pub struct RuleMatch {
     pub field: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum WafResult {
     Passed,
     Blocked,
@@ -45,36 +46,8 @@ pub enum WafResult {
     /// An engine has failed on this request or is too slow, which a client may have caused, or residency forbids its place.
     Unavailable,
     /// All engines are down, or the node has none.
+    #[strum(serialize = "unavailable")]
     EngineDown,
-}
-
-impl WafResult {
-    pub const ALL: [Self; 10] = [
-        Self::Passed,
-        Self::Blocked,
-        Self::Detected,
-        Self::Unreadable,
-        Self::TooLarge,
-        Self::Encoded,
-        Self::Streamed,
-        Self::Overloaded,
-        Self::Unavailable,
-        Self::EngineDown,
-    ];
-
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Passed => "passed",
-            Self::Blocked => "blocked",
-            Self::Detected => "detected",
-            Self::Unreadable => "unreadable",
-            Self::TooLarge => "too-large",
-            Self::Encoded => "encoded",
-            Self::Streamed => "streamed",
-            Self::Overloaded => "overloaded",
-            Self::Unavailable | Self::EngineDown => "unavailable",
-        }
-    }
 }
 
 impl From<WafResult> for WafOutcome {

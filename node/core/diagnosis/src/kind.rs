@@ -2,7 +2,8 @@
 
 use graticule_node_api::Finding;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub(crate) enum Severity {
     /// Requests fail, or a region cannot serve them.
     Critical,
@@ -16,20 +17,12 @@ impl Severity {
     /// Treats the severities of later releases as warnings.
     pub(crate) fn of(finding: &Finding) -> Self {
         let known =
-            [Self::Critical, Self::Notice].into_iter().find(|known| known.label() == finding.severity);
+            [Self::Critical, Self::Notice].into_iter().find(|known| known.into_str() == finding.severity);
         known.unwrap_or(Self::Warning)
     }
 
     pub(crate) fn critical_if(condition: bool) -> Self {
         if condition { Self::Critical } else { Self::Warning }
-    }
-
-    const fn label(self) -> &'static str {
-        match self {
-            Self::Critical => "critical",
-            Self::Warning => "warning",
-            Self::Notice => "notice",
-        }
     }
 }
 
@@ -171,7 +164,7 @@ impl Kind {
     ) -> Finding {
         let [label, anchor, action] = ROWS[self as usize];
         Finding {
-            severity: severity.label().to_owned(),
+            severity: severity.into_str().to_owned(),
             kind: label.to_owned(),
             subject: subject.to_owned(),
             summary,

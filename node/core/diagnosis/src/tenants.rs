@@ -130,7 +130,7 @@ impl TenantReports<'_> {
 
     fn failure(&self, share: f64) -> Symptom {
         let count = |result: RequestResult| {
-            self.sum(|recent| recent.failures.get(result.label()).copied().unwrap_or(0))
+            self.sum(|recent| recent.failures.get(result.into_str()).copied().unwrap_or(0))
         };
         // Nodes of earlier releases report no results, and only 5xx.
         let most = RequestResult::FAILURES.into_iter().rev().max_by_key(|result| count(*result));

@@ -10,8 +10,6 @@ mod head;
 mod request;
 mod response;
 
-use std::fmt;
-
 pub use body::{BodyDecoder, BodyPart, write_chunk_size, write_last_chunk};
 pub use fields::correct_content_length;
 pub(crate) use fields::single_content_length;
@@ -33,33 +31,24 @@ pub enum Framing {
 }
 
 /// Why a message cannot be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The syntax is invalid.
+    #[error("invalid HTTP/1.1 syntax")]
     Syntax,
     /// The head or the trailers exceed a limit.
+    #[error("head or trailers exceed the limit")]
     TooLarge,
     /// The target of a request exceeds its limit, or that of the head.
+    #[error("request target exceeds the limit")]
     TargetTooLong,
     /// The message declares its length twice, in ways that can contradict each other.
+    #[error("ambiguous body length")]
     AmbiguousLength,
     /// The body has a transfer coding other than `chunked`.
+    #[error("unsupported transfer coding, expected chunked")]
     UnsupportedCoding,
 }
-
-impl fmt::Display for MessageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Syntax => "invalid HTTP/1.1 syntax",
-            Self::TooLarge => "head or trailers exceed the limit",
-            Self::TargetTooLong => "request target exceeds the limit",
-            Self::AmbiguousLength => "ambiguous body length",
-            Self::UnsupportedCoding => "unsupported transfer coding, expected chunked",
-        })
-    }
-}
-
-impl std::error::Error for MessageError {}
 
 /// The maximum length of a message head or of trailers.
 pub const HEAD_BYTES_MAX: usize = 64 * 1024;

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::ops::Deref;
 
 use http::Uri;
 use http::uri::{Authority, PathAndQuery};
@@ -21,11 +20,11 @@ pub struct HttpUrl {
 }
 
 /// A URL with the scheme `https`, or with `http` and a loopback host.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Deref)]
 pub struct IssuerUrl(HttpUrl);
 
 /// A URL without a query, to which the paths of an API are appended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Deref)]
 pub struct BaseUrl(HttpUrl);
 
 impl HttpUrl {
@@ -83,22 +82,6 @@ impl BaseUrl {
     /// Returns the path, which is empty or ends without a slash.
     pub fn prefix(&self) -> &str {
         self.target.path().trim_end_matches('/')
-    }
-}
-
-impl Deref for IssuerUrl {
-    type Target = HttpUrl;
-
-    fn deref(&self) -> &HttpUrl {
-        &self.0
-    }
-}
-
-impl Deref for BaseUrl {
-    type Target = HttpUrl;
-
-    fn deref(&self) -> &HttpUrl {
-        &self.0
     }
 }
 

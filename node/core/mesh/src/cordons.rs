@@ -24,9 +24,11 @@ pub struct Cordons {
 }
 
 /// What an operator cordons. The cordon of a region is independent of those of its nodes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum CordonTarget {
+    #[display("node {_0}")]
     Node(NodeName),
+    #[display("region {_0}")]
     Region(RegionName),
 }
 
@@ -160,15 +162,6 @@ impl Cordons {
             };
         }
         cordons
-    }
-}
-
-impl fmt::Display for CordonTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node(node) => write!(f, "node {node}"),
-            Self::Region(region) => write!(f, "region {region}"),
-        }
     }
 }
 

@@ -34,8 +34,10 @@ pub struct Detour {
 }
 
 /// What is wrong with the direct path.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// `into_str` returns the label for logs and the admin API. Labels are stable across versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
 #[repr(u8)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum DetourCause {
     /// Tunnels do not pass in at least one direction.
     Broken = 1,
@@ -45,13 +47,4 @@ pub enum DetourCause {
 
 impl DetourCause {
     pub const ALL: [Self; 3] = [Self::Broken, Self::Slow, Self::Lossy];
-
-    /// Returns the label for logs and the admin API. Labels are stable across versions.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Broken => "broken",
-            Self::Slow => "slow",
-            Self::Lossy => "lossy",
-        }
-    }
 }

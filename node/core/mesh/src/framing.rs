@@ -26,6 +26,7 @@
 
 use bytes::Bytes;
 use graticule_node_http::headers::Headers;
+use strum::VariantArray;
 
 mod admin;
 mod body;
@@ -65,7 +66,7 @@ pub use response::{
 pub use seal::{SealDecoder, SealFrame, SealProtocol, TunnelId};
 
 /// The purpose of a stream, encoded in its first byte.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::VariantArray)]
 #[repr(u8)]
 pub enum StreamKind {
     /// One request and its response; bidirectional, opened by the edge.
@@ -104,24 +105,6 @@ pub enum StreamKind {
 }
 
 impl StreamKind {
-    pub const ALL: [Self; 15] = [
-        Self::Request,
-        Self::Gossip,
-        Self::History,
-        Self::Lease,
-        Self::Exceptions,
-        Self::Admin,
-        Self::Credit,
-        Self::Quota,
-        Self::Connection,
-        Self::Certificates,
-        Self::Dns,
-        Self::Seal,
-        Self::Cordons,
-        Self::Roster,
-        Self::Buckets,
-    ];
-
     /// Returns the two bytes that the opener of a stream of this kind sends first.
     #[inline]
     pub const fn preface(self) -> [u8; PREFACE_BYTES] {
@@ -133,7 +116,7 @@ impl StreamKind {
     #[inline]
     pub fn from_preface(preface: [u8; PREFACE_BYTES]) -> Result<Self, FramingError> {
         let [kind, version] = preface;
-        let known = Self::ALL.into_iter().find(|known| *known as u8 == kind);
+        let known = Self::VARIANTS.iter().copied().find(|known| *known as u8 == kind);
         let known = known.ok_or(FramingError::UnknownStreamKind(kind))?;
         if version == FRAMING_VERSION { Ok(known) } else { Err(FramingError::UnknownVersion(version)) }
     }

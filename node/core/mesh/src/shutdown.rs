@@ -63,11 +63,15 @@ pub enum ShutdownOutcome {
     Interrupted(Occupancy),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How far a node is in shutting down. `into_str` returns the name in the admin API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum ShutdownStage {
     /// The node is not shutting down.
+    #[strum(serialize = "serving")]
     Staying,
     /// The node has announced the drain, and still accepts connections.
+    #[strum(serialize = "draining")]
     Announced,
     /// The node accepts no new connections.
     Closing,
@@ -211,18 +215,6 @@ impl ShutdownMachine {
         if !matches!(self.stage, Stage::Ended) {
             self.stage = Stage::Ended;
             self.outputs.push_back(ShutdownOutput::End(ending));
-        }
-    }
-}
-
-impl ShutdownStage {
-    /// Returns the name of the stage in the admin API.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Staying => "serving",
-            Self::Announced => "draining",
-            Self::Closing => "closing",
-            Self::Ended => "ended",
         }
     }
 }

@@ -49,7 +49,9 @@ pub struct Parameter {
 }
 
 /// The part of a request that has a parameter.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// `into_str` returns the value of `in`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr, strum::Display)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Location {
     Path,
     Query,
@@ -88,24 +90,6 @@ pub struct Content {
 /// A set of methods, which is displayed as the value of `Allow`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Methods(u8);
-
-impl Location {
-    /// Returns the value of `in`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Path => "path",
-            Self::Query => "query",
-            Self::Header => "header",
-            Self::Cookie => "cookie",
-        }
-    }
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.as_str())
-    }
-}
 
 impl Methods {
     pub(crate) fn insert(&mut self, method: &str) {

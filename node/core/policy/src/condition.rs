@@ -41,7 +41,8 @@ pub struct ContentCondition {
     pub cookie: Option<CookieMatch>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Scheme {
     Http,
     Https,
@@ -50,13 +51,6 @@ pub enum Scheme {
 impl Scheme {
     pub(crate) const KEYWORDS: &'static [(&'static str, Self)] =
         &[("http", Self::Http), ("https", Self::Https)];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Http => "http",
-            Self::Https => "https",
-        }
-    }
 }
 
 /// A cookie `name=value`.

@@ -3,13 +3,13 @@
 //!
 //! Every part is preceded by its length, so that different contents cannot have the same encoding.
 
-use std::fmt;
-
 use aws_lc_rs::digest::{Context, SHA256, digest};
 use graticule_node_base::text::Hex;
 
 /// A SHA-256 digest of one or all documents.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(derive_more::Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", Hex(&self.0))]
+#[debug("{self}")]
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
@@ -23,18 +23,6 @@ impl Digest {
     /// Returns the first eight bytes as a big-endian number.
     pub fn prefix(&self) -> u64 {
         self.0.first_chunk().copied().map_or(0, u64::from_be_bytes)
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&Hex(&self.0), f)
-    }
-}
-
-impl fmt::Debug for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

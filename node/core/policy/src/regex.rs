@@ -23,7 +23,8 @@ pub(crate) use transition_table::Matches;
 use transition_table::TransitionTable;
 
 /// A regular expression over bytes. Two are equal if their texts are.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Regex({:?})", self.as_str())]
 pub struct Regex(Arc<Compiled>);
 
 struct Compiled {
@@ -106,12 +107,6 @@ impl PartialEq for Regex {
 }
 
 impl Eq for Regex {}
-
-impl fmt::Debug for Regex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Regex").field(&self.as_str()).finish()
-    }
-}
 
 /// Shows it on one line.
 impl fmt::Display for Regex {

@@ -55,7 +55,8 @@ pub struct PlacementOrder {
 }
 
 /// Only a later order ends a hold, never a node's own timer: another region may be the primary by then.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Phase {
     Open,
     /// New writes wait, and earlier ones may be in flight.
@@ -71,7 +72,8 @@ pub enum Phase {
 }
 
 /// The error for a text that is not an order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected the tenant, life, epoch, revision, region, pool and phase of a placement")]
 pub struct MalformedOrder;
 
 impl Placements {
@@ -238,15 +240,6 @@ impl Phase {
     pub fn is_held(self) -> bool {
         matches!(self, Self::Draining { .. } | Self::Held { .. })
     }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Open => "open",
-            Self::Draining { .. } => "draining",
-            Self::Held { .. } => "held",
-            Self::Expired => "expired",
-        }
-    }
 }
 
 /// Writes the form that nodes store and send, such as `acme first 1 4 us =cell2 held:20`.
@@ -259,8 +252,8 @@ impl fmt::Display for PlacementOrder {
             None => f.write_str("- ")?,
         }
         match phase {
-            Phase::Draining { max_s } | Phase::Held { max_s } => write!(f, "{}:{max_s}", phase.name()),
-            Phase::Open | Phase::Expired => f.write_str(phase.name()),
+            Phase::Draining { max_s } | Phase::Held { max_s } => write!(f, "{}:{max_s}", phase.into_str()),
+            Phase::Open | Phase::Expired => f.write_str(phase.into_str()),
         }
     }
 }
@@ -299,14 +292,6 @@ impl FromStr for PlacementOrder {
         })
     }
 }
-
-impl fmt::Display for MalformedOrder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("expected the tenant, life, epoch, revision, region, pool and phase of a placement")
-    }
-}
-
-impl std::error::Error for MalformedOrder {}
 
 const FORCED_REVISIONS: u64 = 1_000_000;
 

@@ -84,8 +84,11 @@ fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Arc<[QuotaTallies
         let schedule = budget.schedule()?;
         // Amounts of another unit must not continue the count.
         let name = tenant.life.qualify(&budget.name);
-        let counted_as =
-            if budget.is_for_models() { Cow::Owned(format!("{name}:{}", budget.unit.label())) } else { name };
+        let counted_as = if budget.is_for_models() {
+            Cow::Owned(format!("{name}:{}", budget.unit.into_str()))
+        } else {
+            name
+        };
         let regions = tenant.regions_charging(budget).map(Arc::new);
         let previous = previous.iter().find(|QuotaTallies { common, .. }| {
             common.name.budget() == Some(&*counted_as)

@@ -4,6 +4,7 @@
 
 use graticule_node_base::Reason;
 use graticule_node_routing::decide::Verdict;
+use strum::VariantArray;
 
 const PAGE: &str = include_str!("../../../../docs/reference/refusals.md");
 
@@ -50,5 +51,5 @@ fn every_reason_has_its_grpc_status() {
 #[test]
 fn every_verdict_has_its_row() {
     let written: Vec<&str> = rows("## Verdicts").iter().map(|row| row[0].trim_matches('`')).collect();
-    assert_eq!(written, Verdict::ALL.map(Verdict::label));
+    assert_eq!(written, Verdict::VARIANTS.iter().map(Verdict::into_str).collect::<Vec<_>>());
 }

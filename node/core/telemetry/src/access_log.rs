@@ -91,7 +91,7 @@ impl Entry<'_> {
         object.raw(second);
         object.raw(fraction);
         object.label(key!("node"), self.node);
-        object.label(key!("role"), self.outcome.role.label());
+        object.label(key!("role"), self.outcome.role.into_str());
         object.label(key!("protocol"), self.protocol.label());
         object.optional(key!("tenant"), self.tenant);
         object.labels(key!("regions"), self.regions);
@@ -117,17 +117,17 @@ impl Entry<'_> {
         }
         let result = self.outcome.result();
         if result != RequestResult::Succeeded {
-            object.label(key!("result"), result.label());
+            object.label(key!("result"), result.into_str());
         }
         object.number(key!("attempts"), self.outcome.attempts.into());
         if let Some(cache) = self.outcome.cache {
-            object.label(key!("cache"), cache.result.label());
+            object.label(key!("cache"), cache.result.into_str());
             if let Some(reason) = cache.reason {
-                object.label(key!("cache_reason"), reason.label());
+                object.label(key!("cache_reason"), reason.into_str());
             }
         }
         if let Some(waf) = self.waf {
-            object.label(key!("waf"), waf.result.label());
+            object.label(key!("waf"), waf.result.into_str());
             if let Some(verdict) = &waf.verdict {
                 object.number(key!("waf_score"), verdict.score.into());
                 object.numbers(key!("waf_rules"), &verdict.rules);

@@ -2,7 +2,6 @@
 //! changes.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::ops::Bound;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -27,7 +26,8 @@ pub struct ChangeLog {
 }
 
 /// How far a reader has read a log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{log:x}-{version}")]
 pub struct LogPosition {
     log: u64,
     version: u64,
@@ -175,12 +175,6 @@ impl ChangeLog {
             self.changed.remove(&before);
         }
         self.changed.insert(self.version, key);
-    }
-}
-
-impl fmt::Display for LogPosition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{}", self.log, self.version)
     }
 }
 

@@ -25,7 +25,7 @@ pub fn write(acme: Option<&Acme>, page: &mut Exposition) {
         "Hosts of the fleet's tenants, by the state of their certificate.",
     );
     let domains = counts.into_iter().flat_map(|counts| DomainState::MANAGED.into_iter().zip(&counts.domains));
-    page.samples("state", domains.map(|(state, count)| (state.label(), count.load(Ordering::Relaxed))));
+    page.samples("state", domains.map(|(state, count)| (state.into_str(), count.load(Ordering::Relaxed))));
     for (name, help, flag) in [
         (
             "graticule_acme_can_order",

@@ -11,7 +11,8 @@ use super::handle::Acme;
 use super::state::State;
 
 /// The state of a host for which certificates can be ordered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub(crate) enum DomainState {
     Valid,
     Overdue,
@@ -32,18 +33,6 @@ impl DomainState {
         Self::File,
         Self::Uploaded,
     ];
-
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Self::Valid => "valid",
-            Self::Overdue => "overdue",
-            Self::Pending => "pending",
-            Self::Failed => "failed",
-            Self::Unresolved => "unresolved",
-            Self::File => "file",
-            Self::Uploaded => "uploaded",
-        }
-    }
 
     fn of(state: &State, name: &str, host: &Host, now: u64) -> Self {
         let is_usable =
@@ -148,7 +137,7 @@ fn covered(state: &State, name: &str, host: &Host, now: u64) -> Option<Domain> {
         return None;
     }
     Some(Domain {
-        state: own.label().to_owned(),
+        state: own.into_str().to_owned(),
         wildcard: Some(wildcard.to_owned()),
         error: (own == DomainState::Pending).then(|| format!("it waits for the certificate of `{wildcard}`")),
         cause: None,
@@ -166,7 +155,7 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
     if domain_state == DomainState::File && !record.has_request() && record.valid(now).is_none() {
         let orderer = orderer.map(ToString::to_string);
         return Domain {
-            state: domain_state.label().to_owned(),
+            state: domain_state.into_str().to_owned(),
             has_key: true,
             orderer,
             ..Domain::default()
@@ -196,7 +185,7 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
     };
     let is_requested = progress.request.is_some() && progress.next_attempt <= now;
     Domain {
-        state: domain_state.label().to_owned(),
+        state: domain_state.into_str().to_owned(),
         serial: certificate.map(|certificate| certificate.serial.clone()),
         issuer: certificate
             .map(|certificate| certificate.issuer.as_ref().unwrap_or(&certificate.directory).clone()),
@@ -231,7 +220,7 @@ fn unmanaged(state: &State, tenant: &Tenant, pattern: &HostPattern) -> Domain {
     let has_key = state.certificates.has_file_for(&pattern.to_string());
     let reason = why_unmanaged(&state.inventory.hosts().policy.fleet, tenant, pattern)
         .filter(|_| !has_key || matches!(pattern, HostPattern::Wildcard(_)));
-    let state = if has_key { DomainState::File.label() } else { "unmanaged" };
+    let state = if has_key { DomainState::File.into_str() } else { "unmanaged" };
     Domain { state: state.to_owned(), has_key, error: reason.map(str::to_owned), ..Domain::default() }
 }
 

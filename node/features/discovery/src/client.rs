@@ -68,7 +68,7 @@ pub fn file_faults(world: &World, node: &NodeConfig) -> Vec<Diagnostic> {
             config: node.discovery.of(registry).filter(|config| config.url.is_some())?,
         };
         let error = client.authorities().err().or_else(|| client.credentials().err())?;
-        Some(node.places.error(Some(&format!("discovery.{}", registry.label())), error.to_string()))
+        Some(node.places.error(Some(&format!("discovery.{}", registry.into_str())), error.to_string()))
     };
     Registry::ALL.into_iter().filter_map(fault).collect()
 }
@@ -93,7 +93,7 @@ impl Client<'_> {
         let stream =
             connected.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| match error {
                 HttpError::Certificate(_) => {
-                    QueryError::Untrusted(url.to_string(), error, self.registry.label())
+                    QueryError::Untrusted(url.to_string(), error, self.registry.into_str())
                 }
                 _ => QueryError::Connect(url.to_string(), error),
             })?;
@@ -149,7 +149,7 @@ impl Client<'_> {
         QueryError::Settings(format!(
             "{} {problem}; fix it, or change `discovery.{}.{key}`",
             path.display(),
-            self.registry.label()
+            self.registry.into_str()
         ))
     }
 }

@@ -91,7 +91,7 @@ fn write_sources(mut sources: Vec<&SourceStatus>, now: Moment, page: &mut Exposi
     }
     for (kind, counts) in counts {
         for state in SourceState::ALL {
-            page.sample(&[("kind", kind), ("state", state.label())], counts[state as usize].into());
+            page.sample(&[("kind", kind), ("state", state.into_str())], counts[state as usize].into());
         }
     }
     let help = "Time for which a source of backends has been pending or failing; the 100 oldest.";

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_dns_core::{Code, Standing};
 use graticule_node_telemetry_core::metrics::{Exposition, Kind};
+use strum::VariantArray;
 
 use crate::NameServer;
 
@@ -21,8 +22,8 @@ pub fn write(state: &NameServer, page: &mut Exposition) {
         "DNS responses within the rate limit, by transport and code.",
     );
     for (transport, counts) in [("udp", &state.udp_responses), ("tcp", &state.tcp_responses)] {
-        for (code, count) in Code::ALL.into_iter().zip(counts) {
-            sample(page, &[("transport", transport), ("code", code.label())], count);
+        for (code, count) in Code::VARIANTS.iter().zip(counts) {
+            sample(page, &[("transport", transport), ("code", code.into_str())], count);
         }
     }
     page.family(
@@ -51,6 +52,6 @@ pub fn write(state: &NameServer, page: &mut Exposition) {
     );
     if let Some(served) = state.authority.load().served.as_ref().filter(|_| is_enabled) {
         let count = |standing| served.edges().iter().filter(|edge| edge.standing == standing).count() as u64;
-        page.samples("state", Standing::ALL.map(|standing| (standing.label(), count(standing))));
+        page.samples("state", Standing::ALL.map(|standing| (standing.into_str(), count(standing))));
     }
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use graticule_node_dns_core::{Authority, Code, Outcome, Transport};
+use strum::VariantArray;
 
 #[derive(Debug, Default)]
 pub struct NameServer {
@@ -11,9 +12,9 @@ pub struct NameServer {
     pub is_enabled: AtomicBool,
     /// Only the control runtime replaces it. It has its own policy, so it need not agree with the snapshot.
     pub authority: ArcSwap<Authority>,
-    /// In the order of [`Code::ALL`].
-    pub udp_responses: [AtomicU64; Code::ALL.len()],
-    pub tcp_responses: [AtomicU64; Code::ALL.len()],
+    /// In the order of `Code::VARIANTS`.
+    pub udp_responses: [AtomicU64; Code::VARIANTS.len()],
+    pub tcp_responses: [AtomicU64; Code::VARIANTS.len()],
     pub truncated: AtomicU64,
     pub dropped: AtomicU64,
     pub ignored: AtomicU64,

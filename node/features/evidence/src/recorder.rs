@@ -1,9 +1,9 @@
 //! The handle of a node's evidence, for the control runtime. All work is done on background threads.
 
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
-use std::{fmt, io};
 
 use graticule_gossip_core::{Generation, NodeName, View};
 use graticule_node_atomics::Moment;
@@ -43,6 +43,8 @@ pub struct RecorderSetup<'a> {
 }
 
 /// The evidence of this node.
+#[derive(derive_more::Debug)]
+#[debug("Recorder {{ directory: {directory:?}, .. }}")]
 pub struct Recorder {
     shared: Arc<NodeState>,
     clock: Arc<dyn Clock>,
@@ -328,12 +330,6 @@ impl Recorder {
             result
         });
         running.await.ok_or(StoreError::Panicked)?
-    }
-}
-
-impl fmt::Debug for Recorder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Recorder").field("directory", &self.directory).finish_non_exhaustive()
     }
 }
 

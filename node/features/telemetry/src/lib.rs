@@ -23,6 +23,8 @@ pub use problem_metrics::ProblemMetrics;
 pub type LogError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Changes the log level. When this is dropped, it waits until the last lines are written.
+#[derive(derive_more::Debug)]
+#[debug("LogControl")]
 pub struct LogControl {
     reload: Box<dyn Fn(EnvFilter) -> Result<(), LogError>>,
     lines: LogLines,
@@ -32,12 +34,6 @@ impl LogControl {
     /// Sets the log level. Messages below `level` are dropped.
     pub fn set_level(&self, level: LogLevel) -> Result<(), LogError> {
         (self.reload)(filter(level)?)
-    }
-}
-
-impl std::fmt::Debug for LogControl {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("LogControl")
     }
 }
 

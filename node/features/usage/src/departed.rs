@@ -1,8 +1,8 @@
 //! Reads the usage of departed disks from the archive, and exports their records.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use crate::store::{Selection, UsageRow, select_archived};
 use graticule_node_api::{Gap, UsagePage, UsageRecord, UsageTotals};
@@ -15,7 +15,8 @@ use graticule_node_control::disks::{
 };
 
 /// The position of a record in the archive.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("archive.{bundles}.{key}")]
 pub struct ArchiveCursor {
     /// Identifies the bundles of a partition, so that the cursor acknowledges nothing that was added later.
     bundles: u64,
@@ -194,12 +195,6 @@ impl ArchiveCursor {
     pub fn parse(text: &str) -> Option<Self> {
         let (bundles, key) = text.strip_prefix("archive.")?.split_once('.')?;
         Some(Self { bundles: bundles.parse().ok()?, key: key.to_owned() })
-    }
-}
-
-impl fmt::Display for ArchiveCursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "archive.{}.{}", self.bundles, self.key)
     }
 }
 

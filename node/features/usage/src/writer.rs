@@ -1,6 +1,5 @@
 //! Moves usage from the queue to the store, and keeps it while the disk fails.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -17,6 +16,8 @@ use super::archiver::Unarchived;
 use graticule_node_control::disks::Span;
 
 /// Owns the store of a running node. Its calls block until the disk responds.
+#[derive(derive_more::Debug)]
+#[debug("Writer {{ file: {file:?}, .. }}")]
 pub(super) struct Writer {
     file: Store,
     queue: Arc<UsageQueue>,
@@ -210,12 +211,6 @@ impl Writer {
                 "usage was lost since the start, because a table is full"
             );
         }
-    }
-}
-
-impl fmt::Debug for Writer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Writer").field("file", &self.file).finish_non_exhaustive()
     }
 }
 

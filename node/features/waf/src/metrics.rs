@@ -6,6 +6,7 @@ use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_policy::policy::Policy;
 use graticule_node_telemetry_core::metrics::{Exposition, Kind, TenantSeries};
 use graticule_node_waf_core::Health;
+use strum::VariantArray;
 
 use crate::Firewall;
 
@@ -18,7 +19,7 @@ pub fn write(firewall: &Firewall, policy: &Policy, series: &TenantSeries, page: 
     for tenant in protected.take(labels_max) {
         tally.tenants.entry(tenant.id.clone()).or_default();
     }
-    let results = BTreeSet::from(WafResult::ALL.map(WafResult::label));
+    let results: BTreeSet<_> = WafResult::VARIANTS.iter().map(WafResult::into_str).collect();
     let tenants = || {
         let own = tally.tenants.iter().map(|(tenant, counts)| (tenant.as_str(), counts));
         own.chain([(TenantSeries::OTHER, &tally.others)])

@@ -186,7 +186,7 @@ impl Counted<'_> {
                 budget: self.budget.name.to_string(),
                 per_consumer: consumer.is_some(),
                 consumer,
-                unit: self.budget.unit.label().to_owned(),
+                unit: self.budget.unit.into_str().to_owned(),
                 percent: 0,
                 limit: self.limit(catalogue),
                 used: 0,

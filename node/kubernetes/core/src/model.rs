@@ -45,7 +45,8 @@ pub struct ListenerHost {
 }
 
 /// A resource. Sources are ordered as they take precedence: the oldest first, then by name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{} {name}", self.kind.name())]
 pub struct Source {
     /// Seconds since 1970.
     pub created: i64,
@@ -226,12 +227,6 @@ impl Source {
     /// Returns at most 49 of `a-z`, `0-9` and `-` that no other source has, and that are the same in every cluster.
     pub fn label(&self) -> String {
         label(&format!("{}-{}", self.name.namespace, self.name.name), &self.to_string())
-    }
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind.name(), self.name)
     }
 }
 

@@ -35,13 +35,16 @@ struct Finding {
     message: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Verdict {
+    #[display("same ")]
     Same,
     /// It is served, with differences.
+    #[display("loses")]
     Loses,
     /// Some of its requests do not reach its backends.
+    #[display("fails")]
     Fails,
 }
 
@@ -120,15 +123,5 @@ impl fmt::Display for Report {
             writeln!(f, "Services and Secrets that were not read are assumed to exist.")?;
         }
         self.remarks.iter().try_for_each(|remark| writeln!(f, "{}", shown(remark)))
-    }
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Same => "same ",
-            Self::Loses => "loses",
-            Self::Fails => "fails",
-        })
     }
 }

@@ -1,7 +1,6 @@
 //! The handle through which features use the archive.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -33,7 +32,8 @@ pub use jobs::{JobStatus, SaveReason};
 ///
 /// Calls run on the archive's own thread, and end when their future is dropped. Names are segments joined by `/`. The last
 /// writer of a name wins.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Archive({:?})", self.0.location)]
 pub struct Archive(Arc<Inner>);
 
 struct Inner {
@@ -307,12 +307,6 @@ impl Archive {
             vault.guard().await?;
             Ok(result)
         })))
-    }
-}
-
-impl fmt::Debug for Archive {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Archive").field(&self.0.location).finish()
     }
 }
 

@@ -92,7 +92,7 @@ impl Vault {
             key.secret.seal(name, &section.contents, &mut contents)?;
             shards[shard_of(&section.tenant, shard_count)].push(SealedSection {
                 tenant: section.tenant.to_string(),
-                class: section.class.name().to_owned(),
+                class: section.class.into_str().to_owned(),
                 key: key.id,
                 contents,
             });
@@ -125,7 +125,7 @@ impl Vault {
         let tenant = tenant.to_string();
         let found = decode_shard(name, &shard)?
             .into_iter()
-            .find(|sealed| sealed.tenant == tenant && sealed.class == class.name());
+            .find(|sealed| sealed.tenant == tenant && sealed.class == class.into_str());
         let Some(sealed) = found else { return Ok(Lookup::NoSection) };
         Ok(self
             .open_section(name, sealed)

@@ -1,19 +1,19 @@
 //! The objects of one tenant: their names, and whether the region may have them.
 
-use std::fmt;
-
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{Life, Tenant, TenantId};
 
 /// One incarnation of a tenant, written as `ID+LIFE`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{id}+{life}")]
 pub struct TenantLife {
     pub id: TenantId,
     pub life: Life,
 }
 
 /// The regions that may keep a kind of a tenant's data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum DataClass {
     Anywhere,
     /// Those that all its rules permit.
@@ -55,17 +55,11 @@ impl TenantLife {
 
     /// Returns the full name of one of its objects or folders.
     pub(crate) fn object(&self, class: DataClass, name: &str) -> String {
-        format!("{TENANTS}/{self}/{}/{name}", class.name())
+        format!("{TENANTS}/{self}/{}/{name}", class.into_str())
     }
 
     pub(crate) fn erasure_marker(&self) -> String {
         format!("{ERASED}/{self}")
-    }
-}
-
-impl fmt::Display for TenantLife {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}+{}", self.id, self.life)
     }
 }
 
@@ -81,17 +75,8 @@ impl DataClass {
         }
     }
 
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Anywhere => "anywhere",
-            Self::Serving => "serving",
-            Self::PartlyServing => "partly-serving",
-            Self::Receiving => "receiving",
-        }
-    }
-
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|class| class.name() == name)
+        Self::ALL.into_iter().find(|class| class.into_str() == name)
     }
 }
 

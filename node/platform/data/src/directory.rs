@@ -1,9 +1,9 @@
 //! The directory as a whole: its owner, and what is done for all stores.
 
+use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::{fmt, io};
 
 use futures_util::future::join_all;
 use graticule_node_runtime::task::Threads;
@@ -18,7 +18,8 @@ use crate::state_file::StateFile;
 use crate::store::{Retirement, Store, StoreFault, Volume};
 
 /// The directory that `data` in `node.toml` names. Cheap to clone.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("DataDirectory({:?})", self.path())]
 pub struct DataDirectory {
     volume: Arc<Volume>,
     /// In the order of [`StoreKind::ALL`].
@@ -184,12 +185,6 @@ impl DataDirectory {
             }
         }
         Ok(())
-    }
-}
-
-impl fmt::Debug for DataDirectory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("DataDirectory").field(&self.path()).finish()
     }
 }
 

@@ -1,7 +1,7 @@
 //! A store of one text file, which is replaced as a whole whenever its text changes.
 
+use std::io;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -10,7 +10,8 @@ use crate::format::{Invalid, Loaded};
 use crate::store::{Change, Store};
 
 /// Cheap to clone.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("{store:?}")]
 pub struct StateFile {
     store: Store,
     /// What the file has once the queue is written.
@@ -79,11 +80,5 @@ impl StateFile {
     pub async fn save(&self, text: String) -> io::Result<()> {
         self.set(text);
         self.store.flush().await
-    }
-}
-
-impl fmt::Debug for StateFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.store.fmt(f)
     }
 }

@@ -30,7 +30,8 @@ pub use queue::Change;
 ///
 /// Names are relative to the folder; the name of a store's only file is empty. Calls that return an [`io::Result`] and
 /// are not `async` block until the disk responds.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Store({:?})", self.path(""))]
 pub struct Store(Arc<Inner>);
 
 struct Inner {
@@ -277,12 +278,6 @@ impl Store {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
-    }
-}
-
-impl fmt::Debug for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Store").field(&self.path("")).finish()
     }
 }
 

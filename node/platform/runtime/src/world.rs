@@ -4,7 +4,7 @@
 //! Nothing else in the node opens a socket, reads a clock, draws a random number or touches a file.
 
 use std::ffi::OsString;
-use std::fmt::{self, Debug};
+use std::fmt::Debug;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -121,6 +121,8 @@ pub trait Listener: Debug + Send + Sync {
 }
 
 /// An accepted TCP connection.
+#[derive(derive_more::Debug)]
+#[debug("IncomingConnection {{ peer: {peer:?}, .. }}")]
 pub struct IncomingConnection {
     /// The data of the connection.
     pub stream: Stream,
@@ -154,12 +156,6 @@ pub trait ResetSource: Send + Sync {
 /// Completes when the peer has reset a connection or the network has timed it out, even if nothing reads
 /// from the connection. It does not complete when the peer only closes its sending side.
 pub type Reset = Pin<Box<dyn Future<Output = ()> + Send>>;
-
-impl Debug for IncomingConnection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("IncomingConnection").field("peer", &self.peer).finish_non_exhaustive()
-    }
-}
 
 /// A TCP connection. Reading into an empty buffer waits until there is probably something to read.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -2,7 +2,6 @@
 //! early.
 
 use std::error::Error;
-use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -41,28 +40,14 @@ pub(super) struct ClientBody<U: ?Sized> {
 }
 
 /// A client sent nothing of its body for too long.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the client sent nothing of its body for {} ms", .0.as_millis())]
 struct TooSlow(Duration);
 
-impl fmt::Display for TooSlow {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the client sent nothing of its body for {} ms", self.0.as_millis())
-    }
-}
-
-impl Error for TooSlow {}
-
 /// A client's body exceeds the limit.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the client's body is longer than its tenant's limit")]
 struct TooLong;
-
-impl fmt::Display for TooLong {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the client's body is longer than its tenant's limit")
-    }
-}
-
-impl Error for TooLong {}
 
 /// A policy has refused a request while its body was being sent.
 #[derive(Debug, thiserror::Error)]

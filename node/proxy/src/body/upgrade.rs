@@ -1,6 +1,5 @@
 //! The data that a client sends through an upgraded connection.
 
-use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -31,16 +30,9 @@ pub struct UpgradeBody {
 }
 
 /// The client disconnected without ending its data.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the client's upgraded connection ended early")]
 struct BrokenOff;
-
-impl fmt::Display for BrokenOff {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the client's upgraded connection ended early")
-    }
-}
-
-impl std::error::Error for BrokenOff {}
 
 /// Creates an input, and the body that receives its data.
 pub fn upgrade() -> (UpgradeInput, UpgradeBody) {

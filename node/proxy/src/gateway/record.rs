@@ -52,6 +52,8 @@ pub(crate) use summary::DecisionSummary;
 
 /// The record of one request. It is written when this is dropped: with the response body, or earlier if
 /// there is no response.
+#[derive(derive_more::Debug)]
+#[debug("RequestRecord {{ outcome: {outcome:?}, .. }}")]
 pub(crate) struct RequestRecord {
     recorder: Rc<RequestRecorder>,
     /// Counts the request as in flight until the record is written.
@@ -586,12 +588,6 @@ impl Drop for RequestRecord {
         }
         self.log(&outcome, now);
         self.trace(outcome);
-    }
-}
-
-impl Debug for RequestRecord {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RequestRecord").field("outcome", &self.outcome).finish_non_exhaustive()
     }
 }
 

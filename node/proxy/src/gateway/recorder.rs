@@ -156,5 +156,5 @@ impl RequestRecorder {
     }
 }
 
-/// The label of refusals, as in `Decision::label`.
+/// The label of refusals, as in `Decision::into_str`.
 pub(super) const REFUSED: &str = "refuse";

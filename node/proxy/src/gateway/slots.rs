@@ -5,7 +5,6 @@
 //! all requests and ends those that are evicted.
 
 use std::cell::{Cell, RefCell};
-use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
@@ -40,6 +39,8 @@ pub(crate) use revocation::Revocable;
 pub(crate) use signal::RevocationSignal;
 
 /// The request slots of one worker.
+#[derive(derive_more::Debug)]
+#[debug("Slots {{ waiting: {waiting:?}, .. }}")]
 pub(crate) struct Slots {
     shared: Arc<NodeState>,
     /// Counts the requests that hold a slot.
@@ -94,12 +95,6 @@ struct Wait {
 struct QueueEntry<'s> {
     slots: &'s Slots,
     queued: HolderKey,
-}
-
-impl fmt::Debug for Slots {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Slots").field("waiting", &self.waiting).finish_non_exhaustive()
-    }
 }
 
 impl Slots {

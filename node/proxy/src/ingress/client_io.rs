@@ -1,7 +1,6 @@
 //! The stream of an HTTP/1 client, which the tasks that read a request and write its response share.
 
 use std::cell::{Cell, RefCell};
-use std::fmt;
 use std::future::Future;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -22,6 +21,8 @@ use super::stream::ClientStream;
 #[derive(Debug, Clone)]
 pub(super) struct ClientIo(Rc<Inner>);
 
+#[derive(derive_more::Debug)]
+#[debug("Inner {{ stream: {stream:?}, .. }}")]
 struct Inner {
     stream: RefCell<ClientStream>,
     input: RefCell<BytesMut>,
@@ -37,12 +38,6 @@ pub(super) enum Arrival<T> {
     Part,
     /// The client has closed its sending side.
     End,
-}
-
-impl fmt::Debug for Inner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inner").field("stream", &self.stream).finish_non_exhaustive()
-    }
 }
 
 impl ClientIo {

@@ -1,7 +1,6 @@
 //! Tracks what a client connection is waiting for, and since when.
 
 use std::cell::Cell;
-use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,6 +13,8 @@ use super::upgraded_connection::UpgradeTarget;
 use crate::shutdown_notice::ShutdownSignal;
 
 /// The state of one connection that determines its deadlines.
+#[derive(derive_more::Debug)]
+#[debug("ConnectionMonitor {{ phase: {phase:?}, .. }}")]
 pub(super) struct ConnectionMonitor {
     alarm: Alarm,
     deadlines: Deadlines,
@@ -70,12 +71,6 @@ pub(super) enum Phase {
 /// Keeps a connection busy with a request until this is dropped.
 #[derive(Debug)]
 pub(super) struct Activity(Rc<ConnectionMonitor>);
-
-impl fmt::Debug for ConnectionMonitor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConnectionMonitor").field("phase", &self.phase).finish_non_exhaustive()
-    }
-}
 
 impl ConnectionMonitor {
     /// Creates the state of a connection that was just accepted.

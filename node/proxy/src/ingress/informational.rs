@@ -4,10 +4,10 @@
 //! response.
 
 use std::cell::{Cell, RefCell};
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
-use std::{fmt, io};
 
 use bytes::{Buf, BytesMut};
 use graticule_node_http::headers::Headers;
@@ -33,7 +33,8 @@ pub enum InformationalWriter {
 #[derive(Debug, Clone, Default)]
 pub struct InformationalQueue(Rc<State>);
 
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("State {{ waiting: {waiting:?}, .. }}")]
 struct State {
     /// Whether any bytes are queued, as a flag that is cheap to check.
     waiting: Cell<bool>,
@@ -42,12 +43,6 @@ struct State {
     bytes: RefCell<BytesMut>,
     /// Wakes the task that waits until all bytes are written.
     waiter: Cell<Option<Waker>>,
-}
-
-impl fmt::Debug for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("State").field("waiting", &self.waiting).finish_non_exhaustive()
-    }
 }
 
 impl InformationalWriter {

@@ -1,6 +1,5 @@
 //! Lingering close: reads on after the last response, so that the client can receive it.
 
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,6 +11,8 @@ use tokio::time::{Instant, Sleep, sleep};
 /// A connection on which nothing more is sent. Closing it with unread bytes would reset it, and the
 /// reset can overtake the last response. So what the client still sends is read and discarded until it
 /// closes, or sends nothing for a while.
+#[derive(derive_more::Debug)]
+#[debug("LingeringClose {{ begun: {:?} }}", self.has_started())]
 pub(super) struct LingeringClose {
     /// How long the client may send nothing before the connection is closed.
     idle_max: Duration,
@@ -29,12 +30,6 @@ struct Timers {
 impl Default for LingeringClose {
     fn default() -> Self {
         Self::new(LINGER_TIMEOUT)
-    }
-}
-
-impl fmt::Debug for LingeringClose {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LingeringClose").field("begun", &self.has_started()).finish()
     }
 }
 

@@ -5,10 +5,10 @@
 //! request (RFC 9112, section 9.6).
 
 use std::cell::{Cell, RefCell};
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
-use std::{fmt, io};
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
@@ -24,6 +24,8 @@ use super::informational::InformationalWriter;
 
 /// The part of a request's body that was not read yet. The reader of the body and the connection share
 /// it.
+#[derive(derive_more::Debug)]
+#[debug("Remainder {{ decoder: {decoder:?}, .. }}")]
 pub(super) struct Remainder {
     io: ClientIo,
     decoder: RefCell<BodyDecoder>,
@@ -34,12 +36,6 @@ pub(super) struct Remainder {
     is_abandoned: Cell<bool>,
     /// Wakes the connection, which waits for the end of the body.
     connection: Cell<Option<Waker>>,
-}
-
-impl fmt::Debug for Remainder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Remainder").field("decoder", &self.decoder).finish_non_exhaustive()
-    }
 }
 
 impl Remainder {

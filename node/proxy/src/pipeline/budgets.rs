@@ -36,7 +36,9 @@ pub(super) struct Charging<'r> {
 }
 
 /// Why a request is not admitted now.
+#[derive(derive_more::From)]
 pub(super) enum BudgetStop {
+    #[from]
     Refuse(Reason),
     AwaitAllowance(Box<AllowanceWait>),
 }
@@ -54,12 +56,6 @@ pub(super) struct AllowanceWait {
 struct Paid {
     rates: bool,
     quotas: Vec<CountName>,
-}
-
-impl From<Reason> for BudgetStop {
-    fn from(reason: Reason) -> Self {
-        Self::Refuse(reason)
-    }
 }
 
 impl EdgeBudgets {

@@ -1,14 +1,15 @@
 //! Reads the name of a domain as customers type it.
 
-use std::fmt;
-
 use graticule_node_policy::policy::{HostPattern, HostPatternError};
 
 /// The reason why a text is not a domain that a customer can have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum DomainNameError {
     Host(HostPatternError),
     /// It is an address or a single label, or has an underscore.
+    #[display(
+        "expected a domain such as `www.shop.example`, not an address, a single label or a name with `_`"
+    )]
     NotPublic,
 }
 
@@ -24,17 +25,6 @@ pub(crate) fn parse_domain(typed: &str) -> Result<HostPattern, DomainNameError> 
     let is_numeric =
         host.name().rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
     if host.is_certifiable() && !is_numeric { Ok(host) } else { Err(DomainNameError::NotPublic) }
-}
-
-impl fmt::Display for DomainNameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Host(error) => error.fmt(f),
-            Self::NotPublic => {
-                f.write_str("expected a domain such as `www.shop.example`, not an address, a single label or a name with `_`")
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -269,7 +269,7 @@ pub(super) fn resource(order: &PlacementOrder) -> PlacementResource {
         region: order.region.to_string(),
         pool: order.pool.as_ref().map(ToString::to_string),
         epoch: order.epoch,
-        state: order.phase.name().to_owned(),
+        state: order.phase.into_str().to_owned(),
         held_for_s: None,
     }
 }

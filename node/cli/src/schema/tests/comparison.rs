@@ -26,8 +26,10 @@ impl<'t> Comparison<'t> {
         for sample in Slot::samples() {
             assert_eq!(sample.errors(), [], "{:?}", sample.value());
             let is_node = sample.keys().contains(&"node");
-            for kind in FileKind::value_variants().iter().filter(|kind| (kind.name() == "node") == is_node) {
-                comparison.add_table(kind.name(), &sample.child(kind.name()));
+            for kind in
+                FileKind::value_variants().iter().filter(|kind| (kind.into_str() == "node") == is_node)
+            {
+                comparison.add_table(kind.into_str(), &sample.child(kind.into_str()));
             }
         }
         comparison

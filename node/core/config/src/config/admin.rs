@@ -60,7 +60,9 @@ impl fmt::Debug for AdminToken {
 }
 
 /// A role in the admin API. Outside of the tenant API, higher roles include the permissions of lower ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// `into_str` returns the role as written in the configuration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum AdminRole {
     /// Can purge the caches of its tenants, and nothing else.
     Purger,
@@ -70,18 +72,6 @@ pub enum AdminRole {
     Viewer,
     /// Can also drain nodes, cancel a drain, and change documents.
     Operator,
-}
-
-impl AdminRole {
-    /// Returns the role as written in the configuration.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Purger => "purger",
-            Self::Tenants => "tenants",
-            Self::Viewer => "viewer",
-            Self::Operator => "operator",
-        }
-    }
 }
 
 /// Reads the table. Refuses an open API that others can reach, and warns about one that they cannot use, or not safely.
@@ -131,7 +121,7 @@ fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
     {
         diagnostics.error_with(
             written.location,
-            format!("a token of the role `{}` cannot be limited to tenants", token.role.label()),
+            format!("a token of the role `{}` cannot be limited to tenants", token.role.into_str()),
             "write `role = \"tenants\"`, or remove `tenants`",
         );
     }
@@ -140,7 +130,7 @@ fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
     {
         diagnostics.error_with(
             written.location,
-            format!("a token of the role `{}` cannot have an owner", token.role.label()),
+            format!("a token of the role `{}` cannot have an owner", token.role.into_str()),
             "write `role = \"tenants\"`, or remove `owner`",
         );
     }

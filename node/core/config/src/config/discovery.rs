@@ -56,7 +56,10 @@ impl DiscoveryConfig {
     pub fn missing(&self, registry: Registry) -> Option<String> {
         let is_missing = registry != Registry::Srv && self.of(registry).is_none();
         is_missing.then(|| {
-            format!("this node has no such registry; add `[discovery.{}]` to its node.toml", registry.label())
+            format!(
+                "this node has no such registry; add `[discovery.{}]` to its node.toml",
+                registry.into_str()
+            )
         })
     }
 

@@ -54,7 +54,8 @@ pub struct HostAndPort {
 }
 
 /// The error for a text that is not a host with a port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected a host and port such as `node.example:7400`")]
 pub struct HostAndPortError;
 
 /// Reads `advertise`. By default, it is `listen`, which must not be a wildcard address then.
@@ -141,14 +142,6 @@ impl fmt::Display for HostAndPort {
         if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }
-
-impl fmt::Display for HostAndPortError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("expected a host and port such as `node.example:7400`")
-    }
-}
-
-impl std::error::Error for HostAndPortError {}
 
 const ALGORITHMS: &[(&str, Algorithm)] = &[("backbone", Algorithm::Backbone), ("cubic", Algorithm::Cubic)];
 const OPEN_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_mins(1);

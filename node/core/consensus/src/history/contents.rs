@@ -1,7 +1,5 @@
 //! The bytes of a document or file, and their form as text.
 
-use std::ops::Deref;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -12,7 +10,8 @@ use minicbor::{Decode, Encode};
 use crate::codec;
 
 /// The contents of a document. Clones share them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Deref)]
+#[deref(forward)]
 pub struct Contents(pub Bytes);
 
 impl Contents {
@@ -31,14 +30,6 @@ impl Contents {
 
     fn plain_text(&self) -> Option<&str> {
         str::from_utf8(&self.0).ok().filter(|text| !text.starts_with(BINARY_PREFIX))
-    }
-}
-
-impl Deref for Contents {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.0
     }
 }
 

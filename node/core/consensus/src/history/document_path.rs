@@ -1,6 +1,5 @@
 //! The paths of documents and of the files that they refer to.
 
-use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -9,7 +8,8 @@ use graticule_node_policy::policy::{OpenApi, PlanName, TenantId};
 
 /// The path of a document, as in a directory of documents: `fleet.toml`, `tenants/ID.toml`,
 /// `plans/NAME.toml`, or another file that documents refer to.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[debug("{_0}")]
 pub struct DocumentPath(Arc<str>);
 
 /// What a path leads to.
@@ -152,18 +152,6 @@ impl FromStr for DocumentPath {
             None => Ok(Self(Arc::from(text))),
             Some(problem) => Err(DocumentPathError { written: text.chars().take(80).collect(), problem }),
         }
-    }
-}
-
-impl fmt::Display for DocumentPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for DocumentPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

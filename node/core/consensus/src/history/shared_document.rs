@@ -1,6 +1,5 @@
 //! A signed document that the catalogue and the documents in force have in common.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use minicbor::decode::{Decoder, Error as DecodeError};
@@ -10,20 +9,13 @@ use minicbor::{Decode, Encode};
 use super::signature::SignedDocument;
 
 /// A pointer that is encoded like its document.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Deref)]
+#[deref(forward)]
 pub(super) struct SharedDocument(Arc<SignedDocument>);
 
 impl From<SignedDocument> for SharedDocument {
     fn from(document: SignedDocument) -> Self {
         Self(Arc::new(document))
-    }
-}
-
-impl Deref for SharedDocument {
-    type Target = SignedDocument;
-
-    fn deref(&self) -> &SignedDocument {
-        &self.0
     }
 }
 

@@ -1,7 +1,6 @@
 //! Signed documents.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
@@ -20,8 +19,10 @@ use super::document_path::DocumentPath;
 use crate::codec;
 
 /// A signature (Ed25519).
-#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(derive_more::Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, derive_more::Display)]
 #[cbor(transparent)]
+#[display("{}", Hex(&self.0))]
+#[debug("{self}")]
 pub struct Signature(#[cbor(n(0), with = "minicbor::bytes")] [u8; SIGNATURE_BYTES]);
 
 /// One version of a document, with the signature of its author.
@@ -134,18 +135,6 @@ impl FromStr for Signature {
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
         from_hex(text).map(Self).ok_or("expected a signature of 128 hexadecimal digits")
-    }
-}
-
-impl fmt::Display for Signature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&Hex(&self.0), f)
-    }
-}
-
-impl fmt::Debug for Signature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

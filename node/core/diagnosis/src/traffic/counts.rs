@@ -96,7 +96,7 @@ impl Counts {
         };
         let [received, served] = self.latencies(1.0);
         let failures =
-            RequestResult::FAILURES.map(|result| (result.label(), self.get(Counter::Failed(result))));
+            RequestResult::FAILURES.map(|result| (result.into_str(), self.get(Counter::Failed(result))));
         let failures = || failures.into_iter().filter(|(_, count)| *count > 0);
         RecentTraffic {
             seconds: rounded(seconds),

@@ -1,7 +1,5 @@
 //! The errors of HTTP/3 and QPACK, with their codes and with what they end.
 
-use std::fmt;
-
 /// A client's violation of the protocol or of a limit. The reader that returned it must not be used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} ({code})")]
@@ -43,7 +41,8 @@ impl Error {
 }
 
 /// The code with which a stream is reset or a connection is closed (RFC 9114, section 8.1, and RFC 9204, section 6).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("HTTP/3 error {_0:#x}")]
 pub struct Code(pub u32);
 
 impl Code {
@@ -67,10 +66,4 @@ impl Code {
     pub const QPACK_DECOMPRESSION_FAILED: Self = Self(0x200);
     pub const QPACK_ENCODER_STREAM_ERROR: Self = Self(0x201);
     pub const QPACK_DECODER_STREAM_ERROR: Self = Self(0x202);
-}
-
-impl fmt::Display for Code {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "HTTP/3 error {:#x}", self.0)
-    }
 }

@@ -137,7 +137,7 @@ impl Protocol for AdminAnswerProtocol {
     }
 
     fn decode(&mut self, kind: FrameKind, payload: Bytes) -> Result<AdminAnswer, FramingError> {
-        let mut payload = Payload::new(payload, kind.name());
+        let mut payload = Payload::new(payload, kind.into_str());
         let status = payload.u16()?;
         check_status(status)?;
         Ok(AdminAnswer { status, body: payload.rest() })
@@ -157,7 +157,7 @@ struct SingleFrame {
 impl SingleFrame {
     fn admit(&mut self, kind: FrameKind, expected: FrameKind) -> Result<(), FramingError> {
         if self.came || kind != expected {
-            return Err(FramingError::OutOfOrder(kind.name()));
+            return Err(FramingError::OutOfOrder(kind.into_str()));
         }
         self.came = true;
         Ok(())

@@ -74,14 +74,14 @@ impl BodyProgress {
     /// Checks whether a frame of this kind and length may come next, and records it as received.
     pub(super) fn admit(&mut self, kind: FrameKind, length: usize) -> Result<(), FramingError> {
         match kind {
-            FrameKind::Data | FrameKind::End if self.ended => Err(FramingError::OutOfOrder(kind.name())),
+            FrameKind::Data | FrameKind::End if self.ended => Err(FramingError::OutOfOrder(kind.into_str())),
             FrameKind::Data => self.admit_data(length),
             FrameKind::End if self.left.is_some_and(|left| left > 0) => Err(FramingError::LengthMismatch),
             FrameKind::End => {
                 self.ended = true;
                 kind.limit(length, WIDE_HEAD_BYTES_MAX)
             }
-            _ => Err(FramingError::OutOfOrder(kind.name())),
+            _ => Err(FramingError::OutOfOrder(kind.into_str())),
         }
     }
 

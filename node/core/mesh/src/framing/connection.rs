@@ -85,7 +85,7 @@ impl ConnectionHead {
 
     /// Ignores further bytes, which later releases may add.
     fn decode(payload: Bytes) -> Result<Self, FramingError> {
-        let mut payload = Payload::new(payload, FrameKind::Head.name());
+        let mut payload = Payload::new(payload, FrameKind::Head.into_str());
         let code = payload.u8()?;
         Ok(Self {
             mode: Mode::ALL
@@ -127,7 +127,7 @@ impl Protocol for ConnectionProtocol {
             (Phase::Open(_), FrameKind::End) if length > 0 => return Err(FramingError::Malformed("end")),
             (Phase::Open(_), FrameKind::Closing) => return kind.limit(length, 0),
             (Phase::Open(progress), _) => return progress.admit(kind, length),
-            _ => return Err(FramingError::OutOfOrder(kind.name())),
+            _ => return Err(FramingError::OutOfOrder(kind.into_str())),
         };
         self.0 = next;
         kind.limit(length, bytes_max)

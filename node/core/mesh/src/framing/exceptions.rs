@@ -32,7 +32,7 @@ pub fn encode_exceptions(exceptions: &Exceptions, out: &mut BytesMut) -> Result<
 }
 
 fn decode(payload: Bytes) -> Result<Exceptions, FramingError> {
-    let mut payload = Payload::new(payload, FrameKind::Exceptions.name());
+    let mut payload = Payload::new(payload, FrameKind::Exceptions.into_str());
     let many = payload.flag()?;
     let count = usize::from(payload.u16()?);
     if count > Exceptions::TENANTS_MAX {
@@ -71,7 +71,7 @@ impl Protocol for ExceptionsProtocol {
     fn admit(&mut self, kind: FrameKind, length: usize) -> Result<(), FramingError> {
         match kind {
             FrameKind::Exceptions => kind.limit(length, BYTES_MAX),
-            _ => Err(FramingError::OutOfOrder(kind.name())),
+            _ => Err(FramingError::OutOfOrder(kind.into_str())),
         }
     }
 

@@ -5,19 +5,26 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::{FRAME_HEADER_BYTES, FramingError, HeadForm};
 
 /// The kind of a frame, encoded in its first byte.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the name of the kind in errors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
 #[repr(u8)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum FrameKind {
     Head = 1,
     Data = 2,
     End = 3,
     Accepted = 4,
     Refused = 5,
+    #[strum(serialize = "informational head")]
     Informational = 6,
     Exceptions = 7,
+    #[strum(serialize = "admin call")]
     AdminCall = 8,
+    #[strum(serialize = "admin answer")]
     AdminAnswer = 9,
+    #[strum(serialize = "exact reason")]
     ExactReason = 10,
+    #[strum(serialize = "head")]
     HeadOfLines = 11,
     Closing = 12,
     Seal = 13,
@@ -25,25 +32,6 @@ pub enum FrameKind {
 }
 
 impl FrameKind {
-    /// Returns the name of the kind in errors.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Head | Self::HeadOfLines => "head",
-            Self::Data => "data",
-            Self::End => "end",
-            Self::Accepted => "accepted",
-            Self::Refused => "refused",
-            Self::Informational => "informational head",
-            Self::Exceptions => "exceptions",
-            Self::AdminCall => "admin call",
-            Self::AdminAnswer => "admin answer",
-            Self::ExactReason => "exact reason",
-            Self::Closing => "closing",
-            Self::Seal => "seal",
-            Self::Sealed => "sealed",
-        }
-    }
-
     /// Returns the kind of heads in this form.
     pub fn head(form: HeadForm) -> Self {
         match form {
@@ -59,7 +47,7 @@ impl FrameKind {
 
     /// Checks that the length of a payload is at most `bytes_max`.
     pub fn limit(self, length: usize, bytes_max: usize) -> Result<(), FramingError> {
-        if length <= bytes_max { Ok(()) } else { Err(FramingError::TooLarge(self.name())) }
+        if length <= bytes_max { Ok(()) } else { Err(FramingError::TooLarge(self.into_str())) }
     }
 
     fn from_byte(byte: u8) -> Result<Self, FramingError> {

@@ -144,7 +144,7 @@ impl RequestHead {
     }
 
     fn decode(payload: Bytes, form: HeadForm) -> Result<Self, FramingError> {
-        let mut payload = Payload::new(payload, FrameKind::Head.name());
+        let mut payload = Payload::new(payload, FrameKind::Head.into_str());
         let body = BodyLength::decode(&mut payload)?;
         let (upgrade, upgrade_body) = decode_upgrade(&mut payload)?;
         let client = decode_client(&mut payload)?;
@@ -187,7 +187,7 @@ impl Protocol for RequestProtocol {
             None if matches!(kind, FrameKind::Head | FrameKind::HeadOfLines) => {
                 kind.limit(length, WIDE_HEAD_BYTES_MAX)
             }
-            None => Err(FramingError::OutOfOrder(kind.name())),
+            None => Err(FramingError::OutOfOrder(kind.into_str())),
             Some(body) => body.admit(kind, length),
         }
     }

@@ -124,7 +124,7 @@ impl ResponseHead {
     }
 
     fn decode(payload: Bytes, kind: FrameKind) -> Result<Self, FramingError> {
-        let mut payload = Payload::new(payload, kind.name());
+        let mut payload = Payload::new(payload, kind.into_str());
         let status = StatusCode::from_u16(payload.u16()?).map_err(|_| FramingError::Malformed("status"))?;
         check_status(status, kind)?;
         let body = BodyLength::decode(&mut payload)?;
@@ -166,7 +166,7 @@ impl Protocol for ResponseProtocol {
                 kind.limit(length, WIDE_HEAD_BYTES_MAX)
             }
             (Phase::Answered(body), kind) => body.admit(kind, length),
-            _ => Err(FramingError::OutOfOrder(kind.name())),
+            _ => Err(FramingError::OutOfOrder(kind.into_str())),
         }
     }
 

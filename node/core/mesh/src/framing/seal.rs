@@ -56,13 +56,13 @@ impl Protocol for SealProtocol {
     fn admit(&mut self, kind: FrameKind, length: usize) -> Result<(), FramingError> {
         match kind {
             FrameKind::Seal | FrameKind::Sealed if !self.has_frame => kind.limit(length, TUNNEL_ID_BYTES),
-            _ => Err(FramingError::OutOfOrder(kind.name())),
+            _ => Err(FramingError::OutOfOrder(kind.into_str())),
         }
     }
 
     fn decode(&mut self, kind: FrameKind, payload: Bytes) -> Result<SealFrame, FramingError> {
         self.has_frame = true;
-        let mut payload = Payload::new(payload, kind.name());
+        let mut payload = Payload::new(payload, kind.into_str());
         let frame = match kind {
             FrameKind::Seal => SealFrame::Seal(TunnelId(payload.array()?)),
             _ if payload.left() == 0 => SealFrame::Sealed { unprocessed_from: None },

@@ -129,7 +129,7 @@ fn responses(bytes: Bytes) -> Result<Vec<ResponseFrame>, FramingError> {
 
 #[test]
 fn preface_contains_kind_and_version() {
-    for kind in StreamKind::ALL {
+    for &kind in StreamKind::VARIANTS {
         assert_eq!(StreamKind::from_preface(kind.preface()), Ok(kind));
     }
     assert_eq!(StreamKind::from_preface([0, 1]), Err(FramingError::UnknownStreamKind(0)));

@@ -4,7 +4,9 @@ use std::ops::Add;
 use std::time::Duration;
 
 /// What keeps a tunnel from sending faster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the label for metrics and the admin API. Labels are stable across versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Limit {
     /// There is nothing more to send.
     Demand,
@@ -19,16 +21,6 @@ pub enum Limit {
 impl Limit {
     /// All limits, in the order of their numbers.
     pub const ALL: [Self; 4] = [Self::Demand, Self::Receiver, Self::Bandwidth, Self::Loss];
-
-    /// Returns the label for metrics and the admin API. Labels are stable across versions.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Demand => "demand",
-            Self::Receiver => "receiver",
-            Self::Bandwidth => "bandwidth",
-            Self::Loss => "loss",
-        }
-    }
 }
 
 /// Counters of the bytes in packets.

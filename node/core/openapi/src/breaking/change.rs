@@ -29,11 +29,15 @@ pub(super) enum Breakage {
 }
 
 /// A part of a request or response.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(super) enum Part {
+    #[display("the {location} parameter `{name}`")]
     Parameter { location: Location, name: String },
+    #[display("the body")]
     Body,
+    #[display("the response {status}")]
     Response { status: String },
+    #[display("the header `{name}` of the response {status}")]
     ResponseHeader { status: String, name: String },
 }
 
@@ -57,19 +61,6 @@ pub(super) enum Difference {
 impl Part {
     pub(super) fn is_of_request(&self) -> bool {
         matches!(self, Self::Parameter { .. } | Self::Body)
-    }
-}
-
-impl fmt::Display for Part {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Parameter { location, name } => write!(f, "the {location} parameter `{name}`"),
-            Self::Body => write!(f, "the body"),
-            Self::Response { status } => write!(f, "the response {status}"),
-            Self::ResponseHeader { status, name } => {
-                write!(f, "the header `{name}` of the response {status}")
-            }
-        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! Checks the path, method, parameters, media type and body of a request, in this order.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use graticule_node_openapi::{Description, Location, Match, Mismatch, Operation, Parameter, pointer};
@@ -17,6 +16,8 @@ use crate::schemas::{Compiled, Definitions, SchemaError, Schemas, Summary};
 use crate::tree::{Node, Tree};
 
 /// The compiled schemas of one description's requests.
+#[derive(derive_more::Debug)]
+#[debug("Validator {{ operations: {:?}, .. }}", self.operations.len())]
 pub struct Validator {
     formats: Formats,
     summary: Summary,
@@ -243,12 +244,6 @@ impl Validator {
             Some(_) if !media_type.has_usable_charset() => Err("must have the charset utf-8".into()),
             entry => Ok(entry.as_deref()),
         }
-    }
-}
-
-impl fmt::Debug for Validator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Validator").field("operations", &self.operations.len()).finish_non_exhaustive()
     }
 }
 

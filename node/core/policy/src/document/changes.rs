@@ -37,7 +37,8 @@ pub use crate::effect::Effect;
 pub use moves::{Move, Moves, MovingTenants, key_regions};
 
 /// One difference between two versions of the documents.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{subject}: {text}")]
 pub struct Change {
     /// The document that it is about.
     pub subject: Changed,
@@ -212,12 +213,6 @@ fn changes_of(subject: &Changed, differences: impl IntoIterator<Item = Differenc
         effect,
     };
     differences.into_iter().map(change).collect()
-}
-
-impl fmt::Display for Change {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.subject, self.text)
-    }
 }
 
 impl fmt::Display for Changed {

@@ -1,7 +1,6 @@
 //! Finds the API keys and passwords that the text of a tenant or plan lists, without reading the rest of it.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::encoding::decode;
@@ -14,14 +13,13 @@ use crate::policy::{ApiKeyDigest, PasswordUser};
 use crate::rules::shared::without_comment;
 
 /// A secret of which a document has the digest. Its removal revokes it for good.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum ListedCredential {
+    #[display("the key with the digest {}..", _0.abbreviated())]
     Key(ApiKeyDigest),
     /// The fingerprint covers the user and the hash, so a hash with another salt is another credential.
-    Password {
-        user: Box<str>,
-        fingerprint: u64,
-    },
+    #[display("the password of the user `{user}`")]
+    Password { user: Box<str>, fingerprint: u64 },
 }
 
 impl ListedCredential {
@@ -67,15 +65,6 @@ impl ListedCredential {
         let Self::Password { user, .. } = self else { return false };
         let with = |fingerprint| Self::Password { user: user.clone(), fingerprint };
         others.range(with(0)..=with(u64::MAX)).next().is_some()
-    }
-}
-
-impl fmt::Display for ListedCredential {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key(digest) => write!(f, "the key with the digest {}..", digest.abbreviated()),
-            Self::Password { user, .. } => write!(f, "the password of the user `{user}`"),
-        }
     }
 }
 

@@ -1,11 +1,10 @@
 //! The names of consumers.
 
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 /// The name of a consumer within its tenant: 1 to 63 of `a-z`, `0-9`, `-`, `_`, `.`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct ConsumerName(Arc<str>);
 
 /// The error for a text that is not the name of a consumer.
@@ -47,12 +46,6 @@ impl FromStr for ConsumerName {
         } else {
             Err(ConsumerNameError { written: text.chars().take(80).collect() })
         }
-    }
-}
-
-impl fmt::Display for ConsumerName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -1,18 +1,18 @@
 //! The hosts that a claim matches: one name, or every name under a suffix.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::str::FromStr;
 
 use idna::AsciiDenyList;
 
 /// A host in lower case, without port and trailing dot. Internationalized names are in their ASCII
 /// (Punycode) form and IPv6 addresses in brackets, to match [`Host::name`](graticule_node_http::headers::Host::name).
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum HostPattern {
     /// `shop.example`.
     Exact(String),
     /// `*.shop.example`, kept as `shop.example`: any host with at least one label in front.
+    #[display("*.{_0}")]
     Wildcard(String),
 }
 
@@ -134,15 +134,6 @@ fn check(name: &str) -> Result<(), HostPatternError> {
         Err(HostPatternError::Label)
     } else {
         Ok(())
-    }
-}
-
-impl fmt::Display for HostPattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Exact(name) => f.write_str(name),
-            Self::Wildcard(suffix) => write!(f, "*.{suffix}"),
-        }
     }
 }
 

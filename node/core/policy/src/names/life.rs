@@ -1,7 +1,6 @@
 //! What distinguishes the tenants that have had one id.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -12,7 +11,8 @@ use crate::digest::Canonical;
 /// and its life, so that the next tenant with that id inherits nothing.
 ///
 /// Its name has 1 to 63 of `a-z`, `0-9`, `-`, `_` and `.`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.name().unwrap_or(FIRST))]
 pub struct Life(Option<Arc<str>>);
 
 /// The error for a text that is not the name of a life.
@@ -68,12 +68,6 @@ impl FromStr for Life {
         } else {
             Err(LifeError { written: text.chars().take(80).collect() })
         }
-    }
-}
-
-impl fmt::Display for Life {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name().unwrap_or(FIRST))
     }
 }
 

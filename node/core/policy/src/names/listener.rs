@@ -1,13 +1,14 @@
 //! The names of the listeners that nodes have beside their default one.
 
-use std::fmt;
 use std::num::NonZeroU8;
 use std::str::FromStr;
 
 /// The name of a table in `[ingress.listeners]`. Wherever it is optional, `None` is the default listener.
 ///
 /// It is stored inline, because every request copies it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(derive_more::Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.as_str())]
+#[debug("{:?}", self.as_str())]
 pub struct ListenerName {
     bytes: [u8; BYTES_MAX],
     length: NonZeroU8,
@@ -44,18 +45,6 @@ impl FromStr for ListenerName {
             return Ok(Self { bytes, length });
         }
         Err(ListenerNameError { written: text.chars().take(80).collect() })
-    }
-}
-
-impl fmt::Display for ListenerName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-impl fmt::Debug for ListenerName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self.as_str(), f)
     }
 }
 

@@ -1,13 +1,12 @@
 //! The names of the owners of tenants.
 
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use super::tenant::is_id;
 
 /// The name of an owner: 1 to 63 of `a-z`, `0-9`, `-`, `_`, `.`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct OwnerName(Arc<str>);
 
 /// The error for a text that is not the name of an owner.
@@ -32,11 +31,5 @@ impl FromStr for OwnerName {
         } else {
             Err(OwnerNameError { written: text.chars().take(80).collect() })
         }
-    }
-}
-
-impl fmt::Display for OwnerName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

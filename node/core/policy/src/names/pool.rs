@@ -1,6 +1,5 @@
 //! Identifies the pools of a tenant: by name in documents, and by position in decisions.
 
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ impl PoolIndex {
 }
 
 /// The name of a pool: 1 to 63 of `a-z`, `0-9` and `-`, beginning and ending with a letter or digit.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct PoolName(Arc<str>);
 
 /// The error for a text that is not the name of a pool.
@@ -53,11 +52,5 @@ impl FromStr for PoolName {
             Ok(_) => Ok(Self(text.into())),
             Err(error) => Err(PoolNameError(error.to_string())),
         }
-    }
-}
-
-impl fmt::Display for PoolName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

@@ -1,14 +1,17 @@
 //! The ids of tenants.
 
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 /// The id of a tenant: 1 to 63 of `a-z`, `0-9`, `-`, `_`, `.`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    derive_more::Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
 #[serde(try_from = "String", into = "String")]
+#[debug("{_0}")]
 pub struct TenantId(Arc<str>);
 
 /// The error for a text that is not a tenant id.
@@ -52,18 +55,6 @@ impl TryFrom<String> for TenantId {
 impl From<TenantId> for String {
     fn from(id: TenantId) -> Self {
         id.as_str().to_owned()
-    }
-}
-
-impl fmt::Display for TenantId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for TenantId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

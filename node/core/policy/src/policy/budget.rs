@@ -66,7 +66,9 @@ pub struct TopUp {
 }
 
 /// What a budget counts. Edges charge requests; the node that calls a model charges the others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+/// `into_str` returns the keyword in documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum BudgetUnit {
     Requests,
     /// The input and output tokens of models.
@@ -76,7 +78,9 @@ pub enum BudgetUnit {
 }
 
 /// The requests that a budget counts, by the result of their authorization.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the keyword in documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Counted {
     Authorized,
     Refused,
@@ -173,7 +177,7 @@ impl Budget {
 
     /// Returns the unit and the period of a quota, such as `requests/month`. With another one, its count begins again.
     pub fn measure(&self) -> Option<String> {
-        Some(format!("{}/{}", self.unit.label(), self.schedule()?.period.name()))
+        Some(format!("{}/{}", self.unit.into_str(), self.schedule()?.period.into_str()))
     }
 
     /// Returns the top-ups of all windows, ordered by time.
@@ -272,15 +276,6 @@ impl Budget {
 }
 
 impl BudgetUnit {
-    /// Returns the keyword in documents.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Requests => "requests",
-            Self::Tokens => "tokens",
-            Self::Cost => "cost",
-        }
-    }
-
     /// Returns the largest amount of a rate, and of a burst.
     pub(crate) fn rate_max(self) -> u32 {
         if self == Self::Requests { Rate::REQUESTS_MAX } else { Rate::TOKENS_MAX }
@@ -296,17 +291,6 @@ impl BudgetUnit {
         let seconds: u64 = if self == Self::Requests { 1 } else { 60 };
         let amount = (u64::from(rate.requests()) * seconds).div_ceil(rate.seconds().into());
         amount.min(self.rate_max().into()) as u32
-    }
-}
-
-impl Counted {
-    /// Returns the keyword in documents.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Authorized => "authorized",
-            Self::Refused => "refused",
-            Self::All => "all",
-        }
     }
 }
 

@@ -4,7 +4,9 @@ use graticule_node_http::url::IssuerUrl;
 
 use super::BackendAuthorities;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The cloud that hosts a provider's models. `into_str` returns its name in documents.
+#[derive(Debug, Clone, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Cloud {
     Vertex,
     /// Signatures name the region and the service.
@@ -23,15 +25,4 @@ pub struct CloudAccess {
     pub token_url: Option<IssuerUrl>,
     /// Who vouches for the token service, as for the provider.
     pub authorities: BackendAuthorities,
-}
-
-impl Cloud {
-    /// Returns the name in documents.
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::Vertex => "vertex",
-            Self::Bedrock { .. } => "bedrock",
-            Self::Azure => "azure",
-        }
-    }
 }

@@ -1,7 +1,9 @@
 //! Whether nodes read a tenant's traffic, or only pass it on.
 
 /// The layer at which nodes serve a tenant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// `into_str` returns its name in documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Mode {
     /// Nodes terminate TLS, and route each request.
     #[default]
@@ -14,13 +16,4 @@ pub enum Mode {
 
 impl Mode {
     pub const ALL: [Self; 3] = [Self::Http, Self::Tls, Self::Tcp];
-
-    /// Returns its name in documents.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Http => "http",
-            Self::Tls => "tls",
-            Self::Tcp => "tcp",
-        }
-    }
 }

@@ -21,18 +21,10 @@ pub struct Primary {
 }
 
 /// The requests that go to the primary, unless their content rule says otherwise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the value of the key `requests`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum PrimaryRequests {
     Writes,
     All,
-}
-
-impl PrimaryRequests {
-    /// Returns the value of the key `requests`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Writes => "writes",
-            Self::All => "all",
-        }
-    }
 }

@@ -126,7 +126,8 @@ pub struct ModelAlias {
 }
 
 /// One model of one provider.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{provider}/{model}")]
 pub struct ModelTarget {
     pub provider: ProviderName,
     pub model: Arc<str>,
@@ -225,11 +226,5 @@ impl fmt::Display for Venue {
 impl ModelAlias {
     pub fn weight(&self, target: &ModelTarget) -> Option<u16> {
         *self.targets.iter().zip(&self.weights).find(|(listed, _)| *listed == target)?.1
-    }
-}
-
-impl fmt::Display for ModelTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.provider, self.model)
     }
 }

@@ -1,18 +1,20 @@
 //! The header, cookie or query parameter by which a budget tells clients apart.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use http::HeaderName;
 
 use crate::condition::{Content, cookies, decoded, header_values, parameters};
 
 /// A part of a request that names its client.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum RequestValue {
+    #[display("header:{_0}")]
     Header(HeaderName),
+    #[display("cookie:{_0}")]
     Cookie(Box<str>),
     /// The name is percent-encoded.
+    #[display("query:{_0}")]
     Query(Box<str>),
 }
 
@@ -51,16 +53,6 @@ impl RequestValue {
                 let named = parameters(content.query).filter(|(other, _)| is_alike(other, name));
                 only(named.map(|(_, value)| decoded_parameter(value)))
             }
-        }
-    }
-}
-
-impl fmt::Display for RequestValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Header(name) => write!(f, "header:{name}"),
-            Self::Cookie(name) => write!(f, "cookie:{name}"),
-            Self::Query(name) => write!(f, "query:{name}"),
         }
     }
 }

@@ -84,7 +84,9 @@ pub enum UnknownLocation {
 }
 
 /// Which nodes may receive a tenant's requests, from wide to strict.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// `into_str` returns the name that the admin API and commands show. Documents cannot write `encrypted`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Receive {
     /// All nodes, because the document says so, or permits every country. Those outside the permitted regions relay
     /// requests in memory, and record only counters.
@@ -95,17 +97,6 @@ pub enum Receive {
     /// Only nodes in permitted regions. Others forward TLS connections without decrypting them, and respond to
     /// requests with 421 before they read a body.
     Allowed,
-}
-
-impl Receive {
-    /// Returns the name that the admin API and commands show. Documents cannot write `encrypted`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Any => "any",
-            Self::Encrypted => "encrypted",
-            Self::Allowed => "allowed",
-        }
-    }
 }
 
 impl Residency {

@@ -59,11 +59,12 @@ impl BroadClaim {
 }
 
 /// Backends that a signer may name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum BackendPattern {
     /// This one. A service without a port or tag includes all of them.
     One(Backend),
     /// All services of a registry whose names begin like this.
+    #[display("{}:{_1}*", _0.into_str())]
     Prefix(Registry, Box<str>),
 }
 
@@ -79,15 +80,6 @@ impl BackendPattern {
                 }
                 _ => one.host == backend.host && one.port == backend.port,
             },
-        }
-    }
-}
-
-impl fmt::Display for BackendPattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::One(backend) => backend.fmt(f),
-            Self::Prefix(registry, prefix) => write!(f, "{}:{prefix}*", registry.label()),
         }
     }
 }

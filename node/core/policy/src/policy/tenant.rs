@@ -120,25 +120,17 @@ pub struct Succession {
 }
 
 /// Where requests may go while their first region is degraded. Residency applies in any case.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the value of the key `spill`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum SpillScope {
     /// They stay.
+    #[strum(serialize = "false")]
     Off,
     /// To the other regions of its tier.
     Tier,
     /// Also to later tiers.
     Fallback,
-}
-
-impl SpillScope {
-    /// Returns the value of the key `spill`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Off => "false",
-            Self::Tier => "tier",
-            Self::Fallback => "fallback",
-        }
-    }
 }
 
 impl Deref for Tenant {

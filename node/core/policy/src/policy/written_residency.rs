@@ -1,7 +1,6 @@
 //! A tenant's residency rules with their places unresolved, for whoever evaluates them independently.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use graticule_geo::Place;
@@ -9,7 +8,8 @@ use graticule_gossip_core::RegionName;
 use graticule_node_http::path_prefix::PathPrefix;
 
 /// The residency rules of a tenant and its plan, as they are written. A tenant without a document has none.
-#[derive(Clone, Default)]
+#[derive(derive_more::Debug, Clone, Default)]
+#[debug("WrittenResidency")]
 pub struct WrittenResidency(pub(crate) Option<Arc<dyn WrittenTables>>);
 
 /// A document that has such rules. It is in memory anyway, so they are not copied.
@@ -63,11 +63,5 @@ impl WrittenResidency {
     /// Returns the table of the route with this prefix, or the tenant's own for `None`.
     pub fn table(&self, route: Option<&PathPrefix>) -> Option<WrittenTable> {
         self.0.as_ref()?.table(route)
-    }
-}
-
-impl fmt::Debug for WrittenResidency {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("WrittenResidency")
     }
 }

@@ -1,6 +1,5 @@
 //! `cors`: cross-origin resource sharing, the origins whose pages may call a tenant.
 
-use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 use std::time::Duration;
@@ -38,11 +37,13 @@ pub struct Cors {
 }
 
 /// One or several origins, in the form in which browsers send them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum OriginPattern {
+    #[display("*")]
     Any,
     Exact(Box<str>),
     /// The origins that have one label between a scheme and the rest of a host.
+    #[display("{scheme}*{suffix}")]
     OneLabel {
         /// The scheme with `://`.
         scheme: Box<str>,
@@ -50,6 +51,7 @@ pub enum OriginPattern {
         suffix: Box<str>,
     },
     /// Like `OneLabel`, with one or more labels. An empty suffix stands for every host and port.
+    #[display("{scheme}**{suffix}")]
     Labels {
         scheme: Box<str>,
         suffix: Box<str>,
@@ -209,17 +211,6 @@ impl FromStr for OriginPattern {
                 Self::OneLabel { scheme: scheme.into(), suffix: format!(".{rest}{port}").into() }
             }
         })
-    }
-}
-
-impl fmt::Display for OriginPattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Any => f.write_str("*"),
-            Self::Exact(origin) => f.write_str(origin),
-            Self::OneLabel { scheme, suffix } => write!(f, "{scheme}*{suffix}"),
-            Self::Labels { scheme, suffix } => write!(f, "{scheme}**{suffix}"),
-        }
     }
 }
 

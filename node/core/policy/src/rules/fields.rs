@@ -52,7 +52,8 @@ struct FieldRules {
     digest: Digest,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Direction {
     Request,
     Response,
@@ -124,7 +125,7 @@ impl RoutePolicy for Fields {
                         Some((unless, None)) => ("passes", format!(" is skipped: the client is {unless}")),
                         Some((unless, Some(obstacle))) => (APPLIES, format!(" unless {unless}: {obstacle}")),
                     };
-                    let detail = format!("{}: {rule}{reason}", direction.name());
+                    let detail = format!("{}: {rule}{reason}", direction.into_str());
                     explanation.add(phase, Self::KEY, written.route(), result, detail);
                 }
             }
@@ -142,7 +143,7 @@ fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
         for (rule, exception) in written.table.rules.iter().zip(&written.table.exceptions) {
             let is_kept = kept.is_some_and(|kept| kept.table.has(rule, exception.as_ref()));
             if !is_kept && !matches!(rule.action(), Action::Rename(_)) {
-                found.push(Loss::with_detail(format!("fields.{}", direction.name()), rule));
+                found.push(Loss::with_detail(format!("fields.{}", direction.into_str()), rule));
             }
         }
     }
@@ -233,15 +234,6 @@ impl FieldRules {
 
     fn moves_values(&self) -> bool {
         self.rules.iter().any(Rule::moves_values)
-    }
-}
-
-impl Direction {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Request => "request",
-            Self::Response => "response",
-        }
     }
 }
 

@@ -129,7 +129,7 @@ impl Relocation {
         if let Some(has_slash) = self.trailing_slash {
             target = with_trailing_slash(&target, has_slash);
         }
-        format!("{}://{host}{port}{target}", scheme.name())
+        format!("{}://{host}{port}{target}", scheme.into_str())
     }
 }
 
@@ -145,7 +145,7 @@ fn with_trailing_slash(target: &str, has_slash: bool) -> String {
 impl fmt::Display for Relocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = [
-            self.scheme.map(|scheme| format!("scheme {}", scheme.name())),
+            self.scheme.map(|scheme| format!("scheme {}", scheme.into_str())),
             self.host.as_ref().map(|host| format!("host {host}")),
             self.port.map(|port| format!("port {port}")),
             self.path.as_ref().map(|path| match path {

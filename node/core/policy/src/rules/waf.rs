@@ -150,7 +150,7 @@ impl Waf {
             .number(self.paranoia.into())
             .number(self.threshold.into())
             .list(rules)
-            .set(self.skip_fields.iter().map(|field| Canonical::of(field.kind.label()).text(&field.name)))
+            .set(self.skip_fields.iter().map(|field| Canonical::of(field.kind.into_str()).text(&field.name)))
             .number(if self.inspects_body { self.inspected_bytes_max().into() } else { 0 })
             .number(self.fails_open.into())
             .digest()

@@ -39,7 +39,8 @@ pub enum Cause {
     Other,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum Severity {
     /// The document cannot be used.
     Error,
@@ -88,14 +89,5 @@ impl fmt::Display for Diagnostic {
         }
         write!(f, ": {}: {}", self.severity, self.message)?;
         self.help.iter().try_for_each(|help| write!(f, "\n  help: {help}"))
-    }
-}
-
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Error => "error",
-            Self::Warning => "warning",
-        })
     }
 }

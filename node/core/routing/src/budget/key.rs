@@ -1,13 +1,12 @@
 //! The names by which nodes refer to budgets.
 
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::TenantId;
 
 /// Identifies one budget of one tenant: `TENANT/BUDGET`. `BUDGET` is qualified by the tenant's life.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct BudgetKey(Arc<str>);
 
 impl BudgetKey {
@@ -34,12 +33,6 @@ impl FromStr for BudgetKey {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         (text.len() <= Self::BYTES_MAX).then(|| Self(text.into())).ok_or("the name of a budget is too long")
-    }
-}
-
-impl fmt::Display for BudgetKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -267,7 +267,7 @@ fn version(key: &BudgetKey, budget: &Budget, Quota { rate, burst }: Quota) -> u6
         _ => budget.value.as_ref().map(ToString::to_string).unwrap_or_default(),
     };
     let mut hasher = SipHasher13::new();
-    for text in [key.as_str(), budget.unit.label(), &per] {
+    for text in [key.as_str(), budget.unit.into_str(), &per] {
         hasher.write(text.as_bytes());
         hasher.write(&[0]);
     }

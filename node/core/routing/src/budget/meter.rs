@@ -55,7 +55,9 @@ pub struct Reading {
 }
 
 /// How a node enforces a budget.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+/// `into_str` returns the label for the admin API and metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Enforcement {
     /// The budget applies to each node separately.
     #[default]
@@ -144,18 +146,6 @@ impl Enforcement {
     /// All values, in order.
     pub const ALL: [Self; 6] =
         [Self::Local, Self::Idle, Self::Shared, Self::Exact, Self::Approximate, Self::NoLease];
-
-    /// Returns the label for the admin API and metrics.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::Idle => "idle",
-            Self::Shared => "shared",
-            Self::Exact => "exact",
-            Self::Approximate => "approximate",
-            Self::NoLease => "no-lease",
-        }
-    }
 }
 
 /// The time in which the weight of a request in the averages falls to 1/e.
@@ -181,7 +171,7 @@ mod tests {
     #[test]
     fn every_enforcement_is_documented_by_its_label() {
         let page = include_str!("../../../../../docs/reference/budgets.md");
-        for label in Enforcement::ALL.map(Enforcement::label) {
+        for label in Enforcement::ALL.map(<&str>::from) {
             assert!(page.contains(&format!("\n| `{label}` | ")), "{label}");
         }
     }

@@ -3,7 +3,6 @@
 //! Restoring only removes tokens from full buckets, and credits all time since the stop. So it cannot let a
 //! budget admit more, and buckets that are restored twice count no request twice.
 
-use std::fmt;
 use std::time::Duration;
 
 use graticule_node_atomics::Moment;
@@ -34,15 +33,19 @@ enum Contents {
 }
 
 /// Why saved buckets cannot be used.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SavedBucketsError {
     /// The bytes are incomplete, changed, or something else.
+    #[error("the file is damaged, or is not a file of buckets")]
     Damaged,
     /// They have this version of the format, which is unknown.
+    #[error("the file has format {0}, and this release reads format {VERSION}")]
     Version(u64),
     /// A node with another name has saved them.
+    #[error("the file is of another node; give each node its own data directory")]
     OtherNode,
     /// The clock is this much earlier than when they were saved.
+    #[error("the clock is {0:?} earlier than at the last stop")]
     ClockSetBack(Duration),
 }
 
@@ -121,23 +124,6 @@ impl SavedBuckets {
         budgets
     }
 }
-
-impl fmt::Display for SavedBucketsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Damaged => f.write_str("the file is damaged, or is not a file of buckets"),
-            Self::Version(version) => {
-                write!(f, "the file has format {version}, and this release reads format {VERSION}")
-            }
-            Self::OtherNode => {
-                f.write_str("the file is of another node; give each node its own data directory")
-            }
-            Self::ClockSetBack(by) => write!(f, "the clock is {by:?} earlier than at the last stop"),
-        }
-    }
-}
-
-impl std::error::Error for SavedBucketsError {}
 
 fn refilled(mut budgets: Vec<BudgetReport>, elapsed: Duration) -> Vec<BudgetReport> {
     for budget in &mut budgets {

@@ -7,7 +7,9 @@ use graticule_node_policy::policy::{PoolIndex, TenantIndex};
 use super::rationale::Rationale;
 
 /// The result of routing a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the decision's label for the admin API, logs and metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Decision {
     /// Serve it from one of the tenant's pools in this region.
     Local {
@@ -38,18 +40,4 @@ pub struct ExplainedDecision {
     pub decision: Decision,
     /// The reasons for it.
     pub rationale: Rationale,
-}
-
-impl Decision {
-    /// Returns the decision's label for the admin API, logs and metrics.
-    #[inline]
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Local { .. } => "local",
-            Self::Relay { .. } => "relay",
-            Self::Redirect { .. } => "redirect",
-            Self::Respond { .. } => "respond",
-            Self::Refuse(_) => "refuse",
-        }
-    }
 }

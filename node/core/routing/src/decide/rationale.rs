@@ -1,7 +1,5 @@
 //! The reasons for a routing decision.
 
-use std::fmt;
-
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_mesh::mesh::Cost;
 use graticule_node_policy::policy::{ClientCountry, SelectedBy, TenantIndex};
@@ -80,7 +78,9 @@ pub struct Candidate {
 }
 
 /// The result of evaluating a region. The reasons against it are in the order in which they are checked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// `into_str` returns the verdict's label for the admin API, logs and metrics. Labels are stable across versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr, strum::Display, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Verdict {
     /// The request goes here.
     Chosen,
@@ -113,60 +113,10 @@ pub enum Verdict {
     CostsMore,
 }
 
-impl Verdict {
-    pub const ALL: [Self; 14] = [
-        Self::Chosen,
-        Self::Forbidden,
-        Self::NoPool,
-        Self::Standby,
-        Self::Tried,
-        Self::NoHealthyBackend,
-        Self::Suspect,
-        Self::Draining,
-        Self::Unreachable,
-        Self::Cordoned,
-        Self::Degraded,
-        Self::LaterTier,
-        Self::Overloaded,
-        Self::CostsMore,
-    ];
-
-    /// Returns the verdict's label for the admin API, logs and metrics. Labels are stable across
-    /// versions.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Chosen => "chosen",
-            Self::Forbidden => "forbidden",
-            Self::NoPool => "no-pool",
-            Self::Standby => "standby",
-            Self::Tried => "tried",
-            Self::NoHealthyBackend => "no-healthy-backend",
-            Self::Suspect => "suspect",
-            Self::Draining => "draining",
-            Self::Unreachable => "unreachable",
-            Self::Cordoned => "cordoned",
-            Self::Degraded => "degraded",
-            Self::LaterTier => "later-tier",
-            Self::Overloaded => "overloaded",
-            Self::CostsMore => "costs-more",
-        }
-    }
-
-    /// Returns the verdict with this label.
-    pub fn from_label(label: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|verdict| verdict.label() == label)
-    }
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.label())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use graticule_node_policy::policy::testing::{country, region};
+    use strum::VariantArray;
 
     use super::*;
 
@@ -192,15 +142,13 @@ mod tests {
 
     #[test]
     fn every_verdict_has_a_unique_label() {
-        for verdict in Verdict::ALL {
-            assert_eq!(Verdict::from_label(verdict.label()), Some(verdict));
-        }
-        assert_eq!(Verdict::from_label("perhaps"), None);
+        let labels: std::collections::BTreeSet<_> = Verdict::VARIANTS.iter().map(Verdict::into_str).collect();
+        assert_eq!(labels.len(), Verdict::VARIANTS.len());
     }
 
     #[test]
     fn labels_are_valid_in_metrics() {
-        for verdict in Verdict::ALL {
+        for verdict in Verdict::VARIANTS {
             assert!(verdict.to_string().bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'));
         }
     }

@@ -378,9 +378,9 @@ fn serving_node_without_backend_refuses_and_never_relays() {
 
 #[test]
 fn decisions_have_labels() {
-    assert_eq!(LOCAL.label(), "local");
-    assert_eq!(relay(1).label(), "relay");
-    assert_eq!(Decision::Refuse(Reason::NotPermitted).label(), "refuse");
+    assert_eq!(LOCAL.into_str(), "local");
+    assert_eq!(relay(1).into_str(), "relay");
+    assert_eq!(Decision::Refuse(Reason::NotPermitted).into_str(), "refuse");
 }
 
 const REGIONS: usize = 6;

@@ -1,25 +1,30 @@
 //! Reasons for failed requests at backends, with numbers that workers can share.
 
-use std::fmt;
-
 use graticule_node_base::outcome::{http_status_of_grpc, read_grpc_status};
 
 /// Why a request failed at a backend.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Fault {
     /// The connection was refused.
+    #[display("connection refused")]
     Refused,
     /// There was no connection in time.
+    #[display("no connection in time")]
     ConnectTimedOut,
     /// The connection failed for another reason.
+    #[display("no connection")]
     Unreachable,
     /// The backend presented an unexpected certificate or protocol.
+    #[display("TLS failed: no trusted certificate for the expected name")]
     Untrusted,
     /// The connection broke, or the response was malformed.
+    #[display("connection broken or answer not of the protocol")]
     Broken,
     /// The response did not start or continue in time.
+    #[display("no answer in time")]
     Late,
     /// The response had this status.
+    #[display("status {_0}")]
     Status(u16),
 }
 
@@ -74,20 +79,6 @@ impl Fault {
     /// Returns whether there was a response.
     pub(crate) fn is_answer(self) -> bool {
         matches!(self, Self::Status(_))
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Refused => "connection refused",
-            Self::ConnectTimedOut => "no connection in time",
-            Self::Unreachable => "no connection",
-            Self::Untrusted => "TLS failed: no trusted certificate for the expected name",
-            Self::Broken => "connection broken or answer not of the protocol",
-            Self::Late => "no answer in time",
-            Self::Status(status) => return write!(f, "status {status}"),
-        })
     }
 }
 

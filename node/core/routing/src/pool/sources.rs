@@ -79,7 +79,8 @@ pub struct SourceStatus {
     stale_since: Option<Moment>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum SourceState {
     /// Its first query has not ended.
     Pending,
@@ -292,7 +293,7 @@ impl SourceStatus {
 
     /// Returns `dns`, or the label of its registry.
     pub fn kind(&self) -> &'static str {
-        self.host.service().map_or("dns", |service| service.registry.label())
+        self.host.service().map_or("dns", |service| service.registry.into_str())
     }
 
     /// Returns for how long its endpoints may have been outdated; zero while it is current.
@@ -322,14 +323,6 @@ impl fmt::Display for SourceStatus {
 
 impl SourceState {
     pub const ALL: [Self; 3] = [Self::Pending, Self::Current, Self::Failing];
-
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Current => "current",
-            Self::Failing => "failing",
-        }
-    }
 }
 
 const ERROR_BYTES_MAX: usize = 400;

@@ -1,7 +1,6 @@
 //! What a node may still spend of one quota, which workers and the control runtime share.
 
 use std::cmp::Ordering;
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -51,7 +50,7 @@ pub struct Tally {
 
 /// Names what is counted: `TENANT/BUDGET`, or `TENANT/BUDGET/CONSUMER`. `BUDGET` is qualified by the tenant's life,
 /// and ends in `:tokens` or `:cost` if it has that unit.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub struct CountName(Arc<str>);
 
 /// Why an amount cannot be spent.
@@ -346,12 +345,6 @@ impl FromStr for CountName {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         (text.len() <= Self::BYTES_MAX).then(|| Self(text.into())).ok_or("the name of a quota is too long")
-    }
-}
-
-impl fmt::Display for CountName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -60,7 +60,9 @@ pub struct Shift {
 }
 
 /// Why a region gets less than all of its traffic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// `into_str` returns the label for the admin API, logs and metrics. Labels are stable across versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Cause {
     Errors,
     /// Responses are late or missing, for example because of overload.
@@ -129,16 +131,6 @@ impl Cause {
             Self::Latency => "responses are late there",
             Self::LostBackends => "too few backends are left there",
             Self::Recovering => "it has recovered, and gets its traffic back gradually",
-        }
-    }
-
-    /// Returns the label for the admin API, logs and metrics. Labels are stable across versions.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Errors => "errors",
-            Self::Latency => "latency",
-            Self::LostBackends => "lost-backends",
-            Self::Recovering => "recovering",
         }
     }
 }

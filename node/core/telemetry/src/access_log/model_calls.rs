@@ -29,7 +29,8 @@ pub struct ModelCall {
     pub cost: Option<Cost>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum CallResult {
     Complete,
     /// The client has left, or the response has broken off after its beginning.
@@ -45,7 +46,7 @@ impl ModelCalls {
         object.raw(",\"model_calls\":[");
         for (position, call) in self.calls.iter().enumerate() {
             object.raw(if position == 0 { "{\"result\":\"" } else { ",{\"result\":\"" });
-            object.raw(call.result.label());
+            object.raw(call.result.into_str());
             object.raw("\"");
             call.write(object);
             object.raw("}");
@@ -83,20 +84,10 @@ impl ModelCall {
                 object.number(key, count);
             }
         }
-        if let Some(tier) = tokens.tier.map(ServiceTier::name) {
+        if let Some(tier) = tokens.tier.map(<&str>::from) {
             object.label(key!("service_tier"), tier);
         }
         object.boolean(key!("estimated"), tokens.is_estimated);
         object.optional(key!("cost"), self.cost.map(|cost| cost.to_string()));
-    }
-}
-
-impl CallResult {
-    fn label(self) -> &'static str {
-        match self {
-            Self::Complete => "complete",
-            Self::Incomplete => "incomplete",
-            Self::Failed => "failed",
-        }
     }
 }

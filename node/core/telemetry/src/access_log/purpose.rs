@@ -48,7 +48,7 @@ impl ApiCall<'_> {
             object.text(key!("operation"), operation);
         }
         let Some(validation) = self.validation else { return };
-        object.label(key!("validation"), validation.result.label());
+        object.label(key!("validation"), validation.result.into_str());
         for (position, error) in validation.errors.iter().enumerate() {
             object.raw(if position == 0 {
                 ",\"validation_errors\":[{\"pointer\":"

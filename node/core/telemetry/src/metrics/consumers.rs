@@ -25,7 +25,7 @@ impl ConsumerRequests {
     fn write(&self, tenant: &str, consumer: &str, page: &mut Exposition) {
         for (role, counts) in Role::ALL.into_iter().zip(self.0) {
             for (class, count) in Class::ALL.into_iter().zip(counts).filter(|(_, count)| *count > 0) {
-                let role = role.label();
+                let role = role.into_str();
                 let class = class.label();
                 let labels = [("tenant", tenant), ("consumer", consumer), ("role", role), ("class", class)];
                 page.sample(&labels, count as f64);

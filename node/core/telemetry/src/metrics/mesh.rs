@@ -19,7 +19,7 @@ pub fn write_mesh(snapshot: &Snapshot, view: &View, tunnels: &[TunnelStatus], pa
     page.family("graticule_nodes", Kind::Gauge, "Nodes that gossip knows, including this one, by state.");
     for state in MemberState::ALL {
         let count = view.members.values().filter(|member| member.state() == state).count();
-        page.sample(&[("state", state.label())], count as f64);
+        page.sample(&[("state", state.into_str())], count as f64);
     }
     regions(snapshot, page);
     page.family("graticule_peer_rtt_seconds", Kind::Gauge, "Lowest round-trip time to a peer in 10 s.");

@@ -53,7 +53,8 @@ impl OperationSeries {
         for ([tenant, api, operation], requests) in self.labelled() {
             for (role, counts) in Role::ALL.into_iter().zip(requests.by_class) {
                 for (class, count) in Class::ALL.into_iter().zip(counts).filter(|(_, count)| *count > 0) {
-                    let labels = [tenant, api, operation, ("role", role.label()), ("class", class.label())];
+                    let labels =
+                        [tenant, api, operation, ("role", role.into_str()), ("class", class.label())];
                     page.sample(&labels, count as f64);
                 }
             }
@@ -63,7 +64,7 @@ impl OperationSeries {
         for ([tenant, api, operation], requests) in self.labelled() {
             let counts = ValidationResult::ALL.into_iter().zip(requests.by_result);
             for (result, count) in counts.filter(|(_, count)| *count > 0) {
-                page.sample(&[tenant, api, operation, ("result", result.label())], count as f64);
+                page.sample(&[tenant, api, operation, ("result", result.into_str())], count as f64);
             }
         }
     }

@@ -43,7 +43,10 @@ impl<'s> Series<'s> {
     /// Returns the series of a tenant.
     fn by_role(tenant: &'s str, totals: &'s ByRole) -> impl Iterator<Item = Self> {
         let roles = Role::ALL.into_iter().zip(totals.iter());
-        roles.map(move |(role, totals)| Self { labels: [("tenant", tenant), ("role", role.label())], totals })
+        roles.map(move |(role, totals)| Self {
+            labels: [("tenant", tenant), ("role", role.into_str())],
+            totals,
+        })
     }
 }
 
@@ -57,7 +60,7 @@ fn write_classes(series: &Series<'_>, page: &mut Exposition) {
 fn write_failures(series: &Series<'_>, page: &mut Exposition) {
     let [tenant, role] = series.labels;
     for (result, count) in RequestResult::FAILURES.into_iter().zip(series.totals.failures) {
-        page.sample(&[tenant, role, ("result", result.label())], count as f64);
+        page.sample(&[tenant, role, ("result", result.into_str())], count as f64);
     }
 }
 
@@ -71,7 +74,7 @@ fn write_reasons(series: &Series<'_>, page: &mut Exposition) {
 fn write_cache_results(series: &Series<'_>, page: &mut Exposition) {
     let [tenant, role] = series.labels;
     for (result, count) in CacheResult::ALL.into_iter().zip(series.totals.cache) {
-        page.sample(&[tenant, role, ("result", result.label())], count as f64);
+        page.sample(&[tenant, role, ("result", result.into_str())], count as f64);
     }
 }
 

@@ -60,7 +60,7 @@ impl RuleSeries {
             for (role, requests) in Role::ALL.into_iter().zip(&by_role.0) {
                 if *requests != RoleRequests::default() {
                     series.push((
-                        [("tenant", tenant), namespace, ingress, route, service, ("role", role.label())],
+                        [("tenant", tenant), namespace, ingress, route, service, ("role", role.into_str())],
                         requests,
                     ));
                 }

@@ -49,14 +49,14 @@ impl CacheStatus {
         let parts: &[&str] = match self {
             Self::Hit { ttl_s } => &["hit; ttl=", number.format(ttl_s)],
             Self::Stale { ttl_s, reason } => {
-                &["hit; ttl=", number.format(ttl_s), "; detail=", reason.label()]
+                &["hit; ttl=", number.format(ttl_s), "; detail=", reason.into_str()]
             }
             Self::Collapsed(forward) => &[forward.parameter(), "; collapsed"],
             Self::Revalidated => &["fwd=stale; fwd-status=304"],
             Self::Miss(forward, None) => &[forward.parameter(), "; stored"],
-            Self::Miss(forward, Some(reason)) => &[forward.parameter(), "; detail=", reason.label()],
+            Self::Miss(forward, Some(reason)) => &[forward.parameter(), "; detail=", reason.into_str()],
             Self::Bypass(CacheReason::Method) => &["fwd=method"],
-            Self::Bypass(reason) => &["fwd=bypass; detail=", reason.label()],
+            Self::Bypass(reason) => &["fwd=bypass; detail=", reason.into_str()],
         };
         let mut value = SmallVec::<[u8; 64]>::from_slice(b"graticule; ");
         for part in parts {

@@ -15,7 +15,8 @@ use crate::ports::Ports;
 use crate::reach::RegionKey;
 
 /// How fit a node is for new clients, the best first. A node is named only if no allowed one is better.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Standing {
     Healthy,
     Overloaded,
@@ -28,17 +29,6 @@ pub enum Standing {
 impl Standing {
     pub const ALL: [Self; 6] =
         [Self::Healthy, Self::Overloaded, Self::Cordoned, Self::Starting, Self::Draining, Self::Unreachable];
-
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Healthy => "healthy",
-            Self::Overloaded => "overloaded",
-            Self::Cordoned => "cordoned",
-            Self::Starting => "starting",
-            Self::Draining => "draining",
-            Self::Unreachable => "unreachable",
-        }
-    }
 }
 
 /// A node with public addresses.

@@ -296,7 +296,7 @@ impl Edges {
                 } else if coverage.is_none() {
                     "no-port"
                 } else if edge.standing != Standing::Healthy {
-                    edge.standing.label()
+                    edge.standing.into_str()
                 } else if !profile.is_served_within(reached) {
                     "cut-off"
                 } else if profile.has_expired(expired_limit) {

@@ -6,7 +6,8 @@ use hickory_proto::rr::{DNSClass, RecordType};
 use crate::query::{CLIENT_SUBNET, DNSSEC_OK, HEADER_BYTES, OPCODE, Query, RESPONSE};
 
 /// The response codes that this server uses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "lowercase", const_into_str)]
 pub enum Code {
     NoError,
     FormErr,
@@ -18,29 +19,15 @@ pub enum Code {
 }
 
 impl Code {
-    pub const ALL: [Self; 7] = [
-        Self::NoError,
-        Self::FormErr,
-        Self::ServFail,
-        Self::NxDomain,
-        Self::NotImp,
-        Self::Refused,
-        Self::BadVers,
-    ];
-
-    pub fn label(self) -> &'static str {
-        self.row().0
-    }
-
-    fn row(self) -> (&'static str, ResponseCode) {
+    fn response_code(self) -> ResponseCode {
         match self {
-            Self::NoError => ("noerror", ResponseCode::NoError),
-            Self::FormErr => ("formerr", ResponseCode::FormErr),
-            Self::ServFail => ("servfail", ResponseCode::ServFail),
-            Self::NxDomain => ("nxdomain", ResponseCode::NXDomain),
-            Self::NotImp => ("notimp", ResponseCode::NotImp),
-            Self::Refused => ("refused", ResponseCode::Refused),
-            Self::BadVers => ("badvers", ResponseCode::BADVERS),
+            Self::NoError => ResponseCode::NoError,
+            Self::FormErr => ResponseCode::FormErr,
+            Self::ServFail => ResponseCode::ServFail,
+            Self::NxDomain => ResponseCode::NXDomain,
+            Self::NotImp => ResponseCode::NotImp,
+            Self::Refused => ResponseCode::Refused,
+            Self::BadVers => ResponseCode::BADVERS,
         }
     }
 }
@@ -93,7 +80,7 @@ impl<'r> Response<'r> {
         if matches!(code, Code::NoError | Code::NxDomain) {
             self.bytes[2] |= AUTHORITATIVE;
         }
-        let code = code.row().1;
+        let code = code.response_code();
         self.bytes[3] |= code.low();
         let records = self.question_end..self.bytes.len();
         self.edns(code);

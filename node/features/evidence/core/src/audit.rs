@@ -48,8 +48,9 @@ pub struct Audit {
 }
 
 /// Ordered from the best to the gravest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Verdict {
     Consistent,
     Incomplete,
@@ -105,7 +106,7 @@ pub struct RegionSummary {
     pub permitted: Option<bool>,
     /// Whether it has records, and each proves that it has handled nothing of the tenant.
     pub saw_nothing: bool,
-    /// By [`Event::name`], without zeros. What the portal has served counts as `portal`, and not as `served`.
+    /// By [`Event::into_str`], without zeros. What the portal has served counts as `portal`, and not as `served`.
     pub counts: BTreeMap<&'static str, u64>,
     /// The counts that include violations.
     pub violated: BTreeSet<&'static str>,
@@ -210,15 +211,6 @@ pub struct NodeSummary {
 }
 
 impl Verdict {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Consistent => "consistent",
-            Self::Incomplete => "incomplete",
-            Self::Violated => "violated",
-            Self::Altered => "altered",
-        }
-    }
-
     pub fn exit_status(self) -> u8 {
         match self {
             Self::Consistent => 0,

@@ -8,7 +8,9 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A fixed number of bytes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(derive_more::Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}", Hex(&self.0))]
+#[debug("{self}")]
 pub(crate) struct Bytes<const N: usize>(pub(crate) [u8; N]);
 
 /// A result of SHA-256.
@@ -51,18 +53,6 @@ pub(crate) fn hash<const N: usize>(algorithm: &'static Algorithm, parts: &[&[u8]
 /// Returns the first `N` bytes of at least as many.
 pub(crate) fn first<const N: usize>(bytes: &[u8]) -> [u8; N] {
     *bytes.first_chunk().expect("the length is a constant of the caller")
-}
-
-impl<const N: usize> fmt::Display for Bytes<N> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&Hex(&self.0), f)
-    }
-}
-
-impl<const N: usize> fmt::Debug for Bytes<N> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
 }
 
 impl<const N: usize> Serialize for Bytes<N> {

@@ -27,8 +27,12 @@ pub enum Clients {
 }
 
 /// A way in which a node handles a tenant's data.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// `into_str` returns its name in JSON.
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Event {
     /// It has read a client's request that arrived with TLS, whatever followed.
     Decrypted,
@@ -79,14 +83,20 @@ pub struct Provider {
 }
 
 /// Where a line of a log or a span goes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Destination {
     /// It stays on the node.
+    #[display("kept on the node")]
     Node,
     /// To a collector in the node's region.
+    #[display("sent to a collector in the same region")]
     Local,
+    #[display("sent to a collector in the region {_0}")]
     Region(String),
+    #[display("sent to a collector in the country {_0}")]
     Country(String),
 }
 
@@ -114,29 +124,6 @@ impl Rule {
 }
 
 impl Event {
-    /// Returns its name in JSON.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Decrypted => "decrypted",
-            Self::Cleartext => "cleartext",
-            Self::Received => "received",
-            Self::Relayed => "relayed",
-            Self::Served => "served",
-            Self::Answered => "answered",
-            Self::Refused => "refused",
-            Self::CacheHit => "cache_hit",
-            Self::ConnectionForwarded => "connection_forwarded",
-            Self::ConnectionServed => "connection_served",
-            Self::Continued => "continued",
-            Self::Provider(_) => "provider",
-            Self::Logged(_) => "logged",
-            Self::Traced(_) => "traced",
-            Self::Key(_) => "key",
-            Self::Proxied => "proxied",
-            Self::Applied(_) => "applied",
-        }
-    }
-
     /// Returns whether a request was read, which a node has to do even to refuse it.
     pub(crate) fn is_read(&self) -> bool {
         matches!(self, Self::Decrypted | Self::Received)
@@ -152,7 +139,7 @@ impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Decrypted | Self::Served | Self::Refused => {
-                write!(f, "requests {}", self.name())
+                write!(f, "requests {}", self.into_str())
             }
             Self::Relayed => f.write_str("requests sent to other nodes"),
             Self::Answered => f.write_str("redirects and fixed responses"),
@@ -180,17 +167,6 @@ impl fmt::Display for Event {
                 };
                 write!(f, "{owner} for {host} {change}")
             }
-        }
-    }
-}
-
-impl fmt::Display for Destination {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node => f.write_str("kept on the node"),
-            Self::Local => f.write_str("sent to a collector in the same region"),
-            Self::Region(region) => write!(f, "sent to a collector in the region {region}"),
-            Self::Country(country) => write!(f, "sent to a collector in the country {country}"),
         }
     }
 }

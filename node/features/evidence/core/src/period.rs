@@ -9,8 +9,9 @@ use time::{Date, Month, UtcDateTime};
 use crate::stamp::{Interval, millis};
 
 /// A time span in seconds since 1970, which includes `from` and excludes `to`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(deny_unknown_fields)]
+#[display("{} to {} UTC", Time(self.from), Time(self.to))]
 pub struct Period {
     pub from: u64,
     pub to: u64,
@@ -62,12 +63,6 @@ impl Period {
     /// Returns the shortest period that contains both.
     pub(crate) fn hull(self, other: Self) -> Self {
         Self { from: self.from.min(other.from), to: self.to.max(other.to) }
-    }
-}
-
-impl fmt::Display for Period {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} to {} UTC", Time(self.from), Time(self.to))
     }
 }
 

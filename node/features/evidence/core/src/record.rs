@@ -1,7 +1,5 @@
 //! What a node signs about a period.
 
-use std::fmt;
-
 use graticule_node_policy::policy::{Life, TenantId};
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
@@ -54,7 +52,9 @@ pub(crate) struct Timing {
 }
 
 /// The public key of a chain. It is written as 64 hexadecimal digits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(transparent)]
 pub struct ChainId(Bytes<32>);
 
@@ -89,8 +89,9 @@ pub struct Head {
 }
 
 /// One life of a tenant.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
 #[serde(deny_unknown_fields)]
+#[display("{id} (life {life})")]
 pub struct Subject {
     pub id: String,
     pub life: String,
@@ -175,12 +176,6 @@ impl ChainId {
     }
 }
 
-impl fmt::Display for ChainId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
-}
-
 impl Subject {
     pub fn new(id: &TenantId, life: &Life) -> Self {
         Self { id: id.to_string(), life: life.to_string() }
@@ -189,12 +184,6 @@ impl Subject {
     /// Returns the input of the keyed hash. It changes daily, so that nobody can follow a neighbour for longer.
     pub(crate) fn position_input(&self, day: u64) -> Vec<u8> {
         format!("graticule evidence position 1\n{day}\n{}\n{}", self.id, self.life).into_bytes()
-    }
-}
-
-impl fmt::Display for Subject {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (life {})", self.id, self.life)
     }
 }
 

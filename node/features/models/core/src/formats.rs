@@ -54,7 +54,7 @@ pub(crate) fn translate(
     let named = |param: String| {
         let predicate = format!(
             "cannot be expressed in the format \"{}\", which this model uses; change or remove it",
-            provider.name()
+            provider.into_str()
         );
         ApiError::unsupported(&param, &predicate)
     };

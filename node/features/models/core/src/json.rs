@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 /// The text of a valid JSON value. What is absent reads as `null`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Display)]
 pub(crate) struct Json<'a>(&'a str);
 
 impl<'a> Json<'a> {
@@ -83,12 +83,6 @@ impl<'a> Json<'a> {
     }
 }
 
-impl Display for Json<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
-
 /// The members of an object, in order and with unescaped keys.
 #[derive(Default)]
 pub(crate) struct Object<'a>(Vec<(Key<'a>, Json<'a>)>);
@@ -130,6 +124,8 @@ impl<'a> Object<'a> {
 }
 
 /// An object that is being written. Values must display as JSON.
+#[derive(derive_more::Display)]
+#[display("{}}}", self.0)]
 pub(crate) struct ObjectWriter(String);
 
 impl ObjectWriter {
@@ -173,12 +169,6 @@ impl ObjectWriter {
     pub(crate) fn finish(mut self) -> String {
         self.0.push('}');
         self.0
-    }
-}
-
-impl Display for ObjectWriter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}}}", self.0)
     }
 }
 

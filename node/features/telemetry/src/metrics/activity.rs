@@ -59,7 +59,7 @@ pub(super) fn write_tunnels(summaries: &[PathSummary], page: &mut Exposition) {
     page.family("graticule_tunnel_delivered_bytes_total", Kind::Counter, help);
     for summary in summaries {
         for (limit, bytes) in Limit::ALL.into_iter().zip(summary.counts.delivered_bytes) {
-            page.sample(&[("peer", summary.node.as_str()), ("limit", limit.label())], bytes as f64);
+            page.sample(&[("peer", summary.node.as_str()), ("limit", limit.into_str())], bytes as f64);
         }
     }
     let help = "Bytes in request tunnels that were lost on the way to a peer.";

@@ -40,7 +40,7 @@ fn write_enforcement(all: &[Arc<Limiter>], now: Moment, page: &mut Exposition) {
     let count = |how| found.iter().filter(|enforcement| **enforcement == how).count() as u64;
     let help = "Budgets that reject requests, by how this node enforces them.";
     page.family("graticule_budgets", Kind::Gauge, help);
-    page.samples("enforcement", Enforcement::ALL.map(|how| (how.label(), count(how))));
+    page.samples("enforcement", Enforcement::ALL.map(|how| (how.into_str(), count(how))));
 }
 
 fn write_requests(limiters: &[&Limiter], tenants: &TenantSeries, page: &mut Exposition) {

@@ -26,7 +26,7 @@ pub(super) fn write(
 
     let spilled = snapshot.weights.shifts().filter_map(|(tenant, pool, shift)| {
         let region = &snapshot.policy.fleet.region(pool.region)?.name;
-        Some(([tenants.label(tenant), region.as_str(), shift.cause.label()], shift.percent))
+        Some(([tenants.label(tenant), region.as_str(), shift.cause.into_str()], shift.percent))
     });
     let dialled = snapshot.dials.iter().map(|(target, percent)| {
         let tenant = target.tenant.as_ref().map_or("", |tenant| tenants.label(tenant));

@@ -11,7 +11,7 @@ pub(super) fn write(reloads: &Reloads, page: &mut Exposition) {
         "Whether the files that were read last are in force: 1, or 0 if some are invalid and the previous version is kept.",
     );
     for what in Reloadable::ALL {
-        page.sample(&[("what", what.label())], f64::from(u8::from(!refused.contains_key(&what))));
+        page.sample(&[("what", what.into_str())], f64::from(u8::from(!refused.contains_key(&what))));
     }
 }
 

@@ -96,10 +96,10 @@ fn attributes(span: &Span) -> Vec<KeyValue> {
         outcome.status.filter(|status| *status >= 500).map(|status| text(&status.to_string()));
     let error = outcome.reason.map(|reason| text(reason.row().label)).or(failed_status);
     let result = outcome.result();
-    let other_error = if outcome.complete { result.label() } else { "incomplete" };
+    let other_error = if outcome.complete { result.into_str() } else { "incomplete" };
     let required = [
         ("graticule.tenant", text(request.tenant.as_str())),
-        ("graticule.role", text(outcome.role.label())),
+        ("graticule.role", text(outcome.role.into_str())),
         ("graticule.attempts", integer(outcome.attempts.into())),
         ("http.request.method", text(method.unwrap_or("_OTHER"))),
         ("server.address", text(&span.host)),
@@ -115,7 +115,7 @@ fn attributes(span: &Span) -> Vec<KeyValue> {
         ("http.response.status_code", outcome.status.map(|status| integer(status.into()))),
         ("error.type", error.or_else(|| has_failed(span).then(|| text(other_error)))),
         ("rpc.grpc.status_code", outcome.grpc_status.map(|status| integer(status.into()))),
-        ("graticule.result", (result != RequestResult::Succeeded).then(|| text(result.label()))),
+        ("graticule.result", (result != RequestResult::Succeeded).then(|| text(result.into_str()))),
         ("graticule.region", span.region.as_ref().map(|region| text(region.as_str()))),
         ("graticule.operation", span.operation.as_deref().map(text)),
         ("graticule.accepted_us", span.accepted.map(|time| integer(time.as_micros() as u64))),

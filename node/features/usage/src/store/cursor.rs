@@ -1,20 +1,14 @@
 //! The position of a record in the store, as clients of the admin API get it.
 
-use std::fmt;
 use std::str::FromStr;
 
 /// The position of a record. It contains the record's id, so that the cursor of one store cannot acknowledge
 /// records of another: of another node, or of the same node after it has lost its disk.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{sequence}-{id}")]
 pub struct Cursor {
     pub(super) sequence: u64,
     pub(super) id: String,
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.sequence, self.id)
-    }
 }
 
 impl FromStr for Cursor {

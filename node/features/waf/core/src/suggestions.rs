@@ -66,8 +66,10 @@ impl Observations {
     pub fn add(&mut self, line: LogLine) {
         let rules = match line.waf.as_str() {
             _ if line.status.is_none_or(|status| status >= 400) => return,
-            label if label == WafResult::Detected.label() => line.waf_rules.into_iter().map(Some).collect(),
-            label if UNINSPECTED.map(WafResult::label).contains(&label) => vec![None],
+            label if label == WafResult::Detected.into_str() => {
+                line.waf_rules.into_iter().map(Some).collect()
+            }
+            label if UNINSPECTED.map(<&str>::from).contains(&label) => vec![None],
             _ => return,
         };
         let Ok(normalized) = path::read(&line.path) else { return };

@@ -30,7 +30,7 @@ impl Tally {
     }
 
     pub fn count(&mut self, tenant: &TenantId, outcome: &WafOutcome) {
-        *self.of(tenant).results.entry(outcome.result.label()).or_default() += 1;
+        *self.of(tenant).results.entry(outcome.result.into_str()).or_default() += 1;
         for rule in outcome.verdict.iter().flat_map(|verdict| &verdict.rules) {
             let rules = match self.tenants.get_mut(tenant) {
                 Some(own) if own.rules.contains_key(rule) => &mut own.rules,

@@ -2,7 +2,6 @@
 //! forwards those of other nodes, and responds to pings.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -42,15 +41,11 @@ pub struct DetourSocket {
 }
 
 /// How the socket of the usual port recognises and delivers the datagrams of the spare port.
+#[derive(derive_more::Debug)]
+#[debug("Handover")]
 struct Handover {
     connection_ids: HashedConnectionIdGenerator,
     receiver: AtomicWaker,
-}
-
-impl fmt::Debug for Handover {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Handover")
-    }
 }
 
 /// Datagrams with one address, of which only the last may be shorter than the first.

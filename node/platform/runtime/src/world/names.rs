@@ -1,10 +1,10 @@
 //! Resolves names as the machine does: with its hosts file, then with DNS. Follows changes of its
 //! configuration files.
 
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
@@ -25,6 +25,8 @@ use servers::Servers;
 use sources::{Files, Sources};
 
 /// Looks names up in the hosts file and DNS.
+#[derive(derive_more::Debug)]
+#[debug("SystemNames {{ files: {files:?}, .. }}")]
 pub(super) struct SystemNames {
     files: Files,
     /// DNS servers for backends that replace the machine's own, or why they cannot be used.
@@ -140,12 +142,6 @@ impl Names for SystemNames {
                 return;
             }
         }
-    }
-}
-
-impl fmt::Debug for SystemNames {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SystemNames").field("files", &self.files).finish_non_exhaustive()
     }
 }
 

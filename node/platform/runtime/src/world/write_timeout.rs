@@ -1,6 +1,5 @@
 //! A connection with a timeout for data that the peer does not read.
 
-use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -13,16 +12,12 @@ use crate::StallTimer;
 
 /// A connection on which writing fails if, for a given time, the peer reads none of the data that waits
 /// for it, and sends nothing either.
+#[derive(derive_more::Debug)]
+#[debug("WriteTimeoutStream {{ stall: {stall:?}, .. }}")]
 pub struct WriteTimeoutStream {
     stream: Stream,
     stall: StallTimer,
     received_bytes: u64,
-}
-
-impl fmt::Debug for WriteTimeoutStream {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WriteTimeoutStream").field("stall", &self.stall).finish_non_exhaustive()
-    }
 }
 
 impl WriteTimeoutStream {

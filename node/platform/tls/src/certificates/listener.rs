@@ -1,6 +1,5 @@
 //! The certificates that the clients of one listener get.
 
-use std::fmt;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::ListenerName;
@@ -11,7 +10,8 @@ use rustls::sign::CertifiedKey;
 use super::{Certificates, ServerConfigs};
 
 /// A view of [`Certificates`] in which the hosts of other listeners look like hosts that do not exist.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("ListenerCertificates {{ listener: {listener:?}, .. }}")]
 pub struct ListenerCertificates {
     certificates: Certificates,
     listener: Option<ListenerName>,
@@ -60,11 +60,5 @@ impl ResolvesServerCert for ListenerCertificates {
         self.certificates
             .find(self.listener, neighbour.as_deref().or(host))
             .or_else(|| self.certificates.for_unknown_name())
-    }
-}
-
-impl fmt::Debug for ListenerCertificates {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ListenerCertificates").field("listener", &self.listener).finish_non_exhaustive()
     }
 }

@@ -52,24 +52,14 @@ impl fmt::Display for PeerIdentity {
 }
 
 /// A certificate's serial number, which is displayed in hexadecimal.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", Hex(&self.0))]
+#[debug("{self}")]
 pub struct Serial(Box<[u8]>);
 
 impl Serial {
     fn new(bytes: &[u8]) -> Self {
         Self(bytes.iter().copied().take(SERIAL_BYTES_MAX).collect())
-    }
-}
-
-impl fmt::Display for Serial {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&Hex(&self.0), f)
-    }
-}
-
-impl fmt::Debug for Serial {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -149,13 +149,9 @@ impl fmt::Display for Date {
 }
 
 /// The clock of the node that checked a certificate. The peer's clock can differ.
+#[derive(derive_more::Display)]
+#[display(", and the clock of the node that checked says {}", Date(self.0))]
 struct Checked(UnixTime);
-
-impl fmt::Display for Checked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, ", and the clock of the node that checked says {}", Date(self.0))
-    }
-}
 
 fn short(problem: &impl fmt::Display) -> String {
     problem.to_string().chars().take(OTHER_CHARS_MAX).collect()

@@ -1,6 +1,5 @@
 //! The TLS configuration of QUIC endpoints: TLS 1.3, ALPN protocols, the node's certificate and clock.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -90,6 +89,8 @@ impl ResolvesClientCert for OwnCertificate {
 }
 
 /// The world's wall clock. In simulations, certificates expire in simulated time.
+#[derive(derive_more::Debug)]
+#[debug("{_0:?}")]
 pub struct WallClock(pub Arc<dyn Clock>);
 
 impl TimeProvider for WallClock {
@@ -101,12 +102,6 @@ impl TimeProvider for WallClock {
 impl quinn::TimeSource for WallClock {
     fn now(&self) -> SystemTime {
         self.0.wall()
-    }
-}
-
-impl fmt::Debug for WallClock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

@@ -1,6 +1,5 @@
 //! Verifies the peer's certificate during the handshake, at both ends of a tunnel.
 
-use std::fmt;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -27,6 +26,7 @@ pub(super) enum TunnelEnd {
 
 /// Verifies the peer's certificate against the authorities that are trusted at the time of the
 /// handshake.
+#[derive(Debug)]
 pub(super) struct PeerVerifier {
     identity: Identity,
     expect: ExpectedPeer,
@@ -205,14 +205,5 @@ impl ClientCertVerifier for PeerVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.schemes()
-    }
-}
-
-impl fmt::Debug for PeerVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerVerifier")
-            .field("identity", &self.identity)
-            .field("expect", &self.expect)
-            .finish()
     }
 }

@@ -1,7 +1,6 @@
 //! What the readers of a request body share: the part that was read, and the rest.
 
 use std::cell::{Cell, RefCell};
-use std::fmt;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
@@ -19,6 +18,8 @@ use crate::body::source::{NextFrame, Source};
 use crate::body::unsent::Unsent;
 use crate::body::{BodyError, BoxedBody, Traffic};
 
+#[derive(derive_more::Debug)]
+#[debug("State {{ rule: {rule:?}, .. }}")]
 pub(super) struct State {
     pub(super) rest: RefCell<Coalesced>,
     /// What was read; `None` once a part of it was not kept, or the body has failed.
@@ -225,12 +226,6 @@ impl ReplayBuffer {
 
     pub(super) fn frames(&self) -> usize {
         self.chunks.len() + usize::from(self.trailers.is_some())
-    }
-}
-
-impl fmt::Debug for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("State").field("rule", &self.rule).finish_non_exhaustive()
     }
 }
 

@@ -13,7 +13,8 @@ use http::StatusCode;
 use super::RequestRecord;
 
 /// The record of a request shares it with the response's body, which charges the last call before the line is written.
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("CallLog {{ .. }}")]
 pub(crate) struct CallLog {
     ended: RefCell<ModelCalls>,
     /// The head of the response to the call in progress.
@@ -69,12 +70,6 @@ impl CallLog {
         // The last call is the one that may have answered.
         calls.truncate(CALLS_MAX - 1);
         calls.push(call);
-    }
-}
-
-impl std::fmt::Debug for CallLog {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("CallLog").finish_non_exhaustive()
     }
 }
 

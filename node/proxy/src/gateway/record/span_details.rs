@@ -96,6 +96,6 @@ fn provider_name(provider: &Provider) -> &'static str {
         Some(Cloud::Vertex) => "gcp.vertex_ai",
         Some(Cloud::Bedrock { .. }) => "aws.bedrock",
         Some(Cloud::Azure) => "azure.ai.openai",
-        None => provider.api.name(),
+        None => provider.api.into_str(),
     }
 }

@@ -33,7 +33,7 @@ impl DecisionSummary {
         let tenant = rationale.tenant;
         let record = rationale.record_here;
         Self {
-            label: routed.decision.label(),
+            label: routed.decision.into_str(),
             tenant,
             region,
             record,

@@ -7,7 +7,8 @@ use graticule_node_atomics::Moment;
 use graticule_node_base::Revocation;
 
 /// Tells the parts of a request that it is revoked. Only requests that need one have one.
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("RevocationSignal {{ standing: {standing:?}, .. }}")]
 pub(crate) struct RevocationSignal {
     pub(super) standing: Cell<Standing>,
     pub(super) is_graceful: Cell<bool>,
@@ -44,11 +45,5 @@ impl RevocationSignal {
     /// Wakes the task that sends the request's body when the request is revoked.
     pub(crate) fn wake_upload(&self, cx: &Context<'_>) {
         self.upload.set(Some(cx.waker().clone()));
-    }
-}
-
-impl std::fmt::Debug for RevocationSignal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RevocationSignal").field("standing", &self.standing).finish_non_exhaustive()
     }
 }

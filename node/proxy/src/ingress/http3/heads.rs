@@ -16,15 +16,11 @@ pub(super) struct PendingHead {
     deadline: Option<Instant>,
 }
 
+#[derive(derive_more::From)]
 pub(super) enum HeadError {
+    #[from]
     Input(InputError),
     Timeout,
-}
-
-impl From<InputError> for HeadError {
-    fn from(error: InputError) -> Self {
-        Self::Input(error)
-    }
 }
 
 impl PendingHead {

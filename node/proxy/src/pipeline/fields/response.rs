@@ -24,8 +24,9 @@ use crate::pipeline::models::whole::WholeAnswer;
 use crate::response_body::ResponseBody;
 
 /// Why a response is not sent.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::From)]
 enum Stop {
+    #[from]
     Unreadable(Unreadable),
     /// Its body has broken off, or has not ended in time.
     Backend(Reason),
@@ -218,12 +219,6 @@ impl Memory {
         }
         self.reserved_bytes = bytes;
         Ok(())
-    }
-}
-
-impl From<Unreadable> for Stop {
-    fn from(cause: Unreadable) -> Self {
-        Self::Unreadable(cause)
     }
 }
 

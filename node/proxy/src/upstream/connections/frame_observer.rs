@@ -1,6 +1,5 @@
 //! Detects what the HTTP library does not report: which frames a backend sends, and when.
 
-use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -16,6 +15,8 @@ use super::http2_state::ConnectionState;
 
 /// A connection that signals when its first frame has been read: the server's SETTINGS (RFC 9113,
 /// section 3.4). It reports reads and frames to `state`.
+#[derive(derive_more::Debug)]
+#[debug("FrameObserver {{ .. }}")]
 pub(super) struct FrameObserver {
     stream: Stream,
     state: Rc<ConnectionState>,
@@ -24,12 +25,6 @@ pub(super) struct FrameObserver {
     frames: u64,
     first_frame: Option<oneshot::Sender<()>>,
     has_settings_ack: bool,
-}
-
-impl fmt::Debug for FrameObserver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FrameObserver").finish_non_exhaustive()
-    }
 }
 
 impl FrameObserver {

@@ -32,6 +32,8 @@ use crate::http1::{MessageWriter, WriteError};
 mod request;
 
 /// An open HTTP/1.1 connection. Dropping it closes it.
+#[derive(derive_more::Debug)]
+#[debug("Http1 {{ body: {body:?}, .. }}")]
 pub(super) struct Http1 {
     io: Io,
     /// Bytes that were received and not parsed yet.
@@ -339,12 +341,6 @@ impl Http1 {
         if let Io::Uploading { reader, .. } = std::mem::replace(&mut self.io, Io::Taken) {
             self.io = Io::Open(reader.unsplit(writer));
         }
-    }
-}
-
-impl fmt::Debug for Http1 {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Http1").field("body", &self.body).finish_non_exhaustive()
     }
 }
 

@@ -24,19 +24,14 @@ use crate::body::{self, ReplayRetention};
 use crate::message::Response;
 
 /// Why an exchange has no response.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, derive_more::From)]
 pub(super) enum ExchangeError {
     /// The connection has ended without a byte after the request. If it was used before, the backend has probably
     /// closed it as idle while the request was on its way.
     Closed,
     /// Any other failure.
+    #[from]
     Failed(Failure),
-}
-
-impl From<Failure> for ExchangeError {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
-    }
 }
 
 impl From<ExchangeError> for Failure {

@@ -2,9 +2,9 @@
 //! directions.
 
 use std::future::Future;
+use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
-use std::{fmt, io};
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
@@ -16,18 +16,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use crate::body::{AdaptiveBuffer, Reader};
 
 /// Reads the backend's data. A task sends the client's data until this is dropped.
+#[derive(derive_more::Debug)]
+#[debug("Upgraded {{ pieces: {pieces:?}, .. }}")]
 pub(super) struct Upgraded {
     reader: ReadHalf<Stream>,
     /// Data that arrived together with the head of the response.
     opening: Bytes,
     pieces: AdaptiveBuffer,
     _sending: Task,
-}
-
-impl fmt::Debug for Upgraded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Upgraded").field("pieces", &self.pieces).finish_non_exhaustive()
-    }
 }
 
 impl Upgraded {

@@ -43,7 +43,7 @@ fn change(old: &Budget, new: &Budget) -> String {
         old.condition != new.condition || old.rule != new.rule || old.consumer != new.consumer;
     let requests = is_selection_changed.then(|| "counts other requests".to_owned());
     let except = (old.except != new.except).then(|| format!("leaves out {}", new.except));
-    let count = (old.count != new.count).then(|| format!("counts {} requests", new.count.label()));
+    let count = (old.count != new.count).then(|| format!("counts {} requests", new.count.into_str()));
     let expose = (old.expose != new.expose)
         .then(|| format!("{} tells clients what remains", if new.expose { "now" } else { "no longer" }));
     let period = (old.changed_window() != new.changed_window())

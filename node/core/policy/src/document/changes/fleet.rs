@@ -92,8 +92,10 @@ fn description(document: &FleetDocument) -> Part {
 fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part {
     let Provider { api, url, countries, labels, tenants, key, key_header, prices, .. } = provider;
     Part::default()
-        .with("api", value(api.name()))
-        .with_all(provider.formats.members().map(|one| (format!("format {}", one.name()), Part::default())))
+        .with("api", value(api.into_str()))
+        .with_all(
+            provider.formats.members().map(|one| (format!("format {}", one.into_str()), Part::default())),
+        )
         .with("url", value(url).permission())
         .with("key", key.as_ref().map(value))
         .with("legacy_chat", provider.legacy_chat.as_ref().map(value))
@@ -135,7 +137,7 @@ fn price(prices: &Prices) -> Part {
     let special = |price: Cost, general: Cost| (price != general).then(|| value(&price));
     let tiers = ServiceTier::ALL
         .into_iter()
-        .filter_map(|tier| Some((format!("tier {}", tier.name()), value(&prices.tiers.get(tier)?))));
+        .filter_map(|tier| Some((format!("tier {}", tier.into_str()), value(&prices.tiers.get(tier)?))));
     Part::default()
         .with("input", value(&prices.input))
         .with("cached_input", value(&prices.cached_input))
@@ -158,7 +160,7 @@ fn cloud(CloudAccess { cloud, token_url, .. }: &CloudAccess, envelope: &Envelope
     } else {
         None
     };
-    value(cloud.name())
+    value(cloud.into_str())
         .with("region", region)
         .with("api_version", api_version)
         .with("token_url", token_url.as_ref().map(|url| value(url).permission()))

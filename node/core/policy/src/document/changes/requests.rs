@@ -49,7 +49,7 @@ pub(super) fn rule(rule: &RawContentRule) -> String {
     let query = if queries.is_empty() { String::new() } else { format!("?{}", queries.join("&")) };
     let mut headers: Vec<_> = headers.iter().map(with_condition).collect();
     headers.sort_unstable();
-    let scheme = scheme.map_or_else(String::new, |scheme| format!(" over {}", scheme.name()));
+    let scheme = scheme.map_or_else(String::new, |scheme| format!(" over {}", scheme.into_str()));
     let cookie = cookie
         .as_ref()
         .map_or_else(String::new, |cookie| format!(" with cookie {}={}", cookie.name, cookie.value));

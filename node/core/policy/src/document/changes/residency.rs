@@ -87,7 +87,7 @@ fn compare_resolved([before, after]: [&Residency; 2], regions: &[RegionVersions<
         found.add(
             effect,
             "receive",
-            &format!("{} instead of {}", after.receive.name(), before.receive.name()),
+            &format!("{} instead of {}", after.receive.into_str(), before.receive.into_str()),
         );
     }
     let clients = clients(before, after);

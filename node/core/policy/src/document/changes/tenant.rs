@@ -76,7 +76,7 @@ fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Difference
         found.add(
             if follows_routes { Effect::Opens } else { Effect::Widens },
             "mode",
-            &format!("{} instead of {}", new.mode.value.name(), old.mode.value.name()),
+            &format!("{} instead of {}", new.mode.value.into_str(), old.mode.value.into_str()),
         );
     }
     match (&old.forward_http, &new.forward_http) {
@@ -141,7 +141,7 @@ fn description(document: &TenantDocument) -> Part {
             .with("region", value(&primary.region.value))
             .with("pool", value(primary.pool_name()))
             .with_all(primary.cells.iter().map(|cell| (format!("cell {}", cell.value), Part::default())))
-            .with("requests", value(primary.requests.name()))
+            .with("requests", value(primary.requests.into_str()))
             .with("read_after_write", duration(primary.read_after_write))
     });
     Part::default()
@@ -175,7 +175,7 @@ fn description(document: &TenantDocument) -> Part {
                     .map_or("by certificate", |is_set| if is_set { "true" } else { "false" }),
             ),
         )
-        .with("spill", value(document.spill.map_or("the default", SpillScope::name)))
+        .with("spill", value(document.spill.map_or("the default", Into::into)))
         .with("primary", primary)
         .with("limits", limits)
 }

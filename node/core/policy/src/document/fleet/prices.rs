@@ -61,7 +61,7 @@ fn price(diagnostics: &Diagnostics, node: &Node, key: &str, target: &str) -> Opt
 
 fn tiers(diagnostics: &Diagnostics, node: &Node) -> Option<TierFactors> {
     let table = Table::open(diagnostics, node, TIER_KEYS)?;
-    Some(TierFactors::new(|tier| table.optional(tier.name(), decimal).map(|at| at.value)))
+    Some(TierFactors::new(|tier| table.optional(tier.into_str(), decimal).map(|at| at.value)))
 }
 
 /// Reads a number, or a string with one.

@@ -120,7 +120,7 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
 fn key_tag(key: Option<&str>, access: Option<&CloudAccess>) -> u64 {
     let access = access.map(|CloudAccess { cloud, token_url, authorities }| {
         let region = if let Cloud::Bedrock { region, .. } = cloud { &**region } else { "" };
-        Canonical::of(cloud.name())
+        Canonical::of(cloud.into_str())
             .text(region)
             .maybe(token_url.as_ref().map(|url| Canonical::of(&url.to_string())))
             .maybe(authorities.file().map(Canonical::of))

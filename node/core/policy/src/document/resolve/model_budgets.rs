@@ -13,7 +13,7 @@ pub(super) fn check(document: &TenantDocument, fleet: &Fleet, diagnostics: &Diag
         for (budget, location) in budgets.filter(|(_, location)| !location.is_inherited()) {
             let message = format!(
                 "this budget of {} limits nothing, because the tenant has no models",
-                budget.unit.label()
+                budget.unit.into_str()
             );
             diagnostics.warn(
                 *location,

@@ -240,13 +240,13 @@ impl TenantBody {
             canonical = canonical.text("idempotency_keys");
         }
         if let Some(scope) = self.spill.filter(|scope| *scope != SpillScope::Tier) {
-            canonical = canonical.text("spill").text(scope.name());
+            canonical = canonical.text("spill").text(scope.into_str());
         }
         if let Some(primary) = &self.primary {
             canonical = canonical.text("primary").list([primary.canonical()]);
         }
         if self.mode.value != Mode::Http {
-            canonical = canonical.text("mode").text(self.mode.value.name());
+            canonical = canonical.text("mode").text(self.mode.value.into_str());
         }
         if let Some(name) = &self.forward_http {
             canonical = canonical.text("forward_http").text(name.as_str());

@@ -181,7 +181,7 @@ fn unit(table: &Table<'_>) -> Option<BudgetUnit> {
     }
     if unit != BudgetUnit::Requests {
         for entry in ["in_flight_max", "count", "rule"].into_iter().filter_map(|key| table.entry(key)) {
-            let message = format!("`{}` does not apply to a budget of {}", entry.key, unit.label());
+            let message = format!("`{}` does not apply to a budget of {}", entry.key, unit.into_str());
             let help = "remove it, or move it to a budget of its own without `unit`";
             table.diagnostics().error_with(entry.location, message, help);
         }
@@ -266,8 +266,10 @@ fn calendar_quota(diagnostics: &Diagnostics, node: &Node, unit: BudgetUnit) -> O
     let parse = |text: &str| {
         let (limit, name) = text.split_once('/')?;
         let limit = limit.trim().replace('_', "");
-        let period =
-            Period::ALL.into_iter().chain([Period::Lifetime]).find(|period| period.name() == name.trim())?;
+        let period = Period::ALL
+            .into_iter()
+            .chain([Period::Lifetime])
+            .find(|period| period.into_str() == name.trim())?;
         // Credits may consist of top-ups alone.
         let least = u64::from(period != Period::Lifetime);
         let limit = if unit == BudgetUnit::Cost {
@@ -285,7 +287,11 @@ fn calendar_quota(diagnostics: &Diagnostics, node: &Node, unit: BudgetUnit) -> O
                 BudgetLimit::COST_MAX
             )
         } else {
-            format!("a quota such as \"1000000/month\", of 1 to {} {}", BudgetLimit::QUOTA_MAX, unit.label())
+            format!(
+                "a quota such as \"1000000/month\", of 1 to {} {}",
+                BudgetLimit::QUOTA_MAX,
+                unit.into_str()
+            )
         };
         let help = if unit == BudgetUnit::Requests && node.as_text().is_some_and(|text| text.contains('.')) {
             "for an amount of money, add `unit = \"cost\"`"
@@ -341,7 +347,7 @@ fn rate_limit(table: &Table<'_>, unit: BudgetUnit) -> Option<WrittenLimit> {
         && rate.seconds() >= LONG_PERIOD_SECONDS
     {
         let message =
-            format!("without `burst`, `{rate}` admits only {} {} at once", quota.burst, unit.label());
+            format!("without `burst`, `{rate}` admits only {} {} at once", quota.burst, unit.into_str());
         let help = format!(
             "add `burst = {}` to admit all at once, or use `quota` instead of `rate`",
             rate.requests()
@@ -424,7 +430,8 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
     };
     let limit = budget.value.iter().fold(limit, |all, value| all.text(&value.to_string()));
     let limit = if budget.local { Canonical::of("local").list([limit]) } else { limit };
-    let limit = if budget.is_for_models() { Canonical::of(budget.unit.label()).list([limit]) } else { limit };
+    let limit =
+        if budget.is_for_models() { Canonical::of(budget.unit.into_str()).list([limit]) } else { limit };
     let limit = match &budget.terms {
         Some(terms) => Canonical::of("terms").list([limit, values::canonical(terms)]),
         None => limit,
@@ -443,7 +450,7 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
     Canonical::of("budget/4")
         .list([canonical])
         .text(&budget.except.to_string())
-        .text(budget.count.label())
+        .text(budget.count.into_str())
         .number(budget.expose.into())
 }
 

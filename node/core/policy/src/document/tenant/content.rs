@@ -447,7 +447,7 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
         canonical = canonical
             .text("condition/6")
             .maybe(path.as_deref().map(text))
-            .maybe(scheme.map(|scheme| text(scheme.name())))
+            .maybe(scheme.map(|scheme| text(scheme.into_str())))
             .number(host_labels.unwrap_or_default().into())
             .set(headers.iter().map(header))
             .set(queries.iter().map(query));

@@ -27,7 +27,7 @@ pub(super) fn read(document: &Table<'_>) -> Located<Mode> {
 /// Returns the mode of a document without reporting mistakes.
 pub(super) fn written(document: &Table<'_>) -> Mode {
     let name = document.entry("mode").and_then(|entry| entry.node.as_text());
-    Mode::ALL.into_iter().find(|mode| name == Some(mode.name())).unwrap_or_default()
+    Mode::ALL.into_iter().find(|mode| name == Some(mode.into_str())).unwrap_or_default()
 }
 
 /// Reads `forward_http`, which names one of `pools`. If the document `is_part`, its plan or tenant may have that pool
@@ -97,7 +97,8 @@ fn is_address(host: &str) -> bool {
 /// The permitted keys are listed, so that a new request policy is never silently ignored.
 fn report_http_keys(document: &Table<'_>, mode: Mode) {
     let report = |entry: &Entry, what: &str| {
-        let message = format!("{what} needs HTTP, which nodes do not read with `mode = \"{}\"`", mode.name());
+        let message =
+            format!("{what} needs HTTP, which nodes do not read with `mode = \"{}\"`", mode.into_str());
         document.diagnostics().error_with(entry.location, message, "leave it out, or remove `mode`");
     };
     let permit = |entries: &[Entry], keys: &str| {

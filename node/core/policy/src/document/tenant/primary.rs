@@ -86,7 +86,7 @@ impl PrimaryDocument {
             .text(self.region.value.as_str())
             .text(self.pool_name())
             .list(self.cells.iter().map(|cell| Canonical::default().text(cell.value.as_str())))
-            .text(self.requests.name())
+            .text(self.requests.into_str())
             .number(self.read_after_write.as_millis() as u64)
     }
 }

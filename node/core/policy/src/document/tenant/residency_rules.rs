@@ -238,7 +238,7 @@ impl Rules {
 
     /// Returns an encoding that also covers what the [canonical one](Self::canonical) leaves out.
     pub(super) fn meaning(&self) -> Canonical {
-        self.canonical().text(self.receive.map_or("", Receive::name)).list([places(&self.other_clients.deny)])
+        self.canonical().text(self.receive.map_or("", Into::into)).list([places(&self.other_clients.deny)])
     }
 
     /// Returns the canonical encoding of the rules. It covers neither `receive = "any"` nor what they inherit.

@@ -287,8 +287,11 @@ impl<'d> WrittenTopUp<'d> {
             });
         };
         let Some(amount) = self.amount.value.in_unit(quota.unit).filter(|amount| *amount > 0) else {
-            let value =
-                format!("{} is no amount of {} that `{name}` can get", self.amount.value, quota.unit.label());
+            let value = format!(
+                "{} is no amount of {} that `{name}` can get",
+                self.amount.value,
+                quota.unit.into_str()
+            );
             return Err(Located { value, location: self.amount.location });
         };
         if let Some(Located { location, .. }) = &self.consumer

@@ -3,7 +3,9 @@
 use std::fmt;
 
 /// A system that knows the addresses and ports of services.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// `into_str` returns the name in documents, settings and metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Registry {
     Kubernetes,
     Consul,
@@ -25,20 +27,10 @@ pub struct Service {
 impl Registry {
     pub const ALL: [Self; 4] = [Self::Kubernetes, Self::Consul, Self::Eureka, Self::Srv];
 
-    /// Returns the name in documents, settings and metrics.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Kubernetes => "kubernetes",
-            Self::Consul => "consul",
-            Self::Eureka => "eureka",
-            Self::Srv => "srv",
-        }
-    }
-
     /// Returns the registry that a backend names, and the rest. `consul:8500` is a host with a port, and names none.
     pub fn split(backend: &str) -> Option<(Self, &str)> {
         let (label, rest) = backend.split_once(':')?;
-        let registry = Self::ALL.into_iter().find(|registry| registry.label() == label)?;
+        let registry = Self::ALL.into_iter().find(|registry| registry.into_str() == label)?;
         rest.parse::<u32>().is_err().then_some((registry, rest))
     }
 
@@ -94,7 +86,7 @@ impl Service {
 
 impl fmt::Display for Service {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.registry.label(), self.name)?;
+        write!(f, "{}:{}", self.registry.into_str(), self.name)?;
         self.selector.iter().try_for_each(|selector| write!(f, ":{selector}"))
     }
 }

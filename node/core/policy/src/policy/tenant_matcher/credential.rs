@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -14,11 +13,13 @@ use super::{MatchPosition, Recognition};
 use crate::rules::{ApiKeyDigest, ClaimName};
 
 /// The credentials by which a tenant claims requests.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum CredentialMatch {
     /// Bearer tokens in which the claim `name` is this string, an integer with these digits, or a list of only that.
+    #[display("claim `{name} = {value}`")]
     Claim { name: Box<str>, value: Box<str> },
     /// The API keys of all its consumers, in ascending order.
+    #[display("an API key")]
     ApiKeys(Arc<[ApiKeyDigest]>),
 }
 
@@ -138,15 +139,6 @@ fn bearer(authorization: &[u8]) -> Option<&[u8]> {
 fn unverified_claims(token: &[u8]) -> Option<Map<String, Value>> {
     let payload = str::from_utf8(token).ok()?.split('.').nth(1)?;
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload.trim_end_matches('=')).ok()?).ok()
-}
-
-impl fmt::Display for CredentialMatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Claim { name, value } => write!(f, "claim `{name} = {value}`"),
-            Self::ApiKeys(_) => f.write_str("an API key"),
-        }
-    }
 }
 
 const BEARER: &[u8] = b"bearer ";

@@ -35,12 +35,17 @@ pub struct FieldClient {
 }
 
 /// Why an exception does not hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(super) enum Obstacle {
+    #[display("the client's country is unknown")]
     UnknownCountry,
+    #[display("the client is in {_0}")]
     Client(Country),
+    #[display("this edge is elsewhere")]
     Edge,
+    #[display("the client is not such a consumer")]
     Consumer,
+    #[display("the client lacks a scope")]
     Scope,
 }
 
@@ -122,17 +127,5 @@ impl fmt::Display for Exception {
         ];
         let given = parts.iter().filter(|(_, list)| !list.is_empty());
         f.write_str(&given.map(|(word, list)| format!("{word} {list}")).collect::<Vec<_>>().join(" "))
-    }
-}
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownCountry => f.write_str("the client's country is unknown"),
-            Self::Client(country) => write!(f, "the client is in {country}"),
-            Self::Edge => f.write_str("this edge is elsewhere"),
-            Self::Consumer => f.write_str("the client is not such a consumer"),
-            Self::Scope => f.write_str("the client lacks a scope"),
-        }
     }
 }

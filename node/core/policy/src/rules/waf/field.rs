@@ -1,19 +1,20 @@
 //! The names of the fields that the firewall can skip, such as `json:/text`.
 
-use std::fmt;
 use std::str::FromStr;
 
 use http::HeaderName;
 
 /// A field of a request.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}:{name}", self.kind.into_str())]
 pub struct WafField {
     pub kind: FieldKind,
     /// Decoded. In lower case for a header, and a pointer of RFC 6901 for JSON, in which `*` is any key or position.
     pub name: Box<str>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum FieldKind {
     Query,
     Form,
@@ -43,17 +44,6 @@ pub enum WafFieldError {
 
 impl FieldKind {
     const ALL: [Self; 6] = [Self::Query, Self::Form, Self::Cookie, Self::Header, Self::Json, Self::File];
-
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Query => "query",
-            Self::Form => "form",
-            Self::Cookie => "cookie",
-            Self::Header => "header",
-            Self::Json => "json",
-            Self::File => "file",
-        }
-    }
 }
 
 impl WafField {
@@ -91,15 +81,9 @@ impl FromStr for WafField {
     fn from_str(text: &str) -> Result<Self, WafFieldError> {
         let (label, name) = text.split_once(':').ok_or(WafFieldError::Kind)?;
         Self::new(
-            FieldKind::ALL.into_iter().find(|kind| kind.label() == label).ok_or(WafFieldError::Kind)?,
+            FieldKind::ALL.into_iter().find(|kind| kind.into_str() == label).ok_or(WafFieldError::Kind)?,
             name,
         )
-    }
-}
-
-impl fmt::Display for WafField {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.kind.label(), self.name)
     }
 }
 

@@ -12,7 +12,7 @@ impl fmt::Display for Audit {
         writeln!(f, "tenant   {}", escaped(&self.tenant_text()))?;
         writeln!(f, "period   {}", self.period)?;
         writeln!(f, "fleet    {}", escaped(self.mesh.as_deref().unwrap_or("unknown")))?;
-        writeln!(f, "verdict  {}", self.verdict.name())?;
+        writeln!(f, "verdict  {}", self.verdict.into_str())?;
         writeln!(f, "summary  {}\n", escaped(&self.headline()))?;
         for paragraph in self.explanations() {
             writeln!(f, "{}", escaped(&paragraph))?;

@@ -311,7 +311,7 @@ impl<'a> Tally<'a> {
         for (source, total) in
             self.totals.iter().filter(|(source, total)| source.region == region && total.count > 0)
         {
-            let name = if source.is_portal_page() { "portal" } else { source.kind.event.name() };
+            let name = if source.is_portal_page() { "portal" } else { source.kind.event.into_str() };
             let count = summary.counts.entry(name).or_default();
             *count = count.saturating_add(total.count);
             if let Some(forbidden) = total.forbidden() {

@@ -82,7 +82,7 @@ impl Change {
             inner("thinking", "type"),
         ];
         let hasher = &mut DefaultHasher::new();
-        format.name().hash(hasher);
+        format.into_str().hash(hasher);
         match self {
             Self::Drop(index) => {
                 let key = DISPENSABLE[usize::from(index)];

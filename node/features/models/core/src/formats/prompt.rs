@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -80,10 +80,11 @@ pub(super) enum Content<'a> {
 }
 
 /// Displays as a URL in a JSON string.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Display)]
 pub(super) enum Source<'a> {
     Url(Json<'a>),
     /// Both are escaped.
+    #[display("\"data:{media_type};base64,{data}\"")]
     Base64 {
         media_type: &'a str,
         data: &'a str,
@@ -343,15 +344,6 @@ impl<'a> Source<'a> {
                 Some(Self::Base64 { media_type: header.strip_suffix(";base64")?.split(';').next()?, data })
             }
             _ => Some(Self::Url(url)),
-        }
-    }
-}
-
-impl Display for Source<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Url(url) => url.fmt(f),
-            Self::Base64 { media_type, data } => write!(f, "\"data:{media_type};base64,{data}\""),
         }
     }
 }

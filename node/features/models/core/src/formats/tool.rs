@@ -1,7 +1,6 @@
 //! The tools that a client runs itself. A provider of another format gets each of them as a function.
 
 use std::borrow::Cow;
-use std::fmt::{self, Display};
 
 use crate::json::{Escaped, Json, Object, ObjectWriter};
 
@@ -17,7 +16,8 @@ pub(super) struct Tool<'a> {
 }
 
 /// Both parts are escaped. Displays as a JSON string, without the namespace.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}", Escaped(&self.name))]
 pub(super) struct ToolName<'a> {
     pub(super) namespace: &'a str,
     pub(super) name: Cow<'a, str>,
@@ -103,12 +103,6 @@ impl<'a> ToolName<'a> {
     /// Reads the name in a call or a choice.
     pub(super) fn of(object: &Object<'a>) -> Self {
         Self { namespace: object.get("namespace").escaped(), name: object.get("name").escaped().into() }
-    }
-}
-
-impl Display for ToolName<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Escaped(&self.name).fmt(f)
     }
 }
 

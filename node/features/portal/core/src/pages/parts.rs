@@ -5,7 +5,8 @@ use askama::filters::HtmlSafe;
 
 use crate::route::Route;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub(super) enum Tone {
     Neutral,
     Good,
@@ -19,7 +20,7 @@ pub(super) struct Link {
 }
 
 #[derive(Template)]
-#[template(source = r#"<span class="badge {{ tone.class() }}">{{ text }}</span>"#, ext = "html")]
+#[template(source = r#"<span class="badge {{ tone.into_str() }}">{{ text }}</span>"#, ext = "html")]
 pub(super) struct Badge {
     tone: Tone,
     text: String,
@@ -44,6 +45,8 @@ pub(super) struct Table {
 }
 
 /// A heading, and how the cells below it are set.
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub(super) enum Column {
     Text(&'static str),
     Number(&'static str),
@@ -62,17 +65,6 @@ pub(super) struct Cell {
 impl HtmlSafe for Badge {}
 impl HtmlSafe for Empty {}
 impl HtmlSafe for Table {}
-
-impl Tone {
-    pub(super) fn class(self) -> &'static str {
-        match self {
-            Self::Neutral => "neutral",
-            Self::Good => "good",
-            Self::Warning => "warning",
-            Self::Bad => "bad",
-        }
-    }
-}
 
 impl Link {
     pub(super) fn to(route: &Route, text: &str) -> Self {
@@ -110,14 +102,6 @@ impl Column {
     fn heading(&self) -> &'static str {
         let (Self::Text(heading) | Self::Number(heading) | Self::Code(heading)) = self;
         heading
-    }
-
-    fn class(&self) -> &'static str {
-        match self {
-            Self::Text(_) => "text",
-            Self::Number(_) => "number",
-            Self::Code(_) => "code",
-        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! Reads the frames of a stream.
 
-use std::fmt;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
@@ -16,27 +15,18 @@ use crate::tunnel::Session;
 use crate::tunnel::backlog::{Backlog, Chunks, Read, Watched, WatchedBody};
 
 /// The error if the next frame of a stream cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The peer sent an invalid frame.
+    #[error("{0}")]
     Frame(FramingError),
     /// The stream was reset or its connection was closed.
+    #[error("{0}")]
     Stream(quinn::ReadError),
     /// This node aborted the stream because it was read too slowly.
+    #[error("stream aborted: its reader was among the slowest of a full tunnel")]
     CutOff,
 }
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Frame(error) => error.fmt(f),
-            Self::Stream(error) => error.fmt(f),
-            Self::CutOff => f.write_str("stream aborted: its reader was among the slowest of a full tunnel"),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {}
 
 impl ReadError {
     /// Returns whether the peer had accepted the request before the stream was reset. A reset can

@@ -3,7 +3,6 @@
 //! The library's own socket prepares 32 buffers for each call, and calls again after every datagram to
 //! learn that there is no other. Both cost more than receiving the one datagram that usually arrives.
 
-use std::fmt;
 use std::future::Future;
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::SocketAddr;
@@ -176,18 +175,14 @@ impl AsyncUdpSocket for QuicSocket {
 }
 
 /// Waits until a full socket has room again, for one connection.
+#[derive(derive_more::Debug)]
 struct SendRoom {
     socket: Arc<QuicSocket>,
+    #[debug(skip)]
     waiting: Option<Writable>,
 }
 
 type Writable = Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>;
-
-impl fmt::Debug for SendRoom {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SendRoom").field("socket", &self.socket).finish_non_exhaustive()
-    }
-}
 
 impl UdpPoller for SendRoom {
     fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

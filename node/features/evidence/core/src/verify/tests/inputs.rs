@@ -143,8 +143,8 @@ fn no_mutation_is_consistent_or_panics() {
             let audit = fleet.demand(&changed, &demand);
             assert_ne!(audit.verdict, Verdict::Consistent, "seed {seed} changes {pointer}");
             assert!(
-                audit.html().contains(audit.verdict.name())
-                    && audit.to_string().contains(audit.verdict.name())
+                audit.html().contains(audit.verdict.into_str())
+                    && audit.to_string().contains(audit.verdict.into_str())
             );
             verified += 1;
         }
