@@ -124,7 +124,7 @@ fn require_role(call: &Call, role: AdminRole, reason: &str) -> Result<(), Refusa
     }
     Err(Refusal::new(
         ProblemKind::InsufficientRole,
-        format!("{reason}; use a token of the role `{}`", role.label()),
+        format!("{reason}; use a token of the role `{}`", role.into_str()),
     ))
 }
 

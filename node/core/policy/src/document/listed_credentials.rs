@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
-use std::fmt;
 
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::encoding::decode;
@@ -18,16 +17,16 @@ use crate::rules::consumers::{Consumer, Credential, KeyLocation, KeySet, TokenIs
 use crate::rules::shared::{is_pem, without_comment};
 
 /// A secret of which a document has the digest, or an authority that it trusts. Its removal revokes it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum ListedCredential {
+    #[display("the key with the digest {}..", _0.abbreviated())]
     Key(ApiKeyDigest),
     /// The fingerprint covers the user and the hash, so a hash with another salt is another credential.
-    Password {
-        user: Box<str>,
-        fingerprint: u64,
-    },
+    #[display("the password of the user `{user}`")]
+    Password { user: Box<str>, fingerprint: u64 },
     /// A CA, an issuer of tokens, or a key of that. Many consumers can share one, so the fingerprint covers the
     /// consumer too. Unlike a secret, it cannot simply be replaced, so it may be readmitted.
+    #[display("{title} of the consumer `{consumer}`")]
     Authority {
         consumer: Box<str>,
         /// How messages call it.
@@ -172,16 +171,6 @@ impl ListedCredential {
         let Self::Password { user, .. } = self else { return false };
         let with = |fingerprint| Self::Password { user: user.clone(), fingerprint };
         others.range(with(0)..=with(u64::MAX)).next().is_some()
-    }
-}
-
-impl fmt::Display for ListedCredential {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key(digest) => write!(f, "the key with the digest {}..", digest.abbreviated()),
-            Self::Password { user, .. } => write!(f, "the password of the user `{user}`"),
-            Self::Authority { consumer, title, .. } => write!(f, "{title} of the consumer `{consumer}`"),
-        }
     }
 }
 

@@ -49,8 +49,9 @@ pub struct Audit {
 }
 
 /// Ordered from the best to the gravest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Verdict {
     Consistent,
     Incomplete,
@@ -106,7 +107,7 @@ pub struct RegionSummary {
     pub permitted: Option<bool>,
     /// Whether it has records, and each proves that it has handled nothing of the tenant.
     pub saw_nothing: bool,
-    /// By [`Event::name`], without zeros. What the portal has served counts as `portal`, and not as `served`.
+    /// By [`Event::into_str`], without zeros. What the portal has served counts as `portal`, and not as `served`.
     pub counts: BTreeMap<&'static str, u64>,
     /// The counts that include violations.
     pub violated: BTreeSet<&'static str>,
@@ -208,17 +209,6 @@ pub struct NodeSummary {
     pub period: Period,
     /// Until when a checkpoint proves that they were not rewritten.
     pub checkpointed_until: Option<u64>,
-}
-
-impl Verdict {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Consistent => "consistent",
-            Self::Incomplete => "incomplete",
-            Self::Violated => "violated",
-            Self::Altered => "altered",
-        }
-    }
 }
 
 impl FindingKind {

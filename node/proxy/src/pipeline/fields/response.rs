@@ -23,8 +23,9 @@ use crate::pipeline::json_work::poll_turn;
 use crate::response_body::{FRAME_BYTES_MAX, Parts, ResponseBody};
 
 /// Why a response is not sent.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::From)]
 enum Stop {
+    #[from]
     Unreadable(Unreadable),
     /// Its body has broken off, or has not ended in time.
     Backend(Reason),
@@ -217,12 +218,6 @@ impl Memory {
         }
         self.reserved_bytes = bytes;
         Ok(())
-    }
-}
-
-impl From<Unreadable> for Stop {
-    fn from(cause: Unreadable) -> Self {
-        Self::Unreadable(cause)
     }
 }
 
