@@ -2,10 +2,11 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter};
+use std::io::{self, BufWriter};
 use std::path::Path;
 use std::time::Duration;
 
+use graticule_cli_common::input;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
@@ -62,8 +63,8 @@ async fn run_connected(mut state: State, options: &Options) -> Result<(), String
 
 fn read_recording(path: &Path) -> Result<Player, String> {
     let failed = |error: &dyn Display| format!("cannot replay {}: {error}", path.display());
-    let file = File::open(path).map_err(|error| failed(&error))?;
-    Player::read(BufReader::new(file)).map_err(|error| failed(&error))
+    let text = input::read_text(path, RECORDING_BYTES_MAX).map_err(|error| failed(&error))?;
+    Player::read(text.as_bytes()).map_err(|error| failed(&error))
 }
 
 fn create_recording(path: &Path) -> Result<Recorder<BufWriter<File>>, String> {
@@ -145,6 +146,7 @@ const FRAME_INTERVAL: Duration = Duration::from_millis(200);
 /// The capacity of the event queue.
 const EVENTS_MAX: usize = 256;
 const COMMANDS_MAX: usize = 4;
+const RECORDING_BYTES_MAX: usize = 2 << 30;
 
 #[cfg(test)]
 mod tests {

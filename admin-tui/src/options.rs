@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser};
 use graticule_cli_common::contexts::Contexts;
-use graticule_cli_common::{AccessOptions, Origin, Target};
+use graticule_cli_common::{AccessOptions, Origin, Target, input};
 
 use crate::connection::Access;
 use crate::theme::Theme;
@@ -71,7 +71,7 @@ pub fn program() -> clap::Command {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    input::read_certificates(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 fn size(text: &str) -> Result<(u16, u16), String> {

@@ -2,8 +2,9 @@
 //! DIR/report.json DIR`.
 
 use std::path::Path;
-use std::{env, fs, io};
+use std::{env, io};
 
+use graticule_cli_common::input;
 use graticule_sim::outcome::Outcome;
 use graticule_sim::report;
 
@@ -12,6 +13,8 @@ fn main() -> io::Result<()> {
     let [json, directory] = arguments.as_slice() else {
         return Err(io::Error::other("expected a report.json and a directory to write to"));
     };
-    let outcome: Outcome = serde_json::from_slice(&fs::read(json)?)?;
+    let outcome: Outcome = serde_json::from_str(&input::read_text(Path::new(json), REPORT_BYTES_MAX)?)?;
     report::write(&outcome, Path::new(directory))
 }
+
+const REPORT_BYTES_MAX: usize = 1 << 30;

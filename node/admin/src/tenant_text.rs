@@ -8,6 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, TenantText, TenantTextQuery};
+use graticule_node_base::encoding::utf8_if_text;
 use graticule_node_control::problems::tenant_index;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
@@ -65,7 +66,8 @@ impl DocumentDirectory {
 
     fn text(&self, path: &Path) -> Option<String> {
         let (bytes, _) = self.disk.read_signed(path, Source::BYTES_MAX).ok()?;
-        Some(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
+        // A document is also shown if its encoding is invalid.
+        Some(String::from_utf8_lossy(&utf8_if_text(&bytes)).into_owned())
     }
 }
 

@@ -1,12 +1,12 @@
 //! `graticule debug`: writes an archive for a bug report, without secrets or requests.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use graticule_cli_common::input;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::history::{History, HistoryChange};
 use graticule_node_api::{DebugQuery, DebugReport, Node, client};
@@ -68,10 +68,7 @@ fn check_destination(path: &Path) -> io::Result<()> {
     if path == Path::new("-") {
         return Err(io::Error::other("standard output is not supported; name a file"));
     }
-    let mut start = Vec::new();
-    if path.is_file() {
-        File::open(path)?.take(GZIP_MAGIC.len() as u64).read_to_end(&mut start)?;
-    }
+    let start = if path.is_file() { input::read_start(path, GZIP_MAGIC.len())? } else { Vec::new() };
     if start.is_empty() || start == GZIP_MAGIC {
         Ok(())
     } else {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use graticule_cli_common::input;
 use graticule_node_api::history::History;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_policy::document::written_life;
@@ -61,11 +62,11 @@ impl ExportBase {
                 "export the documents again, or delete the file to replace whatever others have changed";
             Failure::Failed(format!("{}: {problem}; {advice}", display_path(&path)))
         };
-        let text = match fs::read(&path) {
+        let text = match input::read_text(&path, BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|error| unusable(&error))?,
         };
-        let base: Self = serde_json::from_slice(&text).map_err(|error| unusable(&error))?;
+        let base: Self = serde_json::from_str(&text).map_err(|error| unusable(&error))?;
         if base.format > FORMAT {
             return Err(unusable(&"a later release has written it"));
         }
@@ -80,7 +81,7 @@ impl ExportBase {
 
     /// Reads the base of a directory, if it has a usable one, to tell which of its files were edited.
     pub(super) fn read_of_any_history(directory: &Path) -> Option<Self> {
-        let base: Self = serde_json::from_slice(&fs::read(file(directory)).ok()?).ok()?;
+        let base: Self = serde_json::from_str(&input::read_text(&file(directory), BYTES_MAX).ok()?).ok()?;
         (base.format <= FORMAT).then_some(base)
     }
 
@@ -90,7 +91,7 @@ impl ExportBase {
         let new = path.with_added_extension("new");
         let write = || {
             let text = serde_json::to_vec_pretty(self)?;
-            if fs::read(&path).is_ok_and(|known| known == text) {
+            if input::read(&path, text.len()).is_ok_and(|known| known == text) {
                 return Ok(());
             }
             fs::create_dir_all(directory.join(DIRECTORY))?;
@@ -176,6 +177,7 @@ fn file(directory: &Path) -> PathBuf {
 
 const DIRECTORY: &str = ".graticule";
 const FORMAT: u32 = 1;
+const BYTES_MAX: usize = 1 << 30;
 
 #[cfg(test)]
 mod tests {

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use graticule_cli_common::input;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_policy::document::{FleetDocument, check_fleet, starter};
 use graticule_node_policy::policy::Fleet;
@@ -100,7 +101,7 @@ fn init_with_certificate(
         files.push(NewFile::secret(authority_directory.join("ca.key"), authority.key()));
         files.push(NewFile::public(authority_directory.join("ca.pem"), authority.certificate()));
     }
-    if !fs::read(&mesh.authorities).is_ok_and(|bundle| authority.is_in(&bundle)) {
+    if !input::read_certificates(&mesh.authorities).is_ok_and(|bundle| authority.is_in(&bundle)) {
         files.push(NewFile::public(mesh.authorities, authority.certificate()));
     }
     files.push(NewFile::secret(mesh.key, issued.key));

@@ -1,10 +1,10 @@
 //! The file that `graticule invite` writes and `graticule join` reads.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
+use std::io::ErrorKind;
 use std::path::Path;
 
+use graticule_cli_common::input;
 use graticule_gossip_core::NodeName;
 use graticule_node_config::config::HostAndPort;
 use graticule_node_consensus::history::DocumentPath;
@@ -41,13 +41,19 @@ impl Invitation {
     /// Reads an untrusted file.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let name = display_path(path);
-        let mut bytes = Vec::new();
-        File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)).map_err(|error| {
-            Failure::Failed(format!(
-                "cannot read {name}: {error}; check the path, or start the node if `join` has succeeded and deleted the file"
-            ))
-        })?;
-        Self::decode(&bytes).map_err(|problem| {
+        let invitation = match input::read_text(path, BYTES_MAX) {
+            Ok(text) => Self::decode(&text),
+            Err(error) if error.kind() == ErrorKind::FileTooLarge => Err(TOO_LARGE.to_owned()),
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                return Err(Failure::with_cause(name, error));
+            }
+            Err(error) => {
+                return Err(Failure::Failed(format!(
+                    "cannot read {name}: {error}; check the path, or start the node if `join` has succeeded and deleted the file"
+                )));
+            }
+        };
+        invitation.map_err(|problem| {
             Failure::Failed(format!(
                 "{name}: {problem}; copy it again, or create another with `graticule invite` of this release"
             ))
@@ -65,19 +71,16 @@ impl Invitation {
         Ok(text)
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
-        if bytes.len() > BYTES_MAX {
-            return Err(TOO_LARGE.to_owned());
-        }
+    fn decode(text: &str) -> Result<Self, String> {
         // The parser's own message could quote the key.
         let malformed = |error: serde_json::Error| {
             format!("is not a complete invitation (line {}, column {})", error.line(), error.column())
         };
-        let format = serde_json::from_slice::<Header>(bytes).map_err(malformed)?.graticule_invitation;
+        let format = serde_json::from_str::<Header>(text).map_err(malformed)?.graticule_invitation;
         if format != Self::FORMAT {
             return Err(format!("has format {format}, expected {}", Self::FORMAT));
         }
-        let invitation: Self = serde_json::from_slice(bytes).map_err(malformed)?;
+        let invitation: Self = serde_json::from_str(text).map_err(malformed)?;
         invitation.validate()?;
         Ok(invitation)
     }

@@ -1,14 +1,13 @@
 //! The command line interface.
 
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
+use graticule_cli_common::input;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
@@ -324,11 +323,8 @@ fn overrides(
 /// Reads a file as a source of settings or documents, up to one byte more than their size limit.
 pub fn source(path: &Path) -> Result<Source, Failure> {
     let failed = |error| Failure::with_cause(format!("cannot read {}", display_path(path)), error);
-    let mut text = Vec::new();
-    // The additional byte shows that the file is too large. The file may be a pipe from another command.
-    let read =
-        File::open(path).and_then(|file| file.take(Source::BYTES_MAX as u64 + 1).read_to_end(&mut text));
-    read.map_err(failed)?;
+    // The additional byte shows that the file is too large.
+    let text = input::read_start(path, Source::BYTES_MAX + 1).map_err(failed)?;
     Ok(Source::new(display_path(path), text))
 }
 

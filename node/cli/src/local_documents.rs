@@ -1,16 +1,15 @@
 //! Reads the documents of a directory that are to be published.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use graticule_node_api::history::SignedDocument;
+use graticule_node_base::encoding::utf8_if_text;
 use graticule_node_consensus::history::{Contents, DocumentKind, DocumentPath, FILE_BYTES_MAX};
 use graticule_node_control::documents::Documents;
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_policy::document::{LoadedDocuments, with_life, written_life};
 use graticule_node_reader::diagnostics::refuse_hazards;
-use graticule_node_reader::encoding::decode;
 use graticule_node_runtime::world::World;
 
 use super::output::print_error;
@@ -126,8 +125,7 @@ pub(super) fn named_text(documents: &Documents, path: &str) -> Result<String, Fa
         return Err(unpublishable(&name, &problem));
     }
     let contents = reader.read(path, FILE_BYTES_MAX).map_err(|problem| unpublishable(&name, &problem))?;
-    let decoded = decode(&contents).map(Cow::into_owned).ok();
-    Ok(Contents(decoded.map_or(contents, Into::into)).to_text())
+    Ok(Contents(utf8_if_text(&contents).into()).to_text())
 }
 
 fn unpublishable(name: &str, problem: &str) -> Failure {

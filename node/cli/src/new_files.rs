@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
+use graticule_cli_common::input;
+
 use super::{Failure, display_path};
 
 /// A file to create.
@@ -33,7 +35,8 @@ impl NewFile {
         if fs::symlink_metadata(&self.path).is_err() {
             return Ok(false);
         }
-        if self.path.is_file() && fs::read(&self.path).is_ok_and(|contents| contents == self.text.as_bytes())
+        if self.path.is_file()
+            && input::read(&self.path, self.text.len()).is_ok_and(|contents| contents == self.text.as_bytes())
         {
             return Ok(true);
         }

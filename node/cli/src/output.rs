@@ -1,7 +1,7 @@
 //! The output and exit status of commands, of this program and of the simulator.
 
 use std::fmt;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::OnceLock;
@@ -69,6 +69,8 @@ pub(super) fn is_confirmed(question: &str) -> Result<bool, Failure> {
     print_error(question);
     let mut answer = String::new();
     io::stdin()
+        .lock()
+        .take(ANSWER_BYTES_MAX)
         .read_line(&mut answer)
         .map_err(|error| Failure::with_cause("cannot read the answer", error))?;
     Ok(["yes", "y"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes)))
@@ -123,6 +125,9 @@ pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     lines.extend(rows.iter().map(|row| line(&mut row.iter().map(String::as_str))));
     lines.join("\n")
 }
+
+/// A terminal delivers no longer lines.
+const ANSWER_BYTES_MAX: u64 = 4_096;
 
 #[cfg(test)]
 mod tests {

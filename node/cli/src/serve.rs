@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use graticule_cli_common::input::read_text;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_policy::document::load;
 use graticule_node_policy::policy::HostPattern;
@@ -88,7 +89,7 @@ impl ServeOptions {
     /// Refuses the settings of an earlier run for the other kind of host, because they are never rewritten.
     fn check_settings(&self, config: &Path) -> Result<(), Failure> {
         let shown = display_path(config);
-        let text = fs::read_to_string(config)
+        let text = read_text(config, Source::BYTES_MAX)
             .map_err(|error| Failure::with_cause(format!("cannot read {shown}"), error))?;
         // The node reports errors of syntax, with their place.
         let Ok(settings) = text.parse::<toml::Table>() else { return Ok(()) };
@@ -102,7 +103,8 @@ impl ServeOptions {
 
     /// Prints the URLs with the ports of the file, which may have been edited. The node reports invalid settings.
     fn print_local_urls(&self, config: &Path) {
-        let (Ok(text), Ok(overrides)) = (fs::read_to_string(config), run::overrides(&self.set)) else {
+        let (Ok(text), Ok(overrides)) = (read_text(config, Source::BYTES_MAX), run::overrides(&self.set))
+        else {
             return;
         };
         let (Some(parsed), _) = NodeConfig::parse(&Source::new("", text), &overrides) else { return };
@@ -163,7 +165,7 @@ impl ServeOptions {
     /// Applies changed flags to the tenant's document, unless that would undo the operator's edits.
     fn update_tenant(&self) -> Result<(), Failure> {
         let path = self.dir.join(TENANT);
-        let text = match fs::read_to_string(&path) {
+        let text = match read_text(&path, Source::BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             read => read.map_err(|error| {
                 Failure::with_cause(format!("cannot read {}", display_path(&path)), error)

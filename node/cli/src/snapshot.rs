@@ -1,10 +1,10 @@
 //! `graticule snapshot`: backups of the replicated state.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Subcommand;
+use graticule_cli_common::input;
 use graticule_node_api::client;
 use graticule_node_api::snapshots::{ArchivedSnapshot, RegionSnapshots, SnapshotQuery};
 use graticule_node_consensus::history::{Erasures, Snapshot, Timeline};
@@ -146,9 +146,7 @@ fn warn_of_unread(archives: &[RegionSnapshots]) -> bool {
 /// Reads and checks a snapshot.
 fn read(path: &Path) -> Result<(Summary, Vec<u8>), Failure> {
     let name = display_path(path);
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
+    let bytes = input::read(path, FILE_BYTES_MAX)
         .map_err(|error| Failure::with_cause(format!("cannot read {name}"), error))?;
     Ok((Summary::of(&bytes, &name)?, bytes))
 }
@@ -205,4 +203,4 @@ fn utc(time_ms: u64) -> String {
 }
 
 /// The limit of a response, and so of what `save` writes.
-const FILE_BYTES_MAX: u64 = 1 << 30;
+const FILE_BYTES_MAX: usize = 1 << 30;

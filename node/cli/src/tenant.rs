@@ -3,15 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use graticule_cli_common::input;
 use graticule_node_api::tenants::{
     Parameter, Removal, ResolvedTenant, RolloutState, TenantCall, TenantPage, TenantResource, TenantRoute,
 };
 use graticule_node_editing::{Object, from_toml, parse_object, to_toml, unmanaged};
 use graticule_node_policy::policy::TenantId;
+use graticule_node_reader::source::Source;
 use serde_json::{Value, json};
 
 use super::output::{print, print_error, print_json, table};
-use super::{AdminOptions, Failure, display_path, source};
+use super::{AdminOptions, Failure, display_path};
 
 mod certificate;
 mod change;
@@ -335,11 +337,12 @@ fn patch(id: &TenantId, patch: &Value) -> TenantCall<TenantResource> {
 }
 
 fn read_document(path: &Path) -> Result<Object, Failure> {
-    let text = source(path)?.text;
+    let text = input::read_text(path, Source::BYTES_MAX)
+        .map_err(|error| Failure::with_cause(format!("cannot read {}", display_path(path)), error))?;
     let document = if path.extension().is_some_and(|extension| extension == "json") {
-        parse_object(&text).map_err(|error| error.message)
+        parse_object(text.as_bytes()).map_err(|error| error.message)
     } else {
-        String::from_utf8(text).map_err(|error| error.to_string()).and_then(|text| from_toml(&text))
+        from_toml(&text)
     };
     document.map_err(|error| Failure::with_cause(display_path(path), error))
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
+use graticule_cli_common::input::{SMALL_FILE_BYTES_MAX, read_certificates, read_text};
 use graticule_node_api::tenants::{TenantCall, TenantProblem};
 use http::{Method, Request, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
@@ -62,8 +63,9 @@ impl Admin {
             );
         }
         let read =
-            |path: &Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-        read(&token_file)?;
+            |path: &Path| read_certificates(path).with_context(|| format!("cannot read {}", path.display()));
+        read_text(&token_file, SMALL_FILE_BYTES_MAX)
+            .with_context(|| format!("cannot read {}", token_file.display()))?;
         let tls = graticule_node_api::client_tls(ca.map(read).transpose()?.as_deref());
         let tls = tls.map_err(|error| anyhow!("cannot use --admin-ca: {error}"))?;
         let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
@@ -129,7 +131,7 @@ impl Admin {
         call: &TenantCall<T>,
     ) -> anyhow::Result<(u16, Bytes)> {
         // The file is read each time, because the kubelet replaces it.
-        let token = std::fs::read_to_string(&self.token_file).context("cannot read --token-file")?;
+        let token = read_text(&self.token_file, SMALL_FILE_BYTES_MAX).context("cannot read --token-file")?;
         let mut request = Request::builder()
             .method(call.method())
             .uri(format!("{}{}", url.to_string().trim_end_matches('/'), call.path()))

@@ -8,9 +8,7 @@ use graticule_node_config::config::NodeConfig;
 use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
 use graticule_node_policy::document::{Documents, Lives, LoadedDocuments, Publishing};
 use graticule_node_policy::policy::{Life, Policy, Tenant, TenantId};
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
-use graticule_node_reader::source::Source;
-use graticule_node_reader::source_text::Text;
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
 
 /// The lives that this node knows, and their file. New documents never wait until it is written.
@@ -111,12 +109,8 @@ impl LivesFile {
     }
 
     fn confirms(&self, directory: &Path, life: &Life) -> bool {
-        let Ok(bytes) = self.world.disk.read(&directory.join(CONFIRMATION), CONFIRMATION_BYTES_MAX) else {
-            return false;
-        };
-        let source = Source::new(CONFIRMATION, bytes);
-        Text::of(&source, &Diagnostics::new(CONFIRMATION))
-            .is_some_and(|text| text.as_str().trim().parse().as_ref() == Ok(life))
+        let text = self.world.disk.read_text(&directory.join(CONFIRMATION), CONFIRMATION_BYTES_MAX);
+        text.is_ok_and(|text| text.trim().parse().as_ref() == Ok(life))
     }
 
     fn directories(&self, tenant: &TenantId) -> impl Iterator<Item = PathBuf> {

@@ -1,6 +1,11 @@
 //! `graticule-sim show` and `graticule-sim schema`: print a scenario or the JSON schema.
 
+use std::fmt::Display;
+
+use graticule_node_base::encoding::decode;
+use graticule_node_base::size_limit::check_length;
 use graticule_node_cli::output::{Failure, print};
+use graticule_node_reader::source::Source;
 
 use super::source;
 
@@ -13,7 +18,9 @@ pub(super) struct CopyOptions {
 
 pub(super) fn scenario(options: &CopyOptions) -> Result<(), Failure> {
     let (_, source) = source::find(&options.scenario)?;
-    print(String::from_utf8_lossy(&source.text).trim_end());
+    let unusable = |error: &dyn Display| Failure::with_cause(&source.name, error);
+    check_length(source.text.len(), Source::BYTES_MAX).map_err(|error| unusable(&error))?;
+    print(decode(&source.text).map_err(|error| unusable(&error))?.trim_end());
     Ok(())
 }
 

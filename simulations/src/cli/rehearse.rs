@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::value_parser;
+use graticule_cli_common::input;
 use graticule_node_cli::output::{Failure, print, print_error, print_json};
 use graticule_node_cli::remote::RemoteAccess;
 use graticule_node_reader::source::Source;
@@ -141,13 +142,8 @@ impl RehearseOptions {
         let mut acceptances = self.accept.clone();
         let Some(path) = &self.accept_file else { return Ok(acceptances) };
         let name = path.display();
-        let bytes = World::system()
-            .disk
-            .read(path, Source::BYTES_MAX)
+        let text = input::read_text(path, Source::BYTES_MAX)
             .map_err(|error| Failure::with_cause(format!("cannot read {name}"), error))?;
-        let text = Source::new("", bytes)
-            .decoded()
-            .ok_or_else(|| Failure::with_cause(&name, "expected text in UTF-8"))?;
         for (number, line) in (1..).zip(text.lines()) {
             let entry = line.split('#').next().unwrap_or_default().trim();
             if !entry.is_empty() {

@@ -1,6 +1,5 @@
 //! Resolves the scenario argument: a file, or the name of a scenario that comes with the program.
 
-use std::fs;
 use std::path::Path;
 
 use graticule_node_cli::output::print_error;
@@ -23,7 +22,7 @@ pub(super) fn scenario(written: &str) -> Result<Scenario, Failure> {
 pub(super) fn find(written: &str) -> Result<(String, Source), Failure> {
     let path = Path::new(written);
     if path.is_file() {
-        return Ok((stem(path), read(path)?));
+        return Ok((stem(path), graticule_node_cli::source(path)?));
     }
     if path.is_dir() {
         let message = format!("`{written}` is a directory: name one of the scenarios in it");
@@ -53,10 +52,4 @@ pub(super) fn file(written: &str) -> String {
 /// Returns a file's name without its extension.
 fn stem(path: &Path) -> String {
     path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-fn read(path: &Path) -> Result<Source, Failure> {
-    let text = fs::read(path);
-    let text = text.map_err(|error| Failure::with_cause(format!("cannot read {}", path.display()), error))?;
-    Ok(Source::new(path.display().to_string(), text))
 }

@@ -89,10 +89,7 @@ impl Latest {
 
     /// Returns the keys of the document, if the tenant exists.
     pub(super) fn document(&self) -> Result<Option<Object>, Refusal> {
-        let parse = |contents: &Contents| {
-            let text = String::from_utf8_lossy(contents);
-            from_toml(text.trim_start_matches('\u{feff}'))
-        };
+        let parse = |contents: &Contents| from_toml(&String::from_utf8_lossy(contents));
         self.contents.as_ref().map(parse).transpose().map_err(|error| {
             let detail =
                 format!("the published document is no TOML ({error}); replace it with `graticule apply`");

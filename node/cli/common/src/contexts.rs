@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use crate::input::{SMALL_FILE_BYTES_MAX, read_text};
+
 /// The contents of the file.
 #[derive(Debug, Clone, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
@@ -53,7 +55,8 @@ impl Contexts {
     /// Reads a contexts file. Paths in it are relative to its directory.
     pub fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
-        let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+        let text =
+            read_text(path, SMALL_FILE_BYTES_MAX).map_err(|error| format!("cannot read {shown}: {error}"))?;
         let mut contexts = Self::parse(&text).map_err(|error| format!("{shown}:{error}"))?;
         let directory = path.parent().unwrap_or(Path::new("."));
         for context in contexts.contexts.values_mut() {
@@ -66,7 +69,6 @@ impl Contexts {
 
     /// Parses the text of a contexts file. Errors begin with line and column.
     fn parse(text: &str) -> Result<Self, String> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let contexts: Self = toml::from_str(text).map_err(|error| {
             // The library's `Display` repeats the line, which may contain a secret.
             let before = &text[..error.span().map_or(0, |span| span.start.min(text.len()))];

@@ -1,7 +1,9 @@
-//! What the programs share on the command line: how they find an admin API and notice that it is silent, and their help.
+//! What the programs share on the command line: how they find an admin API and notice that it is silent, how they read
+//! files, and their help.
 
 pub mod contexts;
 pub mod help;
+pub mod input;
 pub mod node_token;
 mod options;
 mod silence;

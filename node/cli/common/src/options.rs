@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use crate::contexts::{Context, Contexts};
+use crate::input::{SMALL_FILE_BYTES_MAX, read_text};
 
 /// The flags that select a fleet.
 #[derive(Clone, Default, clap::Args)]
@@ -109,7 +110,7 @@ impl AccessOptions {
         let token = match (&self.token, &context.token_file) {
             (Some(token), _) => Some(token.clone()),
             (None, Some(path)) => Some(
-                std::fs::read_to_string(path)
+                read_text(path, SMALL_FILE_BYTES_MAX)
                     .map_err(|error| format!("cannot read {}: {error}", path.display()))?,
             ),
             (None, None) => inherited("GRATICULE_TOKEN"),
@@ -230,6 +231,27 @@ mod tests {
         for written in ["abc def", "abc\ndef", "abc\0", "m\u{fc}nchen"] {
             let message = trimmed_token(written).unwrap_err();
             assert!(message.contains("GRATICULE_TOKEN") && !message.contains(written), "{message}");
+        }
+    }
+
+    #[test]
+    fn contexts_and_tokens_are_read_as_people_save_them() {
+        use graticule_node_base::testing::saved_forms;
+
+        let directory = tempfile::tempdir().unwrap();
+        let [path, token_path] = ["contexts.toml", "t"].map(|name| directory.path().join(name));
+        let target = || AccessOptions::default().target_in(Some(&path), |_| None);
+        for ((form, contexts), (_, token)) in saved_forms(CONTEXTS).into_iter().zip(saved_forms("mine\n")) {
+            std::fs::write(&path, contexts).unwrap();
+            std::fs::write(&token_path, token).unwrap();
+            assert_eq!(target().unwrap().token.as_deref(), Some("mine"), "{form}");
+        }
+        for (token, expected) in [
+            (b"m\xfcnchen".to_vec(), "save the file with the encoding UTF-8"),
+            (vec![b'a'; SMALL_FILE_BYTES_MAX + 1], "larger than the limit of 1048576 bytes"),
+        ] {
+            std::fs::write(&token_path, token).unwrap();
+            assert!(target().is_err_and(|message| message.ends_with(expected)), "{expected}");
         }
     }
 }

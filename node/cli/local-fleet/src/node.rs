@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use graticule_cli_common::node_token;
+use graticule_cli_common::{input, node_token};
 use graticule_node_api::Call;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::{IdentityFiles, ca};
@@ -223,7 +223,7 @@ listen = "{admin}"
 
     /// Returns its whole log.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.log_file()).unwrap_or_default()
+        input::read_text(&self.log_file(), LOG_BYTES_MAX).unwrap_or_default()
     }
 
     /// Returns the last lines of its log under a heading.
@@ -240,4 +240,5 @@ const WORKERS: u16 = 1;
 /// The number of UDP ports of every node: one for its control endpoint, and one for each worker.
 pub const MESH_PORTS: u16 = 1 + WORKERS;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const LOG_BYTES_MAX: usize = 1 << 30;
 const LOG_LINES_SHOWN: usize = 60;

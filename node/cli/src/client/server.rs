@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_cli_common::{Target, node_token};
+use graticule_cli_common::{Target, input, node_token};
 use graticule_node_api::ConnectionFault;
 use graticule_node_config::config::check_path;
 use graticule_node_runtime::world::Stream;
@@ -147,7 +147,7 @@ impl<'a> Server<'a> {
 
 fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>, Failure> {
     let path = authorities.map(|path| path.display().to_string()).unwrap_or_default();
-    let contents = authorities.map(std::fs::read).transpose().map_err(|error| {
+    let contents = authorities.map(input::read_certificates).transpose().map_err(|error| {
         let cause = check_path(&path).map_or_else(|mistake| mistake.to_string(), |()| error.to_string());
         Failure::with_cause(format!("cannot read {path}"), cause)
     })?;

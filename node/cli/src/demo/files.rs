@@ -4,9 +4,10 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{fs, io, iter};
 
+use graticule_cli_common::input;
 use graticule_gossip_core::MeshName;
 use graticule_local_fleet::{EU_CENTRAL, Node, fleet_document};
-use graticule_node_consensus::history::{Contents, DocumentPath};
+use graticule_node_consensus::history::{Contents, DocumentPath, FILE_BYTES_MAX};
 use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_control::history::{PreparedNode, prepare};
 use graticule_node_runtime::world::World;
@@ -61,7 +62,7 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
     let key = SigningKey::create(&directory.join(SIGNER_KEY)).map_err(io::Error::other)?;
     let mesh: MeshName = MESH.parse().map_err(io::Error::other)?;
     let signed = |path: String| {
-        let contents = fs::read(directory.join("documents").join(&path))?;
+        let contents = input::read(&directory.join("documents").join(&path), FILE_BYTES_MAX)?;
         let path: DocumentPath = path.parse().map_err(io::Error::other)?;
         key.sign(&mesh, path, 1, Some(Contents(contents.into()))).map_err(io::Error::other)
     };

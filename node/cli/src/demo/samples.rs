@@ -1,10 +1,10 @@
 //! Sample requests from a dozen public addresses, each sent over HTTPS through the region nearest to the address.
 
-use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_cli_common::input;
 use graticule_geo::{Country, Location, Locator};
 use graticule_local_fleet::{Node, Region};
 use graticule_node_api::{Why, WhyQuery, client};
@@ -116,7 +116,7 @@ fn nearest(fleet: &Fleet, location: Location) -> Option<&Node> {
 
 async fn request(fleet: &Fleet, edge: &Node, tenant: &Tenant, address: IpAddr) -> Result<Regions, BodyError> {
     let world = World::system();
-    let tls = tls_config(&world, &parse_listed(&fs::read(fleet.clients_authority())?)?)?;
+    let tls = tls_config(&world, &parse_listed(&input::read_certificates(&fleet.clients_authority())?)?)?;
     let url = HttpUrl::parse(&format!("https://{}", tenant.secure_host())).ok_or("invalid host")?;
     let server = Server { url: &url, tls: Some(&tls), networks: None };
     let client = HttpClient::new(world, Destinations::Any, ProxyUse::Never);

@@ -1,12 +1,12 @@
 //! `graticule evidence verify`: reads a report, the CAs and checkpoints, and shows the verdict.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use graticule_cli_common::input;
+use graticule_node_base::encoding::decode;
 use graticule_node_evidence_core::{Authorities, Checkpoint, Demand, InputError, Report, Verdict, verify};
 use graticule_node_policy::policy::{Life, TenantId};
-use graticule_node_reader::encoding::decode;
 
 use super::Month;
 use crate::output::{print, print_error, print_json};
@@ -98,18 +98,22 @@ impl VerifyOptions {
     }
 }
 
-/// Reads and parses a file, which may be a pipe, or in UTF-16, as some shells of Windows write it.
+/// Reads and parses a file. The outer error says that it cannot be read.
 fn read<T>(
     path: &Path,
     bytes_max: usize,
     parse: fn(&[u8]) -> Result<T, InputError>,
 ) -> Result<Result<T, InputError>, Failure> {
-    let contents = contents(path, bytes_max as u64).map_err(|error| unreadable(path, &error))?;
-    let contents = contents.ok_or(InputError::TooLarge { max: bytes_max >> 20, unit: "MiB" });
+    let contents = match input::read(path, bytes_max) {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            Err(InputError::TooLarge { max: bytes_max >> 20, unit: "MiB" })
+        }
+        read => Ok(read.map_err(|error| unreadable(path, &error))?),
+    };
     Ok(contents.and_then(|contents| match decode(&contents) {
         Ok(text) if text.trim().is_empty() => Err(InputError::Empty),
         Ok(text) => parse(text.as_bytes()),
-        Err(error) => Err(InputError::Damaged(error.problem.to_owned())),
+        Err(error) => Err(InputError::Damaged(error.to_string())),
     }))
 }
 
@@ -117,17 +121,6 @@ fn read<T>(
 fn altered(path: &Path, error: &InputError) -> Failure {
     print_error(format_args!("graticule: {} {error}", display_path(path)));
     Failure::Found
-}
-
-/// Returns `None` if the file is too large.
-fn contents(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
-    let file = File::open(path)?;
-    if file.metadata()?.len() > bytes_max {
-        return Ok(None);
-    }
-    let mut contents = Vec::new();
-    file.take(bytes_max + 1).read_to_end(&mut contents)?;
-    Ok((contents.len() as u64 <= bytes_max).then_some(contents))
 }
 
 fn checkpoint_files(path: &Path) -> Result<Vec<PathBuf>, Failure> {

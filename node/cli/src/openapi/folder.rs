@@ -1,9 +1,9 @@
 //! The folder from which an import may read the files that a description refers to.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use graticule_cli_common::input;
 use graticule_node_openapi_import::{Files, SOURCE_BYTES_MAX};
 
 use crate::{Failure, display_path};
@@ -74,7 +74,5 @@ impl Files for Folder {
 
 /// Reads a file up to one byte beyond the limit, which shows that it is too large.
 pub(super) fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(SOURCE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    input::read_start(path, SOURCE_BYTES_MAX + 1)
 }

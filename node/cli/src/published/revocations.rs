@@ -165,7 +165,7 @@ fn new_texts(differences: &[Difference]) -> NewTexts<'_> {
 }
 
 pub(super) fn has_suspension(text: &str) -> bool {
-    from_toml(text.trim_start_matches('\u{feff}')).is_ok_and(|document| is_suspended(&document))
+    from_toml(text).is_ok_and(|document| is_suspended(&document))
 }
 
 #[cfg(test)]

@@ -97,7 +97,7 @@ impl PublishedDocuments {
     ) {
         let path = DocumentPath::tenant(tenant);
         let mut text = earlier.to_owned();
-        let [written, last_keys] = [earlier, last].map(|text| from_toml(text.trim_start_matches('\u{feff}')));
+        let [written, last_keys] = [earlier, last].map(from_toml);
         if let (Ok(written), Ok(last_keys)) = (written, last_keys) {
             let mut document = written.clone();
             rollback.kept.extend(keep_in_rollback(&mut document, &last_keys, reach));

@@ -5,17 +5,19 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
+use graticule_cli_common::input::{self, SMALL_FILE_BYTES_MAX};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::{
     CertificateRemoval, CertificateResource, CertificateSpread, TenantCall, TenantRoute,
 };
+use graticule_node_base::encoding::decode;
 use graticule_node_policy::policy::TenantId;
 use serde_json::json;
 
 use super::change::{check_without_body, get};
 use crate::confirmation::Confirmation;
 use crate::output::{listed, print, print_error, print_json, table};
-use crate::{AdminOptions, Failure, source};
+use crate::{AdminOptions, Failure};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertificateCommand {
@@ -82,12 +84,14 @@ pub(super) fn run(command: &CertificateCommand) -> Result<(), Failure> {
     }
 }
 
-/// Reads a file as text for JSON. DER gets this label, and the node deals with other encodings.
+/// Reads a file as text for JSON. DER gets this label.
 fn text(path: &Path, label: &str) -> Result<String, Failure> {
-    let bytes = source(path)?.text;
-    let text = String::from_utf8_lossy(&bytes).replace('\0', "");
-    if bytes.first() != Some(&DER_SEQUENCE) || text.contains("-BEGIN ") {
-        return Ok(text);
+    let name = format!("cannot read {}", path.display());
+    let bytes = input::read(path, SMALL_FILE_BYTES_MAX).map_err(|error| Failure::with_cause(&name, error))?;
+    match decode(&bytes) {
+        Ok(text) => return Ok(text.into_owned()),
+        Err(_) if bytes.first() == Some(&DER_SEQUENCE) => {}
+        Err(error) => return Err(Failure::with_cause(name, error)),
     }
     if bytes.get(4..7) == Some(PKCS12_VERSION) {
         let advice = "convert it with `openssl pkcs12 -nodes -in FILE -out NEW`";

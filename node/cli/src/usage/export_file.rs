@@ -16,6 +16,8 @@ pub(super) struct ExportFile {
     name: String,
     file: Box<dyn DiskFile>,
     format: Format,
+    /// The position of the first line, behind the byte order mark that an editor may have added.
+    first_line: u64,
 }
 
 impl ExportFile {
@@ -34,7 +36,10 @@ impl ExportFile {
         let file = disk.open(path).map_err(cannot_open)?;
         let mut start = vec![0; file.length().map_err(cannot_open)?.min(LINE_BYTES_MAX as u64) as usize];
         file.read_exact_at(&mut start, 0).map_err(cannot_open)?;
-        let format = Format::of_contents(&start).or(required).unwrap_or_else(|| Format::of_name(path));
+        // Records are appended in place, so the file cannot be decoded like others, and must be UTF-8.
+        let text = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
+        let first_line = (start.len() - text.len()) as u64;
+        let format = Format::of_contents(text).or(required).unwrap_or_else(|| Format::of_name(path));
         if let Some(required) = required.filter(|required| !format.satisfies(*required)) {
             return Err(Failure::Failed(format!(
                 "{name}: the file contains {}, so {} cannot be appended; complete its export in that format, \
@@ -43,7 +48,7 @@ impl ExportFile {
                 required.name()
             )));
         }
-        Ok(Self { path: path.to_owned(), name, file, format })
+        Ok(Self { path: path.to_owned(), name, file, format, first_line })
     }
 
     /// Opens the file beside this one that gets the records of models: `usage.models.csv` for `usage.csv`.
@@ -72,7 +77,7 @@ impl ExportFile {
     pub(super) fn scan(&mut self, mut found: impl FnMut(&str, &[u8])) -> Result<(), Failure> {
         let length = self.length()?;
         let mut rest = Unscanned { format: self.format, text: Vec::new(), line: 1 };
-        for position in (0..length).step_by(READ_BYTES) {
+        for position in (self.first_line..length).step_by(READ_BYTES) {
             let buffered = rest.text.len();
             rest.text.resize(buffered + (length - position).min(READ_BYTES as u64) as usize, 0);
             self.file
@@ -115,7 +120,7 @@ impl ExportFile {
         let write = || {
             let length = self.file.length()?;
             let mut text = match self.format.header() {
-                Some(header) if length == 0 => [header, self.format.line_end()].concat(),
+                Some(header) if length == self.first_line => [header, self.format.line_end()].concat(),
                 _ => String::new(),
             };
             for record in records {
@@ -326,5 +331,20 @@ mod tests {
         let path = directory.path().join("usage.jsonl");
         let _first = ExportFile::open(&*World::system().disk, &path, None).unwrap();
         assert!(matches!(export(&path, &[]), Err(Failure::Failed(text)) if text.contains("another export")));
+    }
+
+    #[test]
+    fn export_continues_behind_a_byte_order_mark() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["usage.csv", "usage.jsonl"] {
+            let path = directory.path().join(name);
+            export(&path, &[record(1), record(2)]).unwrap();
+            let whole = fs::read_to_string(&path).unwrap();
+            fs::remove_file(&path).unwrap();
+            export(&path, &[record(1)]).unwrap();
+            fs::write(&path, format!("\u{feff}{}", fs::read_to_string(&path).unwrap())).unwrap();
+            export(&path, &[record(1), record(2)]).unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), format!("\u{feff}{whole}"), "{name}");
+        }
     }
 }

@@ -13,6 +13,8 @@ use std::num::NonZeroUsize;
 use std::path::{self, Path, PathBuf};
 use std::thread;
 
+use graticule_cli_common::input;
+
 use self::engine::Engine;
 use self::rule_set::RuleSet;
 use crate::new_files::replace_file;
@@ -56,7 +58,7 @@ pub(super) fn run(options: &ConfigOptions) -> Result<(), Failure> {
     )
     .map_err(|error| Failure::Failed(error.to_string()))?;
     fs::metadata(&options.module).map_err(|error| not_installed(&options.module, "--module", &error))?;
-    let unicode_map = fs::read(&options.unicode_map)
+    let unicode_map = input::read(&options.unicode_map, rule_set::FILE_BYTES_MAX)
         .map_err(|error| not_installed(&options.unicode_map, "--unicode-map", &error))?;
     let engine = Engine {
         directory: path_for_nginx(&options.out)?,

@@ -11,6 +11,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
 use flate2::read::GzDecoder;
+use graticule_cli_common::input;
 use graticule_node_base::text::{Hex, from_hex};
 use graticule_node_runtime::world::sha256;
 
@@ -95,11 +96,8 @@ fn read(source: &str) -> Result<Vec<u8>, Failure> {
             ))
         });
     }
-    let mut archive = Vec::new();
-    File::open(source)
-        .and_then(|file| file.take(ARCHIVE_BYTES_MAX as u64).read_to_end(&mut archive))
-        .map_err(|error| Failure::with_cause(format!("cannot read {source}"), error))?;
-    Ok(archive)
+    input::read(Path::new(source), ARCHIVE_BYTES_MAX)
+        .map_err(|error| Failure::with_cause(format!("cannot read {source}"), error))
 }
 
 /// Writes the rules and the licence. Only the last part of a path in the archive is used, and no links.
@@ -143,7 +141,8 @@ fn select(staging: &Path, unpacked: &Path, out: &Path, name: &str) -> io::Result
 fn has_files_of(directory: &Path, original: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(original)? {
         let entry = entry?;
-        if fs::read(directory.join(entry.file_name())).ok() != Some(fs::read(entry.path())?) {
+        let contents = input::read(&entry.path(), UNPACKED_BYTES_MAX as usize)?;
+        if input::read(&directory.join(entry.file_name()), contents.len()).ok() != Some(contents) {
             return Ok(false);
         }
     }

@@ -1,8 +1,9 @@
 //! `graticule waf suggest`: proposes exclusions from access logs.
 
-use std::io::{BufRead, Read};
+use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_waf_core::{Evidence, Exclusion, LogLine, Observations, Suggestion};
 
@@ -34,8 +35,12 @@ pub(super) fn run(options: &SuggestOptions) -> Result<(), Failure> {
     let mut requests = 0_u64;
     for log in &options.logs {
         input::read(log, |log| {
+            // Logs can be too large for memory, so they are decoded as a stream.
+            let mut log = BufReader::new(
+                DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(log),
+            );
             let mut text = Vec::new();
-            while (&mut *log).take(LINE_BYTES_MAX).read_until(b'\n', &mut text)? > 0 {
+            while (&mut log).take(LINE_BYTES_MAX).read_until(b'\n', &mut text)? > 0 {
                 if let Ok(line) = serde_json::from_slice::<LogLine>(&text)
                     && options.tenant.as_ref().is_none_or(|tenant| *tenant == line.tenant)
                 {

@@ -1,12 +1,13 @@
 //! `graticule waf test`: has an engine inspect a request from a file, as a node would.
 
 use std::collections::BTreeSet;
-use std::io::Read;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use bytes::Bytes;
 use graticule_node_api::WafMatch;
+use graticule_node_base::encoding::utf8_if_text;
+use graticule_node_base::size_limit::read_limited;
 use graticule_node_base::waf_outcome::{RuleMatch, Verdict, WafOutcome, WafResult};
 use graticule_node_control::documents::Documents;
 use graticule_node_http::headers::{self, Headers};
@@ -78,8 +79,8 @@ struct FieldScore {
 }
 
 pub(super) fn run(options: &TestOptions) -> Result<(), Failure> {
-    let mut text = Vec::new();
-    input::read(&options.request, |file| file.take(FILE_BYTES_MAX).read_to_end(&mut text))?;
+    // A body may be binary.
+    let text = utf8_if_text(&input::read(&options.request, |file| read_limited(file, FILE_BYTES_MAX))?);
     let mut request =
         parse(&text).map_err(|problem| Failure::with_cause(options.request.display(), problem))?;
     let world = World::system();
@@ -276,6 +277,6 @@ impl Report {
 
 const EXPECTED: &str =
     "expected a line such as `GET /search?q=a%20b HTTP/1.1`, followed by `Host` and other headers";
-const FILE_BYTES_MAX: u64 = 64 << 20;
+const FILE_BYTES_MAX: usize = 64 << 20;
 const HEADERS_MAX: usize = 1_000;
 const FIELDS_MAX: usize = 200;

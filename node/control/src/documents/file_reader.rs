@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use graticule_node_base::encoding::decode;
 use graticule_node_policy::document::FileReader;
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::parse_listed;
@@ -21,8 +22,9 @@ impl FileReader for DirectoryFiles {
         let contents =
             self.disk.read(&self.directory.join(path), bytes_max).map_err(|error| error.to_string())?;
         // Keys of the node can be next to the documents. Errors quote lines, and the history copies files.
-        // Without its NUL bytes, UTF-16 reads as ASCII.
-        let text = String::from_utf8_lossy(&contents).replace('\0', "");
+        // So a key is also looked for in the ASCII characters of a file that is not text.
+        let text =
+            decode(&contents).unwrap_or_else(|_| String::from_utf8_lossy(&contents).replace('\0', "").into());
         if text.contains(PRIVATE_KEY_LABEL) && !is_description(&text) {
             return Err("it contains a private key, and documents must not refer to such files".to_owned());
         }
@@ -52,8 +54,7 @@ impl FileReader for DirectoryFiles {
 
 /// Returns whether a text describes an API. Those have keys among their examples.
 fn is_description(text: &str) -> bool {
-    text.trim_start_matches(['\u{feff}', '\u{fffd}']).trim_start().starts_with('{')
-        && text.contains("\"openapi\"")
+    text.trim_start().starts_with('{') && text.contains("\"openapi\"")
 }
 
 /// The end of the first line of every kind of private key in PEM.

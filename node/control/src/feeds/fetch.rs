@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use graticule_node_base::encoding::utf8_if_text;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_policy::policy::Feed;
 use graticule_node_runtime::world::{Disk, World};
@@ -60,7 +61,7 @@ pub(super) async fn get(
 
 /// Returns the certificates in a PEM file.
 pub(super) fn read_authorities(disk: &dyn Disk, path: &Path) -> io::Result<Vec<Vec<u8>>> {
-    let text = disk.read(path, AUTHORITIES_BYTES_MAX)?;
+    let text = utf8_if_text(&disk.read(path, AUTHORITIES_BYTES_MAX)?);
     let all: Vec<_> = CertificateDer::pem_slice_iter(&text).flatten().map(|der| der.to_vec()).collect();
     if all.is_empty() { Err(io::Error::other("it has no certificate")) } else { Ok(all) }
 }

@@ -1,13 +1,15 @@
 //! The private key of a signer, in a file that only its owner can read.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use aws_lc_rs::signature::Ed25519KeyPair;
 use graticule_gossip_core::MeshName;
+use graticule_node_base::encoding::decode;
 use graticule_node_base::signer_key::SignerKey;
+use graticule_node_base::size_limit::read_limited;
 use graticule_node_consensus::history::{Contents, DocumentPath, Signature, SignedDocument};
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey as _};
 
@@ -47,7 +49,10 @@ impl SigningKey {
     /// Reads a key from a file.
     pub fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
-        let text = fs::read_to_string(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+        // The file may be a pipe from a store of secrets.
+        let contents = File::open(path).and_then(|file| read_limited(file, FILE_BYTES_MAX));
+        let contents = contents.map_err(|error| format!("cannot read {shown}: {error}"))?;
+        let text = decode(&contents).map_err(|error| format!("cannot read {shown}: {error}"))?;
         let advice = "expected the private key of a signer, as `graticule signer new FILE` creates it";
         let pair = KeyPair::from_pem(&text).map_err(|error| format!("{shown}: {error}; {advice}"))?;
         if pair.algorithm() == &PKCS_ED25519 {
@@ -79,8 +84,12 @@ impl SigningKey {
     }
 }
 
+const FILE_BYTES_MAX: usize = 1 << 20;
+
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -131,5 +140,16 @@ mod tests {
         assert!(SigningKey::read(&file).unwrap_err().contains("another kind"));
         fs::write(&file, "secret").unwrap();
         assert!(SigningKey::read(&file).unwrap_err().contains("graticule signer new"));
+    }
+
+    #[test]
+    fn key_is_read_as_people_save_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("signer.key");
+        let key = SigningKey::create(&file).unwrap();
+        for (form, bytes) in graticule_node_base::testing::saved_forms(&fs::read_to_string(&file).unwrap()) {
+            fs::write(&file, bytes).unwrap();
+            assert_eq!(SigningKey::read(&file).unwrap().public(), key.public(), "{form}");
+        }
     }
 }

@@ -6,6 +6,7 @@ pub mod calendar;
 pub mod client_key;
 pub mod cost;
 pub mod csv;
+pub mod encoding;
 pub mod envelope;
 pub mod hosted_tool;
 pub mod logged_failures;
@@ -20,6 +21,7 @@ pub mod retry_after;
 mod revocation;
 pub mod shares;
 pub mod signer_key;
+pub mod size_limit;
 pub mod template;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

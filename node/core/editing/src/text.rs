@@ -29,6 +29,8 @@ pub fn to_toml(id: &str, version: u64, document: &Object) -> String {
 
 /// Returns the keys of a document, without `id` and `version`. Dates become strings.
 pub fn from_toml(text: &str) -> Result<Object, String> {
+    // A stored document may begin with a byte order mark.
+    let text = text.trim_start_matches('\u{feff}');
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| error.message().to_owned())?;
     let members = table.into_iter().filter(|(key, _)| key != "id" && key != "version");
     Ok(members.map(|(key, value)| (key, to_json(value))).collect())

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use graticule_node_base::encoding::decode;
+
 use crate::document::Document;
 use crate::invalid::{BYTES_MAX, Fault, Invalid};
 use crate::operation::Operation;
@@ -43,10 +45,7 @@ impl Description {
         if text.len() > BYTES_MAX {
             return Err(Invalid::new("", Fault::TooLarge));
         }
-        let text = std::str::from_utf8(text).map_err(|error| {
-            Invalid::at(&String::from_utf8_lossy(text), error.valid_up_to(), Fault::Encoding)
-        })?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text: &str = &decode(text)?;
         if !text.trim_start().starts_with('{') {
             return Err(Invalid::at(text, 0, Fault::NotJson));
         }

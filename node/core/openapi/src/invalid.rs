@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use graticule_node_base::encoding::DecodeError;
+
 /// A mistake in a description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid {
@@ -72,6 +74,12 @@ impl Invalid {
 
     pub(crate) fn at(text: &str, offset: usize, fault: Fault) -> Self {
         Self { pointer: String::new(), place: Some(Place::of(text, offset)), fault }
+    }
+}
+
+impl From<DecodeError> for Invalid {
+    fn from(DecodeError { line, column, offset, .. }: DecodeError) -> Self {
+        Self { pointer: String::new(), place: Some(Place { line, column, offset }), fault: Fault::Encoding }
     }
 }
 

@@ -2,7 +2,6 @@
 
 pub mod diagnostics;
 mod duplicate_key;
-pub mod encoding;
 pub mod look_alike;
 mod nesting_limit;
 pub mod network_readers;

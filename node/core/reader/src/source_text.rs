@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
+use graticule_node_base::encoding::{DecodeError, decode};
+
 use super::diagnostics::{Diagnostics, Location};
-use super::encoding::decode;
 use crate::source::Source;
 
 /// The text of a document, with the offsets of its lines.
@@ -23,17 +24,10 @@ impl<'s> Text<'s> {
             diagnostics.error(Location::Document, message);
             return None;
         }
-        match decode(&source.text) {
-            Ok(text) => Some(Self::of_text(text)),
-            Err(error) => {
-                let location = Self::new(error.before).location(error.before.len());
-                diagnostics.error_with(location, error.problem, "save the file with the encoding UTF-8");
-                None
-            }
-        }
+        diagnostics.decode(&source.text).map(Self::of_text)
     }
 
-    /// Creates a text, without its byte order mark.
+    /// Creates a text, without the byte order mark that a stored document may have.
     pub fn new(text: &'s str) -> Self {
         Self::of_text(Cow::Borrowed(text.strip_prefix('\u{feff}').unwrap_or(text)))
     }
@@ -83,6 +77,17 @@ impl Source {
     pub fn decoded(&self) -> Option<String> {
         let diagnostics = Diagnostics::new(&self.name);
         Text::of(self, &diagnostics).map(|text| text.as_str().to_owned())
+    }
+}
+
+impl Diagnostics {
+    /// Decodes the contents of this file, or reports where they are not text.
+    pub fn decode<'c>(&self, contents: &'c [u8]) -> Option<Cow<'c, str>> {
+        let report = |error: DecodeError| {
+            let location = Location::Text { line: error.line as u32, column: error.column as u32 };
+            self.error_with(location, error.problem.to_string(), DecodeError::ADVICE);
+        };
+        decode(contents).map_err(report).ok()
     }
 }
 

@@ -7,9 +7,9 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use graticule_gossip_core::RegionName;
 use graticule_node_acme_core::stable_hash;
+use graticule_node_base::encoding::decode;
 use graticule_node_base::text::Hex;
 use graticule_node_config::config::AcmeAuthority;
-use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::{World, sha256};
 use graticule_node_tls::http_client::tls_config;
 use graticule_node_tls::identity::parse_listed;
@@ -35,11 +35,7 @@ pub(super) struct Binding {
 impl Authority {
     /// Reads the files of a CA. The error is for the operator.
     pub fn load(world: &World, config: &AcmeAuthority) -> Result<Self, String> {
-        let roots = config
-            .ca
-            .as_ref()
-            .map(|path| read(world, path, |contents| parse_listed(&contents)))
-            .transpose()?;
+        let roots = config.ca.as_ref().map(|path| read(world, path, parse_listed)).transpose()?;
         let binding = config.eab.as_ref().map(|eab| {
             read(world, &eab.key_file, hmac_key).map(|key| Binding {
                 id: eab.id.clone(),
@@ -73,18 +69,14 @@ impl Binding {
     }
 }
 
-fn read<T>(
-    world: &World,
-    path: &Path,
-    parse: impl FnOnce(Vec<u8>) -> Result<T, String>,
-) -> Result<T, String> {
+fn read<T>(world: &World, path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
     let contents = world.disk.read(path, FILE_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"));
-    contents.and_then(parse).map_err(|problem| format!("{} {problem}", path.display()))
+    contents.and_then(|contents| parse(&contents)).map_err(|problem| format!("{} {problem}", path.display()))
 }
 
 /// CAs show their keys in either alphabet of Base64, with or without padding.
-fn hmac_key(contents: Vec<u8>) -> Result<Vec<u8>, String> {
-    let text = Source::new("", contents).decoded().unwrap_or_default();
+fn hmac_key(contents: &[u8]) -> Result<Vec<u8>, String> {
+    let text = decode(contents).map_err(|error| format!("cannot be read: {error}"))?;
     let text = text.replace(|c: char| c.is_whitespace() || c == '=', "").replace('+', "-").replace('/', "_");
     let key = BASE64_URL_SAFE_NO_PAD.decode(text).ok().filter(|key| !key.is_empty());
     key.ok_or_else(|| "must contain only the HMAC key of the external account, in Base64".to_owned())
@@ -99,8 +91,8 @@ mod tests {
     #[test]
     fn key_of_an_external_account_is_read_as_people_save_it() {
         for text in ["-_8", "+/8=\r\n", "\u{feff}-_8\n"] {
-            assert_eq!(hmac_key(text.into()), Ok(vec![0xfb, 0xff]), "{text:?}");
+            assert_eq!(hmac_key(text.as_bytes()), Ok(vec![0xfb, 0xff]), "{text:?}");
         }
-        assert!(hmac_key("".into()).is_err() && hmac_key("key: abc".into()).is_err());
+        assert!(hmac_key(b"").is_err() && hmac_key(b"key: abc").is_err());
     }
 }

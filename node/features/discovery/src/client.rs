@@ -7,6 +7,7 @@ use crate::protocols::ResponseError;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use graticule_node_base::encoding::decode;
 use graticule_node_config::config::{NodeConfig, RegistryConfig};
 use graticule_node_http::url::BaseUrl;
 use graticule_node_policy::policy::Registry;
@@ -123,7 +124,9 @@ impl Client<'_> {
     fn credentials(&self) -> Result<Option<(&'static str, HeaderValue)>, QueryError> {
         let Some(path) = &self.config.token_file else { return Ok(None) };
         let contents = self.read("token_file", path, TOKEN_BYTES_MAX)?;
-        let token = contents.trim_ascii();
+        let text = decode(&contents)
+            .map_err(|error| self.unusable("token_file", path, &format!("cannot be read: {error}")))?;
+        let token = text.as_bytes().trim_ascii();
         let (name, value) = match self.registry {
             Registry::Consul => ("x-consul-token", token.to_vec()),
             Registry::Eureka if token.contains(&b':') => {

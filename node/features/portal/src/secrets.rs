@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use graticule_gossip_core::RegionName;
+use graticule_node_base::encoding::decode;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_policy::policy::{Policy, SecretId, Tenant};
 use graticule_node_portal_core::seal::{FleetSecret, Keys};
@@ -93,8 +94,10 @@ pub(crate) async fn client_secret(
 }
 
 fn parse_client_secret(contents: &[u8]) -> io::Result<String> {
-    let secret = str::from_utf8(contents).map(str::trim).ok().filter(|secret| !secret.is_empty());
-    secret.map(str::to_owned).ok_or_else(|| io::Error::other("expected one line of text"))
+    match decode(contents)?.trim() {
+        "" => Err(io::Error::other("expected one line of text")),
+        secret => Ok(secret.to_owned()),
+    }
 }
 
 /// Returns what a node of `region` lacks for portals, for `graticule check`.

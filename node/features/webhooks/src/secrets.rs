@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use graticule_node_base::encoding::decode;
 use graticule_node_config::config::{NodeConfig, WebhookDestination};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
@@ -76,14 +77,14 @@ fn read<T, E: Into<Cause>>(
     parse(&contents).map_err(|error| unusable(error.into()))
 }
 
-fn parse_secrets(contents: &[u8]) -> Result<Vec<hmac::Key>, InvalidSecrets> {
+fn parse_secrets(contents: &[u8]) -> Result<Vec<hmac::Key>, Cause> {
     let parse = |line: &str| {
         let encoded = line.strip_prefix("whsec_").unwrap_or(line).trim_end_matches('=');
         let secret = STANDARD_NO_PAD.decode(encoded).ok()?;
         SECRET_BYTES.contains(&secret.len()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &secret))
     };
-    let keys: Option<Vec<_>> = String::from_utf8_lossy(contents).split_whitespace().map(parse).collect();
-    keys.filter(|keys| (1..=SECRETS_MAX).contains(&keys.len())).ok_or(InvalidSecrets)
+    let keys: Option<Vec<_>> = decode(contents)?.split_whitespace().map(parse).collect();
+    keys.filter(|keys| (1..=SECRETS_MAX).contains(&keys.len())).ok_or_else(|| InvalidSecrets.into())
 }
 
 const SECRET_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
@@ -101,5 +102,13 @@ mod tests {
         assert_eq!([secret(24), secret(32) + "\r\n" + &secret(64)].map(count), [Some(1), Some(2)]);
         let wrong = [String::new(), secret(23), secret(65), secret(32).repeat(5), secret(32) + "whsec_?"];
         assert_eq!(wrong.map(count), [None; 5]);
+    }
+
+    #[test]
+    fn secrets_are_read_as_people_save_them() {
+        let text = format!("whsec_{}\n", STANDARD.encode([7; 32])).repeat(2);
+        for (form, bytes) in graticule_node_base::testing::saved_forms(&text) {
+            assert_eq!(parse_secrets(&bytes).unwrap().len(), 2, "{form}");
+        }
     }
 }

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use graticule_cli_common::input::{SMALL_FILE_BYTES_MAX, read_text};
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -70,7 +71,8 @@ impl Program {
     }
 
     pub(super) fn read(&self, path: &str) -> anyhow::Result<String> {
-        fs::read_to_string(self.directory.path().join(path)).with_context(|| format!("cannot read {path}"))
+        read_text(&self.directory.path().join(path), SMALL_FILE_BYTES_MAX)
+            .with_context(|| format!("cannot read {path}"))
     }
 
     /// Returns a new private key for signing documents.

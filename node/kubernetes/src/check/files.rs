@@ -4,8 +4,9 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::{anyhow, bail, ensure};
-use graticule_node_reader::encoding::decode;
+use anyhow::{anyhow, bail};
+use graticule_node_base::encoding::decode;
+use graticule_node_base::size_limit::read_limited;
 use serde_json::Value;
 use serde_saphyr::DuplicateKeyPolicy;
 
@@ -58,10 +59,8 @@ fn read_directory(directory: &Path, inventory: &mut Inventory) -> anyhow::Result
 }
 
 fn documents(input: impl Read) -> anyhow::Result<Vec<Value>> {
-    let mut bytes = Vec::new();
-    input.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() <= FILE_BYTES_MAX, "it has more than {} MiB", FILE_BYTES_MAX >> 20);
-    let text = decode(&bytes).map_err(|error| anyhow!(error.problem))?;
+    let bytes = read_limited(input, FILE_BYTES_MAX)?;
+    let text = decode(&bytes)?;
     // Unlike YAML, JSON needs nothing between its documents.
     if let Ok(documents) = serde_json::Deserializer::from_str(&text).into_iter().collect() {
         return Ok(documents);

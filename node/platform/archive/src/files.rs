@@ -50,11 +50,32 @@ fn read<T>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, Cause>,
 ) -> Result<T, OpenError> {
-    disk.read(path, FILE_BYTES_MAX)
+    // Every leading byte order mark is removed, because the keys of stored objects derive from the rest.
+    disk.read_text(path, FILE_BYTES_MAX)
         .map_err(Cause::from)
-        .and_then(|bytes| parse(str::from_utf8(&bytes)?.trim_start_matches('\u{feff}').trim()))
+        .and_then(|text| parse(text.trim_start_matches('\u{feff}').trim()))
         .map_err(|cause| OpenError { key, subject: path.display().to_string(), cause })
 }
 
 const SECRET_BYTES_MIN: usize = 32;
 const FILE_BYTES_MAX: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_base::testing::saved_forms;
+    use graticule_node_runtime::world::World;
+
+    use super::*;
+
+    #[test]
+    fn secret_is_the_same_however_it_is_saved() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("secret");
+        let line = "0123456789abcdef".repeat(2);
+        let marked_twice = ("two marks", format!("\u{feff}\u{feff} {line}").into_bytes());
+        for (form, bytes) in saved_forms(&format!("{line}\n")).into_iter().chain([marked_twice]) {
+            std::fs::write(&path, bytes).unwrap();
+            assert_eq!(secret(&*World::system().disk, &path).unwrap().0, line.as_bytes(), "{form}");
+        }
+    }
+}

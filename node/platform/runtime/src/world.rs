@@ -17,6 +17,7 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_atomics::Moment;
+use graticule_node_base::encoding::decode;
 use graticule_node_base::resolved::{Instance, Resolved};
 use graticule_node_base::signer_key::SignedBy;
 use graticule_node_http::forward_proxy::{ForwardProxy, ForwardProxyError};
@@ -235,6 +236,12 @@ pub trait Disk: Debug + Send + Sync {
     /// Returns the contents of a file of at most `bytes_max` bytes; a larger one is an error of kind
     /// `FileTooLarge`.
     fn read(&self, path: &Path, bytes_max: usize) -> io::Result<Vec<u8>>;
+
+    /// Like [`Disk::read`], and [decodes](decode) the contents. A file that is not text is an error of kind
+    /// `InvalidData`.
+    fn read_text(&self, path: &Path, bytes_max: usize) -> io::Result<String> {
+        Ok(decode(&self.read(path, bytes_max)?)?.into_owned())
+    }
 
     /// Like [`Disk::read`], and also returns who has signed these contents. Only documents of a history have a
     /// signer.

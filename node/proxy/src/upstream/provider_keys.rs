@@ -9,7 +9,6 @@ use std::sync::Arc;
 use graticule_node_models::credentials::Renewal;
 use graticule_node_models::{Key, KeyTable, ProviderKeys};
 use graticule_node_policy::policy::{Policy, Provider, SecretId, TenantId};
-use graticule_node_reader::encoding::decode;
 use graticule_node_runtime::world::Disk;
 
 use super::custody::Custody;
@@ -110,11 +109,10 @@ impl ProviderKeyFiles {
     /// Returns `last` if the file has not changed, so that its token stays. The error contains nothing of the file.
     fn read(&self, file: &KeyFile<'_>, last: Option<&Key>) -> io::Result<(Key, Option<Renewal>)> {
         let path = &file.path;
-        let contents = self
+        let text = self
             .disk
-            .read(path, KEY_FILE_BYTES_MAX)
+            .read_text(path, KEY_FILE_BYTES_MAX)
             .map_err(|error| unusable(path, error.kind(), format_args!("{error}; put the key there")))?;
-        let text = decode(&contents).unwrap_or_default();
         match last {
             Some(last) if last.is_of(&text) => Ok((last.clone(), None)),
             _ => Key::parse(&text, file.provider, file.owner)

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use arc_swap::ArcSwap;
 use graticule_gossip_core::RegionName;
 use graticule_node_policy::policy::{Policy, SecretId};
-use graticule_node_reader::encoding::decode;
 use graticule_node_runtime::world::Disk;
 use http::HeaderValue;
 
@@ -92,13 +91,11 @@ impl Secrets {
 /// Reads a file with one secret. The error names the file, and contains nothing of it.
 pub(super) fn read_value(disk: &dyn Disk, file: &Path) -> io::Result<HeaderValue> {
     let unusable = |kind, problem: &str| io::Error::new(kind, format!("{}: {problem}", file.display()));
-    let contents = disk
-        .read(file, SECRET_BYTES_MAX)
+    let text = disk
+        .read_text(file, SECRET_BYTES_MAX)
         .map_err(|error| unusable(error.kind(), &format!("{error}; put the header's value there")))?;
-    let value = decode(&contents).ok().and_then(|text| {
-        let line = Some(text.trim()).filter(|line| !line.is_empty() && line.is_ascii())?;
-        HeaderValue::from_str(line).ok()
-    });
+    let line = Some(text.trim()).filter(|line| !line.is_empty() && line.is_ascii());
+    let value = line.and_then(|line| HeaderValue::from_str(line).ok());
     let mut value =
         value.ok_or_else(|| unusable(io::ErrorKind::InvalidData, "expected one line of ASCII text"))?;
     value.set_sensitive(true);

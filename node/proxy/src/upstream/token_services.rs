@@ -169,10 +169,10 @@ impl Renewer {
         let disk = Arc::clone(&world.disk);
         let beginning = self.compute(recipe, move |recipe| {
             let contents = recipe.token_file.as_ref().map(|file| {
-                let read = disk.read(&file.path, RESPONSE_BYTES_MAX);
+                let read = disk.read_text(&file.path, RESPONSE_BYTES_MAX);
                 read.map_err(|error| RenewalError::TokenFile(format!("{}: {error}", file.path.display())))
             });
-            recipe.begin(contents.transpose()?.as_deref())
+            recipe.begin(contents.transpose()?.as_deref().map(str::as_bytes))
         });
         let mut progress = beginning.await?;
         for (at, exchange) in recipe.exchanges.iter().enumerate() {

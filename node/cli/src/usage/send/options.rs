@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use graticule_node_http::url::BaseUrl;
-use graticule_node_reader::encoding::decode;
 use graticule_node_reader::value_readers::parse_duration;
 use graticule_node_runtime::world::{Disk, World};
 use graticule_node_tls::http_client::{Destinations, HttpClient, ProxyUse};
@@ -133,11 +132,7 @@ fn authorization(disk: &dyn Disk, path: &Path) -> Result<HeaderValue, Failure> {
 }
 
 fn read_text(disk: &dyn Disk, path: &Path, bytes_max: usize) -> Result<String, Failure> {
-    let name = display_path(path);
-    let bytes = disk.read(path, bytes_max).map_err(|error| Failure::with_cause(&name, error))?;
-    let text = decode(&bytes)
-        .map_err(|error| Failure::Failed(format!("{name}: {}; save it as UTF-8", error.problem)))?;
-    Ok(text.into_owned())
+    disk.read_text(path, bytes_max).map_err(|error| Failure::with_cause(display_path(path), error))
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use graticule_cli_common::input;
+use graticule_node_base::encoding::utf8_if_text;
+
 /// A complete rule set of a supported version.
 #[derive(Debug)]
 pub(super) struct RuleSet {
@@ -189,7 +192,9 @@ fn read_files(directory: &Path, suffix: &str) -> Result<BTreeMap<String, Vec<u8>
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.ends_with(suffix) && !name.starts_with('.') {
             let path = entry.path();
-            files.insert(name, fs::read(&path).map_err(|error| unreadable(&path, error))?);
+            let contents = input::read(&path, FILE_BYTES_MAX).map_err(|error| unreadable(&path, error))?;
+            // The engine matches bytes, so its patterns need not be text.
+            files.insert(name, utf8_if_text(&contents));
         }
     }
     Ok(files)
@@ -270,6 +275,7 @@ fn split_unquoted<'t>(text: &'t str, separators: &[char], quote: char) -> Vec<&'
 }
 
 const MESSAGE_BYTES_MAX: usize = 160;
+pub(super) const FILE_BYTES_MAX: usize = 64 << 20;
 const INITIALIZATION: u32 = 901;
 const EVALUATION: u32 = 949;
 /// The groups of attacks that every release of versions 3 and 4 has.

@@ -30,7 +30,7 @@ pub type Review = fn(&Description) -> Result<Vec<Objection>, Objection>;
 
 /// Imports a description that is one text. Errors call it `name`. Bytes that it gets by value are not copied.
 pub fn import_text(name: &str, bytes: impl Into<Vec<u8>>) -> Result<Imported, ImportError> {
-    run(Sources::new(name, bytes.into(), None)?, |_| Ok(Vec::new()))
+    run(Sources::new(name, &bytes.into(), None)?, |_| Ok(Vec::new()))
 }
 
 /// Imports the description whose main file has `bytes`, and the path `name` among `files`.
@@ -40,7 +40,7 @@ pub fn import(
     files: &mut dyn Files,
     review: Review,
 ) -> Result<Imported, ImportError> {
-    run(Sources::new(name, bytes.to_vec(), Some(files))?, review)
+    run(Sources::new(name, bytes, Some(files))?, review)
 }
 
 fn run(mut sources: Sources<'_>, review: Review) -> Result<Imported, ImportError> {

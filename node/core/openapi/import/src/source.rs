@@ -2,7 +2,8 @@
 
 use std::cell::OnceCell;
 
-use graticule_node_openapi::{Fault, Json, json};
+use graticule_node_base::encoding::decode;
+use graticule_node_openapi::{Fault, Invalid, Json, json};
 
 use crate::error::{Cause, ImportError, Mistake};
 use crate::identifiers::Identifiers;
@@ -17,15 +18,15 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn parse(path: &str, bytes: Vec<u8>) -> Result<Self, ImportError> {
-        let mut text = decode(bytes).map_err(|mistake| mistake.in_file(path))?;
+    pub(crate) fn parse(path: &str, bytes: &[u8]) -> Result<Self, ImportError> {
+        let mut text = text_of(path, bytes)?;
         let (root, is_json) = parse(path, &mut text).map_err(|mistake| mistake.in_file(path))?;
         Ok(Self { path: path.to_owned(), root, text, is_json, identifiers: OnceCell::new() })
     }
 
     /// Returns a file that is one string, such as the Markdown of a `description`.
-    pub(crate) fn prose(path: &str, bytes: Vec<u8>) -> Result<Self, ImportError> {
-        let root = decode(bytes).map_err(|mistake| mistake.in_file(path))?.replace("\r\n", "\n").into();
+    pub(crate) fn prose(path: &str, bytes: &[u8]) -> Result<Self, ImportError> {
+        let root = text_of(path, bytes)?.replace("\r\n", "\n").into();
         Ok(Self {
             path: path.to_owned(),
             root,
@@ -71,34 +72,10 @@ pub(crate) fn has_extension(path: &str, extensions: &[&str]) -> bool {
         .is_some_and(|(_, found)| extensions.iter().any(|known| found.eq_ignore_ascii_case(known)))
 }
 
-/// Decodes UTF-8 or UTF-16, with or without a byte order mark.
-fn decode(mut bytes: Vec<u8>) -> Result<String, Mistake> {
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => {
-            if bytes.starts_with(&[0xef, 0xbb, 0xbf]) {
-                bytes.drain(..3);
-            }
-            String::from_utf8(bytes).map_err(|error| {
-                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-                Mistake::at(&String::from_utf8_lossy(valid), valid.len(), Fault::Encoding)
-            })?
-        }
-    };
-    // The YAML parser takes NUL for the end, and would drop the rest.
-    match text.find('\0') {
-        Some(offset) => Err(Mistake::at(&text, offset, Fault::Encoding)),
-        None => Ok(text),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Mistake> {
-    let (pairs, odd) = bytes.as_chunks();
-    let mut text = String::with_capacity(pairs.len());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        let character = character.map_err(|_| Mistake::at(&text, text.len(), Fault::Encoding))?;
-        text.push(character);
-    }
-    if odd.is_empty() { Ok(text) } else { Err(Mistake::at(&text, text.len(), Fault::Encoding)) }
+fn text_of(path: &str, bytes: &[u8]) -> Result<String, ImportError> {
+    let text = decode(bytes).map_err(|error| {
+        let Invalid { place, fault, .. } = error.into();
+        Mistake { place, cause: fault.into() }.in_file(path)
+    })?;
+    Ok(text.into_owned())
 }

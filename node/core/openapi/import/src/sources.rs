@@ -37,7 +37,7 @@ pub(crate) struct Site {
 impl<'f> Sources<'f> {
     pub(crate) fn new(
         path: &str,
-        bytes: Vec<u8>,
+        bytes: &[u8],
         files: Option<&'f mut dyn Files>,
     ) -> Result<Self, ImportError> {
         let length = bytes.len();
@@ -115,7 +115,7 @@ impl<'f> Sources<'f> {
             return Err(from.error(TOO_LARGE));
         }
         let parse = if has_extension(&path, &["md", "txt"]) { Source::prose } else { Source::parse };
-        let source = Rc::new(parse(&path, bytes)?);
+        let source = Rc::new(parse(&path, &bytes)?);
         self.values += source.root.count();
         if self.values > SOURCE_VALUES_MAX {
             return Err(from.error(Fault::TooManyValues));

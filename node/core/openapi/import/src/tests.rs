@@ -35,14 +35,10 @@ fn encodings_and_line_ends_give_the_same_bundle() {
     let yaml = "# pets\n---\nopenapi: 3.0.3\ninfo:\n  title: |\n    Größe 🐕\npaths: {}\n";
     let json = "{\n\t\"openapi\": \"3.0.3\",\n\t\"info\": {\"title\": \"Größe \\ud83d\\udc15\\n\"}, \"paths\": {}\n}\n";
     let expected = r#"{"openapi":"3.0.3","info":{"title":"Größe 🐕\n"},"paths":{}}"#;
-    for text in [yaml, json].into_iter().flat_map(|text| [text.to_owned(), text.replace('\n', "\r\n")]) {
-        for text in [format!("\u{feff}{text}"), text] {
-            let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
-            for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-                assert_eq!(&**import_text("api", bytes).unwrap().description.text(), expected);
-            }
-        }
+    for (form, bytes) in [yaml, json].into_iter().flat_map(graticule_node_base::testing::saved_forms) {
+        assert_eq!(&**import_text("api", bytes).unwrap().description.text(), expected, "{form}");
     }
+    assert!(import_text("api", b"o\0p\0").unwrap_err().to_string().ends_with("save it as UTF-8"));
     let latin1 = import_text("api", b"openapi: 3.0.3\ninfo: \xe4\n").unwrap_err();
     assert_eq!(latin1.to_string(), "api:2:7: the text is not UTF-8; save it as UTF-8");
 }

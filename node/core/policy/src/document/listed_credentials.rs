@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use graticule_node_base::encoding::decode;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::encoding::decode;
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, parse};

@@ -125,7 +125,6 @@ fn parse<T: DeserializeOwned>(json: &[u8], format: Format, bytes_max: usize) -> 
     if json.iter().filter(|byte| matches!(byte, b',' | b'[')).nth(values_max).is_some() {
         return Err(InputError::TooLarge { max: values_max, unit: "values" });
     }
-    let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     serde_json::from_slice(json).map_err(|error| {
         let other_format = serde_json::from_slice::<Tagged>(json).ok();
         let other_format = other_format.and_then(|tagged| check_format(&tagged.format, format).err());

@@ -1,11 +1,13 @@
 //! Encrypts and authenticates what browsers and other nodes carry for a portal, so that any node can read it.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use graticule_node_base::encoding::decode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +60,9 @@ impl FleetSecret {
     pub const BYTES_MAX: usize = 16 << 10;
 
     pub fn parse(contents: &[u8]) -> Result<Self, WeakSecret> {
-        let text = str::from_utf8(contents).map_err(|_| WeakSecret)?;
+        // UTF-8 counts with its byte order mark, because stored teams are hashed with a key that includes it.
+        let text = str::from_utf8(contents).map(Cow::Borrowed).or_else(|_| decode(contents));
+        let text = text.map_err(|_| WeakSecret)?;
         let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         let (first, last) = lines.first().zip(lines.last()).ok_or(WeakSecret)?;
         if lines.iter().any(|line| line.len() < LINE_BYTES_MIN) {
@@ -231,6 +235,17 @@ mod tests {
         let with_short_line = "a".repeat(32) + "\nb";
         for contents in [&b""[..], b"\n \n", &[b'a'; 31], &[0xff; 64], with_short_line.as_bytes()] {
             assert_eq!(FleetSecret::parse(contents).err(), Some(WeakSecret));
+        }
+    }
+
+    #[test]
+    fn first_line_is_the_key_with_any_mark_of_utf_8() {
+        let line = "a".repeat(32);
+        for (form, bytes) in graticule_node_base::testing::saved_forms(&format!("{line}\n")) {
+            let mark = if bytes.starts_with("\u{feff}".as_bytes()) { "\u{feff}" } else { "" };
+            let key = hmac::Key::new(hmac::HMAC_SHA256, format!("{mark}{line}").as_bytes());
+            let teams = FleetSecret::parse(&bytes).unwrap().teams;
+            assert_eq!(hmac::sign(&teams, b"").as_ref(), hmac::sign(&key, b"").as_ref(), "{form}");
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use graticule_node_base::encoding::{decode, utf8_if_text};
 use graticule_node_base::redaction::loggable;
 use graticule_node_config::config::{OtlpProtocol, OtlpTarget, parse_header_lines};
 use graticule_node_runtime::world::World;
@@ -40,8 +41,8 @@ impl Credentials {
     pub(super) fn read(world: &World, target: &OtlpTarget) -> Result<Self, CredentialsError> {
         let mut headers = target.headers.clone();
         if let Some(path) = &target.headers_file {
-            headers.extend(read(world, "otlp.headers_file", path, |text| {
-                parse_header_lines(&String::from_utf8_lossy(text))
+            headers.extend(read(world, "otlp.headers_file", path, |contents| {
+                parse_header_lines(&decode(contents).map_err(|error| error.to_string())?)
                     .map_err(|error| format!("{error}; write `Name: value` on each line"))
             })?);
         }
@@ -108,7 +109,7 @@ fn read<T, E: Into<Cause>>(
     parse: impl FnOnce(&[u8]) -> Result<T, E>,
 ) -> Result<T, CredentialsError> {
     let contents = world.disk.read(path, FILE_BYTES_MAX).map_err(Cause::from);
-    let parsed = contents.and_then(|contents| parse(&contents).map_err(Into::into));
+    let parsed = contents.and_then(|contents| parse(&utf8_if_text(&contents)).map_err(Into::into));
     parsed.map_err(|source| CredentialsError { key, path: path.to_owned(), source })
 }
 

@@ -7,6 +7,7 @@ use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use graticule_node_base::size_limit::check_length;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::Errno;
 
@@ -164,14 +165,6 @@ fn open(path: &Path, bytes_max: usize) -> io::Result<io::Take<File>> {
         return Err(not_regular());
     }
     Ok(File::open(path)?.take(bytes_max as u64 + 1))
-}
-
-fn check_length(bytes: usize, bytes_max: usize) -> io::Result<()> {
-    if bytes <= bytes_max {
-        return Ok(());
-    }
-    let message = format!("larger than the limit of {bytes_max} bytes");
-    Err(io::Error::new(io::ErrorKind::FileTooLarge, message))
 }
 
 /// Returns whether a directory entry is the lock that an editor creates for an open file: a hidden

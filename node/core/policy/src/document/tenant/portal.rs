@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use graticule_node_base::RegionSet;
+use graticule_node_base::encoding::decode;
 use graticule_node_base::text::from_hex;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
@@ -190,14 +191,12 @@ fn logo(reader: &GateReader<'_>, node: &Node) -> Option<Logo> {
 
 /// The contents decide, so that no other file of the documents can be published as a logo.
 fn image_type(contents: &[u8]) -> Option<&'static str> {
-    let is_svg = |text: &str| {
-        text.trim_start_matches('\u{feff}').trim_start().starts_with('<') && text.contains("<svg")
-    };
+    let is_svg = |text: &str| text.trim_start().starts_with('<') && text.contains("<svg");
     match contents {
         [0x89, b'P', b'N', b'G', b'\r', b'\n', 0x1a, b'\n', ..] => Some("image/png"),
         [0xff, 0xd8, 0xff, ..] => Some("image/jpeg"),
         [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => Some("image/webp"),
-        _ => str::from_utf8(contents).is_ok_and(is_svg).then_some("image/svg+xml"),
+        _ => decode(contents).is_ok_and(|text| is_svg(&text)).then_some("image/svg+xml"),
     }
 }
 

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
+use graticule_node_base::encoding::decode;
 use graticule_node_openapi::{BYTES_MAX, Description, breaking_changes};
 use graticule_node_reader::diagnostics::Location;
-use graticule_node_reader::encoding::decode;
 use graticule_node_validation::{Formats, SchemaError, Validator};
 
 use super::file_reader::{DescriptionUse, FileReader};
@@ -163,7 +163,7 @@ pub(super) fn digest_of(loaded: &Loaded) -> Option<Digest> {
 fn compile(contents: &[u8], digest: Digest) -> Result<CompiledApi, DescriptionError> {
     let invalid =
         |location: Location, message: String| DescriptionError::Invalid { digest, location, message };
-    let text = decode(contents).map_err(|error| invalid(Location::Document, error.problem.to_owned()))?;
+    let text = decode(contents).map_err(|error| invalid(Location::Document, error.to_string()))?;
     let description = Description::read(text.as_bytes()).map_err(|error| {
         let location = error.place.as_ref().map_or(Location::Document, |place| Location::Text {
             line: place.line as u32,

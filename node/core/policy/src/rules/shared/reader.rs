@@ -6,8 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
-use graticule_node_reader::encoding::decode;
-use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{file_path, text};
 
@@ -161,14 +159,7 @@ impl<'r> GateReader<'r> {
         parse: impl FnOnce(&str, &Diagnostics) -> Option<T>,
     ) -> Option<T> {
         let diagnostics = Diagnostics::new(&self.files.reader()?.name(&named.path));
-        let parsed = match decode(&named.file.contents) {
-            Ok(text) => parse(&text, &diagnostics),
-            Err(error) => {
-                let location = Text::new(error.before).location(error.before.len());
-                diagnostics.error_with(location, error.problem, "save the file with the encoding UTF-8");
-                None
-            }
-        };
+        let parsed = diagnostics.decode(&named.file.contents).and_then(|text| parse(&text, &diagnostics));
         if !diagnostics.has_errors() {
             return parsed;
         }

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use graticule_node_base::encoding::utf8_if_text;
+
 /// The names of a hosts file with their addresses. Names are in lower case and have no final dot.
 #[derive(Debug, Default)]
 pub(super) struct Hosts(HashMap<Box<str>, Vec<IpAddr>>);
@@ -12,7 +14,7 @@ impl Hosts {
     pub(super) fn parse(contents: &[u8]) -> Self {
         let mut hosts = HashMap::<_, Vec<_>>::new();
         // A comment in another encoding must not hide the entries.
-        for line in String::from_utf8_lossy(contents).trim_start_matches('\u{feff}').lines() {
+        for line in String::from_utf8_lossy(&utf8_if_text(contents)).lines() {
             let entry = line.split('#').next().unwrap_or_default();
             let mut words = entry.split_ascii_whitespace();
             let Some(address) = words.next().and_then(|word| word.parse().ok()) else { continue };
@@ -73,5 +75,12 @@ mod tests {
         assert_eq!(found(&hosts, "other.Localhost.").unwrap(), ["127.0.0.1", "::1"]);
         assert_eq!(found(&hosts, "notlocalhost"), None);
         assert_eq!(found(&Hosts::default(), "localhost").unwrap(), ["127.0.0.1", "::1"]);
+    }
+
+    #[test]
+    fn file_is_read_as_people_save_it() {
+        for (form, bytes) in graticule_node_base::testing::saved_forms("10.0.0.1 shop\n") {
+            assert_eq!(found(&Hosts::parse(&bytes), "shop").unwrap(), ["10.0.0.1"], "{form}");
+        }
     }
 }

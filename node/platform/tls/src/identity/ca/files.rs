@@ -2,12 +2,13 @@
 //! `graticule ca`.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::SystemTime;
 
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
+use graticule_node_base::size_limit::read_limited;
 
 use super::{Authority, Issued};
 use crate::identity::pem::{self, PEM_BYTES_MAX};
@@ -97,7 +98,7 @@ pub fn load(directory: &Path) -> Result<Authority, IdentityError> {
     let certificate = directory.join(CERTIFICATE);
     let key = directory.join(KEY);
     let text = |path: &Path| match read(path) {
-        Ok(contents) => Ok(pem::text(&contents)),
+        Ok(contents) => pem::text(&contents).map_err(|error| error.at(path, INIT)),
         Err(error) => Err(cannot("be read", path, &error)),
     };
     Authority::load(&text(&certificate)?, &text(&key)?)
@@ -116,12 +117,7 @@ fn write_bundle(path: &Path, authority: &Authority) -> Result<(), IdentityError>
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut contents = Vec::new();
-    File::open(path)?.take(PEM_BYTES_MAX as u64 + 1).read_to_end(&mut contents)?;
-    if contents.len() > PEM_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "too large for a PEM file"));
-    }
-    Ok(contents)
+    read_limited(File::open(path)?, PEM_BYTES_MAX)
 }
 
 /// Writes a file atomically. It has the given mode from the beginning, so that a key is never readable
