@@ -1,11 +1,11 @@
 //! Starts the console in the mode that its options select: connected to a fleet, or replaying a recording.
 
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter};
+use std::io::{self, BufWriter};
 use std::path::Path;
 use std::time::Duration;
 
-use graticule_cli_common::stop_signal;
+use graticule_cli_common::{input, stop_signal};
 use tokio::signal::unix::SignalKind;
 use tokio::sync::{mpsc, watch};
 
@@ -64,8 +64,9 @@ async fn run_connected(mut state: State, options: &Options) -> Result<(), Consol
 
 fn read_recording(path: &Path) -> Result<Player, ConsoleError> {
     let failed = |error| ConsoleError::Replay { path: path.to_owned(), error };
-    let file = File::open(path).map_err(RecordingError::Unopened).map_err(failed)?;
-    Player::read(BufReader::new(file)).map_err(failed)
+    let text =
+        input::read_text(path, RECORDING_BYTES_MAX).map_err(RecordingError::Unopened).map_err(failed)?;
+    Player::read(text.as_bytes()).map_err(failed)
 }
 
 fn create_recording(path: &Path) -> Result<Recorder<BufWriter<File>>, ConsoleError> {
@@ -134,6 +135,7 @@ const FRAME_INTERVAL: Duration = Duration::from_millis(200);
 /// The capacity of the event queue.
 const EVENTS_MAX: usize = 256;
 const COMMANDS_MAX: usize = 4;
+const RECORDING_BYTES_MAX: usize = 2 << 30;
 
 #[cfg(test)]
 mod tests {

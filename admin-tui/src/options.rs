@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser};
 use graticule_cli_common::contexts::Contexts;
-use graticule_cli_common::{AccessOptions, Origin, Target};
+use graticule_cli_common::{AccessOptions, Origin, Target, input};
 
 use crate::connection::{Access, AccessError};
 use crate::theme::Theme;
@@ -72,7 +72,7 @@ pub fn program() -> clap::Command {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, AccessError> {
-    std::fs::read(path).map_err(|error| AccessError::Unreadable { path: path.to_owned(), error })
+    input::read_certificates(path).map_err(|error| AccessError::Unreadable { path: path.to_owned(), error })
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

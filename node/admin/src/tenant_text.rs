@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use graticule_node_api::{TenantText, TenantTextQuery};
+use graticule_node_base::encoding::utf8_if_text;
 use graticule_node_control::problems::{ProblemKind, tenant_index};
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
@@ -61,7 +62,8 @@ impl DocumentDirectory {
 
     fn text(&self, path: &Path) -> Option<String> {
         let (bytes, _) = self.disk.read_signed(path, Source::BYTES_MAX).ok()?;
-        Some(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
+        // A document is also shown if its encoding is invalid.
+        Some(String::from_utf8_lossy(&utf8_if_text(&bytes)).into_owned())
     }
 }
 

@@ -1,8 +1,9 @@
-//! What the programs share on the command line: how they find an admin API and notice that it is silent, their help, and
-//! the signals that stop them.
+//! What the programs share on the command line: how they find an admin API and notice that it is silent, how they read
+//! files, their help, and the signals that stop them.
 
 pub mod contexts;
 pub mod help;
+pub mod input;
 pub mod node_token;
 mod options;
 mod signals;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use graticule_node_base::encoding::decode;
 use graticule_node_policy::document::{FileError, FileReader};
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::parse_listed;
@@ -20,8 +21,9 @@ impl FileReader for DirectoryFiles {
     fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, FileError> {
         let contents = self.disk.read(&self.directory.join(path), bytes_max)?;
         // Keys of the node can be next to the documents. Errors quote lines, and the history copies files.
-        // Without its NUL bytes, UTF-16 reads as ASCII.
-        let text = String::from_utf8_lossy(&contents).replace('\0', "");
+        // So a key is also looked for in the ASCII characters of a file that is not text.
+        let text =
+            decode(&contents).unwrap_or_else(|_| String::from_utf8_lossy(&contents).replace('\0', "").into());
         if text.contains(PRIVATE_KEY_LABEL) && !is_description(&text) {
             return Err(FileError::PrivateKey);
         }
@@ -51,8 +53,7 @@ impl FileReader for DirectoryFiles {
 
 /// Returns whether a text describes an API. Those have keys among their examples.
 fn is_description(text: &str) -> bool {
-    text.trim_start_matches(['\u{feff}', '\u{fffd}']).trim_start().starts_with('{')
-        && text.contains("\"openapi\"")
+    text.trim_start().starts_with('{') && text.contains("\"openapi\"")
 }
 
 /// The end of the first line of every kind of private key in PEM.

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
+use graticule_node_base::encoding::decode;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::encoding::decode;
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, parse};
