@@ -1,7 +1,7 @@
 //! The calls of models that a request has caused, as a part of its line in the access log.
 
 use graticule_node_base::cost::Cost;
-use graticule_node_base::model::{ServiceTier, Tokens};
+use graticule_node_base::model::Tokens;
 
 use super::json::{Object, key};
 

@@ -1,7 +1,5 @@
 //! The time that a report is about.
 
-use std::fmt;
-
 use graticule_node_base::{calendar, utc};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_node_api::Problem;
 use graticule_node_policy::policy::TenantId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Mutex as Lane;
 use tokio::time::timeout;
 

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::document::TenantDocument;
 use crate::document::tenant::ADDRESSES;
-use crate::policy::{AddressMask, ListenerName, ModelTarget, RequestLimits, SpillScope};
+use crate::policy::{AddressMask, ListenerName, ModelTarget, RequestLimits};
 
 /// Returns the differences between two versions of a tenant.
 pub(super) fn differences(

@@ -99,8 +99,8 @@ fn what_a_deleted_consumer_leaves_behind_loads_but_is_a_hazard() {
 struct Deleted;
 
 impl crate::document::FileReader for Deleted {
-    fn read(&self, _: &str, _: usize) -> Result<Bytes, String> {
-        Err("not found".to_owned())
+    fn read(&self, _: &str, _: usize) -> Result<Bytes, crate::document::FileError> {
+        Err(crate::document::FileError::Missing)
     }
 
     fn is_deleted(&self, _: &str) -> bool {
