@@ -194,13 +194,13 @@ impl Proposal<'_> {
         existed |= is_erasure;
         let life = self.life(tenant, &latest);
         let is_adoption = old.is_some() && !latest.is_managed();
-        let amendment =
-            Amendment::of(catalogue, tenant, self.edit, &self.call.caller, old.as_ref(), new.as_ref());
+        let caller = &self.call.caller;
+        let amendment = Amendment::of(catalogue, tenant, self.edit, caller, old.as_ref(), new.as_ref());
         let kind = DraftKind::Whole;
         let mut draft =
             Draft { latest, life, existed, result, change: None, warnings, relocation: None, kind };
         // Another owner only learns that the document is the same, also if a halt has left other versions in force.
-        if old.as_ref().is_some_and(|old| !owners::shows(&self.call.caller, old)) {
+        if old.as_ref().is_some_and(|old| !owners::shows(caller, old)) {
             return Ok(draft);
         }
         if is_same && !is_erasure && !is_adoption {
@@ -252,9 +252,8 @@ impl Proposal<'_> {
         if amended.is_some() || is_same && draft.latest.rollout.is_some() {
             return Ok(Draft { change: amended, ..draft });
         }
-        let revoked = both
-            .map(|(old, new)| revocations::revoked(self.edit, &self.call.caller, old, new))
-            .unwrap_or_default();
+        let revoked =
+            both.map(|(old, new)| revocations::revoked(self.edit, caller, old, new)).unwrap_or_default();
         let mut change = self.change(vec![revision], &revoked, Some(draft.existed), is_erasure);
         self.add_files(&mut change, uploaded, new.as_ref())?;
         change.immediate = is_routine || self.call.options.now;

@@ -334,7 +334,7 @@ async fn call_leader(mesh: &Mesh, mut candidates: VecDeque<NodeName>, request: &
             }
             Ok(response) => return response,
             Err(error) => {
-                tracing::debug!(%node, error = error.to_string(), "cannot forward a request about the history")
+                tracing::debug!(%node, error = error.to_string(), "cannot forward a request about the history");
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use graticule_node_base::encoding::decode;
+use graticule_node_base::encoding;
 
 use crate::document::Document;
 use crate::invalid::{BYTES_MAX, Fault, Invalid};
@@ -45,7 +45,7 @@ impl Description {
         if text.len() > BYTES_MAX {
             return Err(Invalid::new("", Fault::TooLarge));
         }
-        let text: &str = &decode(text)?;
+        let text: &str = &encoding::decode(text)?;
         if !text.trim_start().starts_with('{') {
             return Err(Invalid::at(text, 0, Fault::NotJson));
         }

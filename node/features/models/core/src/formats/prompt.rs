@@ -365,7 +365,7 @@ impl Members {
         self.members.push((key, value.to_string()));
     }
 
-    /// Adds how the model selects among tools, in either format of OpenAI. They differ only in how a tool is `named`.
+    /// Adds how the model selects among tools, in Chat Completions or Responses. They differ only in how a tool is `named`.
     pub(super) fn add_tool_choice(&mut self, prompt: &Prompt<'_>, named: fn(&ToolName<'_>) -> ObjectWriter) {
         match &prompt.tool_choice {
             None => {}
