@@ -1,4 +1,6 @@
-//! Confirms again and again that this node's documents are current, while a tenant has `unconfirmed_max`.
+//! Periodically confirms that this node's documents are current, while a tenant has `unconfirmed_max`. Workers refuse such a
+//! tenant's requests when the last confirmation is too old. The node asks the leader, and its peers if the leader's
+//! confirmations do not arrive.
 //!
 //! A confirmation counts from the moment of the question, and only once the node uses what the answer names. It compares
 //! no clocks of different nodes.
@@ -25,7 +27,7 @@ use crate::peer_calls::{
 };
 use crate::service::supervise;
 
-/// What the service needs that confirms the rules.
+/// The background service that obtains confirmations, and publishes them to the workers in `RuleConfirmations`.
 #[derive(Debug)]
 pub struct RuleConfirmer {
     pub shared: Arc<NodeState>,

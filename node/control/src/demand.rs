@@ -1,4 +1,5 @@
-//! Observes the demand for pools: keeps the series for forecasts, and samples where requests would fail over to.
+//! Observes the demand for pools, for the admin API and metrics. One task keeps a time series for each pool, from which
+//! demand is forecast. The other samples requests in flight, to estimate where they would fail over to.
 
 use std::io;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::service::supervise;
 
-/// What both services need. They sleep until somebody reads their estimates.
+/// The state of the two tasks that fill `DemandOutlook`. They sleep until somebody reads their estimates.
 #[derive(Debug)]
 pub struct DemandKeeper {
     pub shared: Arc<NodeState>,

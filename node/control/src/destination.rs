@@ -1,4 +1,5 @@
-//! Checks that a node can serve the tenants that are about to move to its region, and that a move may end.
+//! The calls between nodes that check a tenant's move to another region: whether a node there can serve the tenant, and
+//! whether a node is ready for the move to complete.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,11 +25,13 @@ pub struct CheckDestination {
     pub pool: Option<PoolIndex>,
 }
 
-/// Asks whether a node holds the writes for the change with this index, has none in flight, and has the keys that it may have.
+/// Asks whether a node is ready to complete the move in the change with this log index. It must hold the tenants' writes,
+/// have none in flight, and have received the certificate keys that it is permitted to have.
 #[derive(Debug)]
 pub struct ConfirmMove(pub u64);
 
-/// Why a node stands against a move, mostly with the id of a tenant. Each message continues a sentence about the node.
+/// The reason why a node objects to a move. A `String` is the id of the tenant concerned. Each message continues a sentence
+/// about the node.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 pub enum Obstacle {

@@ -1,4 +1,6 @@
-//! The list of the fleet's present and former disks, by which figures find their data or say what they lack.
+//! The list of the data directories (*disks*) that the fleet's nodes have or have had. Usage records, daily totals and call
+//! logs (together, *figures*) are stored by the node that records them. A query uses the list to find the disks that have its
+//! data, and to report the periods for which data is lost.
 //!
 //! Nodes that record anything copy the list from each other, and keep it in a file and in the archive.
 
@@ -49,7 +51,7 @@ pub struct DisksSetup<'s> {
     pub figures: Option<BTreeSet<Figures>>,
 }
 
-/// This node's copy of the list.
+/// This node's copy of the list of disks, through which usage and the call log gather figures from the fleet.
 #[derive(Debug)]
 pub struct Disks {
     pub own: DiskId,

@@ -1,4 +1,5 @@
-//! Finds out whether a node decides requests with everything that a history had at some moment.
+//! Finds out whether nodes already route requests with the documents of a given entry of the history, or of a later one. The
+//! admin API and the tenant API use this to list the nodes that have not confirmed a change.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::peer_calls::{
     Peers,
 };
 
-/// The last entry of a history, with what tells it from that of a fork or another recovery.
+/// The index of a catalogue's last entry, with the catalogue's lineage. The index alone is ambiguous, because a forked or
+/// recovered history can have another entry at the same index.
 #[derive(Debug, Clone)]
 pub(super) struct Position(Progress);
 

@@ -1,5 +1,5 @@
-//! Finds the nodes that use the history up to a change. Digests of documents cannot show that while further changes
-//! arrive, because each node then passes through other states.
+//! Lists the live nodes that have applied a given change and all before it, for the admin API. Comparing digests of documents
+//! cannot show that while further changes arrive, because each node then passes through other states.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Keeps the hour in which each API key was last used, only in the regions of its tenant, and collects it from there.
+//! Records the hour in which each API key was last used. Only nodes in the regions of the key's tenant keep this, so
+//! `collect` asks those nodes and merges their replies.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,7 +22,7 @@ use crate::peer_calls::{Absent, Access, Audience, CallRefusal, CallRouter, Deadl
 use crate::regional::find_tenant;
 use crate::service::supervise;
 
-/// What the service needs that keeps the last uses.
+/// The background service that adds the workers' reports of used keys to a table, and saves it in the data directory.
 #[derive(Debug)]
 pub struct KeyUseKeeper {
     pub shared: Arc<NodeState>,

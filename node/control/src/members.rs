@@ -1,4 +1,5 @@
-//! Keeps this node's copy of the roster, in memory and in a file, and completes the view of gossip with it.
+//! Keeps this node's copy of the *roster*, the list of all present and former members of the mesh, in memory and in a file.
+//! Gossip forgets a silent node after 15 minutes, so the view that is published here adds such lost members from the roster.
 
 use std::io;
 use std::sync::Arc;

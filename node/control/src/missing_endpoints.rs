@@ -24,7 +24,7 @@ use crate::peer_calls::{
 };
 use crate::service::supervise;
 
-/// What the service needs that looks for missing endpoints.
+/// The background service that makes this node unready while a peer can serve services whose endpoints this node lacks.
 #[derive(Debug)]
 pub struct EndpointWatcher {
     pub shared: Arc<NodeState>,

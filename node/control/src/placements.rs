@@ -1,7 +1,8 @@
-//! Keeps this node's placements: in the snapshot for routing, and in a file for the next start.
+//! Keeps this node's placements: in the snapshot for routing, and in a file for the next start. An *order* (`PlacementOrder`)
+//! is one state of a tenant's placement, and a later order replaces an earlier one.
 //!
-//! They are the latest of what the history, the file and other nodes have. Only forced orders are ahead of the history for
-//! long. Nodes copy those from each other until the leader has recorded them.
+//! Each tenant gets the latest order from the history, the file or another node. Only forced orders are ahead of the
+//! history for long. Nodes copy those from each other until the leader has recorded them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -38,7 +39,7 @@ pub struct PlacementStore {
     hold_starts: watch::Sender<HoldStarts>,
 }
 
-/// Since when this node has seen the writes of each tenant wait, through all phases and renewals of a hold.
+/// For each tenant whose writes are held, when this node first saw the hold. Later phases and renewals keep that time.
 #[derive(Debug, Clone, Default)]
 pub struct HoldStarts(Arc<BTreeMap<TenantId, Instant>>);
 

@@ -1,4 +1,4 @@
-//! Which regions may have the data of a tenant.
+//! Tells from a tenant's residency rules whether a region may have all of its data, some of it, or its portal.
 
 use std::sync::Arc;
 

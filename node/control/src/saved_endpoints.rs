@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::service::supervise;
 
-/// What the service needs that saves the endpoints.
+/// The background service that saves the resolved endpoints of pools in the data directory.
 #[derive(Debug)]
 pub struct EndpointKeeper {
     pub shared: Arc<NodeState>,

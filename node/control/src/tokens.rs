@@ -12,7 +12,8 @@ use http::{HeaderMap, header};
 
 use crate::problems::ProblemKind;
 
-/// The tokens in `node.toml`. Without any, every caller is an operator: the node that was called has admitted it.
+/// The admin API's tokens from `node.toml`. If there are none, every check passes: the node that the client has called has
+/// already admitted it.
 #[derive(Debug, Clone)]
 pub struct AdminTokens {
     tokens: Arc<[AdminToken]>,

@@ -1,4 +1,5 @@
-//! Publishes the weights of degraded regions, which follow from the samples of the workers.
+//! Judges the health of pools from the workers' reports, and publishes the resulting weights in the snapshot. Routing uses
+//! the weights to spill requests from degraded regions.
 
 use std::cell::RefCell;
 use std::sync::Arc;

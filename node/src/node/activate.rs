@@ -1,4 +1,4 @@
-//! Activates each new policy as soon as the state of the region's pools is known.
+//! Activates each new policy, by publishing it in the snapshot, as soon as the health of its pools in this region is known.
 
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Gives automatic certificates the fleet's name servers for DNS-01, so that neither feature knows the other.
+//! Lets the `acme` feature publish DNS-01 challenges through the name servers of the `dns` feature. The adapter is here
+//! because features must not depend on each other.
 
 use futures_util::future::LocalBoxFuture;
 use graticule_node_acme::ChallengeZone;

@@ -1,4 +1,4 @@
-//! Erases tenants on this node, for every erasure that its history has, however that has arrived.
+//! Deletes this node's data of every tenant that the history lists as erased.
 //!
 //! Each round removes all erased tenants from all stores, so many erasures share one. The file `erased` is written last,
 //! so a round that was interrupted is repeated after a restart.
@@ -22,7 +22,8 @@ use graticule_node_state::{ErasureProgress, NodeState};
 use graticule_node_usage::UsageLog;
 use tokio::time::{sleep, timeout};
 
-/// Everything in which a node keeps data of a tenant after its removal. All else has to follow the policy.
+/// The places in which a node keeps a tenant's data after the tenant's removal, and which an erasure must therefore clear.
+/// All other state has to drop a tenant when the policy does.
 pub(super) struct Stores {
     pub(super) shared: Arc<NodeState>,
     pub(super) world: World,

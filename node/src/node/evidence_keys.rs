@@ -1,4 +1,4 @@
-//! Lists the TLS keys that this node has for the hosts of tenants.
+//! Tells the recorder of residency evidence for which hosts this node has private TLS keys.
 
 use std::sync::Arc;
 

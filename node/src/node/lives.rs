@@ -1,5 +1,6 @@
-//! Keeps the lives of tenants and the versions of copied files in the data directory, and finds out whose the secret
-//! files under an id are.
+//! Saves in the data directory which incarnation (*life*) each tenant is in, and which versions of copied documents the node
+//! has seen. Secret files are stored by tenant id, so it also withholds those that may belong to an earlier tenant with that
+//! id.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Keeps the buckets of slow budgets in the data directory from a stop to the next start. No failure here
-//! prevents either of them.
+//! Saves the token buckets of slowly refilling rate limits at a stop, and restores them at the next start, so that a restart
+//! does not refill them. A failure here prevents neither the stop nor the start.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;

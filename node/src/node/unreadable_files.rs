@@ -1,4 +1,5 @@
-//! Applies residency to the files of the data directory that this node cannot read, by what their names tell.
+//! Deletes unreadable files of the data directory if residency may forbid their data in this region. Their contents are
+//! unknown, so it judges by the tenant or host in a file's name, or else by the rules of all tenants.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Follows the documents of the history from their presentation as files to the snapshot that requests are decided with.
+//! Tracks whether the documents that the history has delivered have reached the snapshot that workers route with. The history
+//! hands its documents to the reloader as if they were files; each such set is a numbered *presentation*.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -6,7 +7,8 @@ use std::sync::{Arc, Weak};
 use graticule_node_policy::policy::Policy;
 use parking_lot::{Mutex, MutexGuard};
 
-/// Presentations are numbered from 1. Several can have one policy, and not every policy is activated.
+/// The number of the presentation that the snapshot reflects, and the policies that wait for their activation. Presentations
+/// are numbered from 1. Several can result in one policy, and not every policy is activated.
 #[derive(Debug, Default)]
 pub struct DocumentsInUse(Mutex<Presentations>);
 

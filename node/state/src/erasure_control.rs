@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::NodeState;
 
+/// The erasures that the history demands, and which of them this node has carried out.
 #[derive(Debug, Default)]
 pub struct ErasureControl {
     /// Those of the history. A successor is here before it is in any policy.
@@ -15,7 +16,7 @@ pub struct ErasureControl {
     pub progress: watch::Sender<ErasureProgress>,
 }
 
-/// How far this node has got.
+/// Which erasures this node has completed, and why the others are still pending.
 #[derive(Debug, Clone, Default)]
 pub struct ErasureProgress {
     /// The erasures of which nothing is left here.
@@ -24,8 +25,8 @@ pub struct ErasureProgress {
     pub failure: Option<String>,
 }
 
-/// Tells the data of erased tenants from that of all others. It does not know later successors, so it is valid only
-/// for data that is older than itself.
+/// Tells whether stored data belongs to an erased tenant. It does not know tenants that reuse an id after this value was
+/// created, so apply it only to data that existed before then.
 #[derive(Debug)]
 pub struct ErasedLives {
     erasures: Erasures,

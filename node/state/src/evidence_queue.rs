@@ -9,7 +9,8 @@ use graticule_node_policy::policy::{ClientCountry, ModelTarget, Policy, Tenant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Requests never take its locks: workers do, about once a second.
+/// The queue in which workers hand their counts to the recorder of evidence. Requests never take its locks: workers do, about
+/// once a second.
 #[derive(Debug)]
 pub struct EvidenceQueue {
     /// The number of the last round that the recorder has begun.
@@ -25,7 +26,7 @@ pub struct EvidenceQueue {
     pub gaps: AtomicU64,
 }
 
-/// What workers have handed over.
+/// The counts that workers have handed over, and that the recorder has not taken yet.
 #[derive(Debug, Default)]
 pub struct TallyBatch {
     pub tallies: Vec<Tally>,

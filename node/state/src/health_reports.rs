@@ -1,4 +1,5 @@
-//! The queue in which workers leave the samples of graded health for the control runtime.
+//! The queue in which workers report how requests to pools have fared. The control runtime computes from the reports which
+//! regions are degraded, and how many requests to spill from them.
 
 use std::time::Duration;
 

@@ -27,7 +27,7 @@ pub struct IssuerKeys {
     pub failures: AtomicU64,
 }
 
-/// The keys of one source, and the workers' requests for more.
+/// The signing keys of one token issuer, and the workers' requests to fetch them again when a key is missing or wrong.
 #[derive(Debug)]
 pub struct Issuer {
     state: ArcSwap<IssuerState>,

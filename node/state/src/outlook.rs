@@ -1,4 +1,5 @@
-//! The estimates of future demand that the control runtime publishes. It makes only those that somebody reads.
+//! Forecasts of the demand for pools, and estimates of where requests would fail over to. The control runtime computes them
+//! only after the admin API or the metrics have asked for them.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};

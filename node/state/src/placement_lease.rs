@@ -1,11 +1,13 @@
-//! Tells workers until when they may go by this node's placements.
+//! Tells workers until when they may serve requests for this region's primaries. After that time, the node may have missed a
+//! failover, so such requests wait until the lease is renewed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use graticule_node_atomics::Moment;
 
-/// The control runtime renews it. Workers compare it with the clock, because a process that was stalled has requests before
-/// any timer has run. It never expires on a node without a history.
+/// The time until which this node's placements count as current. The control runtime renews it. Workers compare it with the
+/// clock, because a process that resumes after a stall sees requests before any timer has run. It never expires on a node
+/// without a history.
 #[derive(Debug)]
 pub struct PlacementLease {
     expiry_micros: AtomicU64,

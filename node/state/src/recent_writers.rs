@@ -1,4 +1,5 @@
-//! Remembers which clients have just written through this node, so that those without cookies read their own writes.
+//! Remembers which clients have just sent a write through this node to a tenant with a primary region. This lets clients
+//! without cookies read their own writes for the time of `read_after_write`.
 
 use std::hash::Hash;
 use std::sync::OnceLock;
@@ -7,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use graticule_node_atomics::Moment;
 use graticule_node_base::text::sip_hash;
 
-/// A table of fixed size, which is allocated at the first write. An entry has the millisecond at which it expires, and
-/// below that a tag of its writer.
+/// A lock-free hash table of fixed size, which is allocated at the first write. The high bits of an entry have the
+/// millisecond at which it expires, and the low bits a part of the client's hash.
 #[derive(Debug, Default)]
 pub struct RecentWriters(OnceLock<Box<[Bucket]>>);
 

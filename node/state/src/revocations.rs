@@ -1,4 +1,5 @@
-//! Counts the requests that workers have revoked, and passes them orders about their requests in flight.
+//! Lets the control runtime have all workers end, count or sample their requests in flight. It also counts *revocations*:
+//! requests that were ended in flight, for example because new rules forbid them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use strum::VariantArray;
 use tokio::sync::{mpsc, oneshot};
 
+/// The number of revoked requests by cause, and a channel to each worker for `ReviewOrder`s.
 #[derive(Debug, Default)]
 pub struct Revocations {
     counts: [AtomicU64; Revocation::VARIANTS.len()],

@@ -10,7 +10,8 @@ use graticule_node_routing::confirmations::Confirmations;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot};
 use graticule_node_runtime::world::Clock;
 
-/// Empty on a node without a history, whose files are current by definition.
+/// The latest confirmations that this node's documents are current. It is empty on a node without a history, whose files are
+/// current by definition.
 #[derive(Debug, Default)]
 pub struct RuleConfirmations(ArcSwapOption<Confirmations>);
 

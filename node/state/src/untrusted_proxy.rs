@@ -1,4 +1,5 @@
-//! The last request that `networks` has refused while an untrusted proxy hid its client.
+//! Remembers the last request that a tenant's `networks` refused because it came through an untrusted proxy, which hid the
+//! client's address. `graticule status` reports this as a problem.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use arc_swap::ArcSwapOption;
 use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::TenantId;
 
-/// What workers tell the diagnosis about such requests.
+/// The latest such refusal. Workers write it, and the admin API reads it for 15 minutes.
 #[derive(Debug, Default)]
 pub struct UntrustedProxy(ArcSwapOption<ProxyRefusal>);
 

@@ -14,14 +14,14 @@ use serde::{Deserialize, Serialize};
 use super::table::decode_rows;
 use super::{DiskList, Disks, Rows, Span, Table};
 
-/// Cheap to clone.
+/// Reads and writes the archived rows of disks in this region's object storage. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct DiskArchive {
     pub disks: Arc<Disks>,
     archive: Archive,
 }
 
-/// One kind of rows.
+/// A top-level folder of the archive, which has one kind of rows for all disks.
 #[derive(Debug, Clone, Copy)]
 pub struct Folder {
     pub name: &'static str,
@@ -30,7 +30,7 @@ pub struct Folder {
     pub merged_bytes_max: u64,
 }
 
-/// A bundle in a listing.
+/// The name and metadata of one archived bundle, as a listing of its folder returns them.
 #[derive(Debug, Clone)]
 pub struct Object {
     pub name: String,

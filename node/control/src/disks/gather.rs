@@ -1,4 +1,5 @@
-//! Collects figures from live nodes and from the archives of departed disks, and finds what they lack.
+//! Completes a fleet-wide query of usage or calls: adds the archived data of departed disks to the replies of live nodes, and
+//! reports the gaps for which no data is left.
 //!
 //! Each reply names its disk, and the node that asks takes each disk once. So nodes need not agree on who has departed.
 
@@ -23,7 +24,7 @@ use super::{ArchiveUse, Checkpoint, DiskList, DiskRecord, Disks, Figures, Span};
 use crate::peer_calls::{Answers, CallError, LargeJson};
 use crate::problems::panicked;
 
-/// The figures of one disk.
+/// The reply to a query for one disk: its usage or calls, with the id of the disk that they come from.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Part<T> {
     #[serde(flatten)]
@@ -40,7 +41,7 @@ struct Source {
     checkpoint: Option<Checkpoint>,
 }
 
-/// Which figures are wanted.
+/// What a query asks for: the kind of data, the period and the tenant. It decides which disks and gaps are relevant.
 #[derive(Debug, Clone)]
 pub struct Subject {
     figures: Figures,
@@ -52,6 +53,7 @@ pub struct Subject {
     regions: BTreeSet<RegionName>,
 }
 
+/// The result of a fleet-wide query: the data of each disk, and the gaps in it.
 #[derive(Debug)]
 pub struct Gathered<T> {
     /// One reply for each disk, so a name may repeat.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Checkpoint;
 
+/// All known data directories of the fleet, and the losses of recorded data. Nodes merge their copies of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskList {
     pub disks: BTreeMap<DiskId, DiskRecord>,
@@ -22,7 +23,7 @@ pub struct DiskList {
     pub(super) fleet_since_s: Option<u64>,
 }
 
-/// One data directory.
+/// The entry of one data directory: its node, when it was in service, and which kinds of data it records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskRecord {
     pub node: NodeName,
@@ -41,6 +42,7 @@ pub struct DiskRecord {
     pub archive: ArchiveUse,
 }
 
+/// A kind of data that nodes record on their own disks, and that queries gather from the whole fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Figures {
@@ -50,6 +52,7 @@ pub enum Figures {
     Calls,
 }
 
+/// Whether a disk's node has an archive, and whether it has read the list of disks in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ArchiveUse {
@@ -59,14 +62,15 @@ pub enum ArchiveUse {
     Read,
 }
 
-/// Seconds since 1970, including both ends.
+/// A period in seconds since 1970, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Span {
     pub from_s: u64,
     pub until_s: u64,
 }
 
-/// Something other than the end of a disk that has cost a region data.
+/// A period for which a region may lack recorded data although no disk is gone, for example because calls were evicted or the
+/// tenant no longer permits the region.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Loss {
     pub(super) event: Event,

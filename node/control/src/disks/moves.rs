@@ -1,4 +1,5 @@
-//! Finds the regions that tenants have left or restricted between two sets of documents.
+//! Compares two policies to find the regions that a tenant no longer permits, or permits for only some requests. Each is
+//! recorded as a `Loss`, because that region may no longer have all of the tenant's usage and calls.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! How far the region's archive has the history.
+//! Tracks up to which log entry the history is backed up in the region's archive. The *journal* is the part of that backup
+//! with the records that have changed since the last snapshot.
 
 use graticule_node_consensus::history::{Catalogue, Timeline};
 
@@ -11,7 +12,8 @@ pub(crate) struct JournalState {
     pub(crate) is_failing: bool,
 }
 
-/// The history up to an entry. As a call, it asks a node to have that in its archive, and waits a little.
+/// A position in the history, up to which the journal is or should be saved. It is also a call between nodes, which asks the
+/// receiver to save its copy of the history up to there, and waits briefly for that.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Journal {
     pub(crate) timeline: Timeline,

@@ -1,5 +1,6 @@
-//! Notices the end of a partition that has outlasted the memory of gossip. Nodes that started on its other side may never
-//! have known this one, so its cache may have missed their purges. The same holds if this one has started during a partition.
+//! Detects the end of a network partition that lasted so long that gossip forgot the nodes on its other side. Nodes that
+//! started there may never have known this one, and so sent it no cache purges. The same holds if this node started during a
+//! partition. In both cases, `MemberStore` empties the cache.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Checks who makes a call, and then passes it to its respond or forwards it.
+//! Checks who makes a call, and then passes it to its handler or forwards it.
 
 use std::fmt;
 use std::rc::Rc;

@@ -1,7 +1,8 @@
-//! Finds lost members again: dials their last addresses in turn, and resumes gossip with whoever responds.
+//! Reconnects to members that gossip considers dead or has forgotten: dials their last addresses in turn, and resumes gossip
+//! with whoever responds.
 //!
-//! The tunnels to targets are not enough. They go to a few lost members of each region, which may be gone for good, and they
-//! refuse another member that has the address now.
+//! The regular tunnels (see `targets`) are not enough. They go to a few lost members of each region, which may be gone for
+//! good, and they refuse another member that has the address now.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Compares the roster with that of one peer after the other, and copies theirs if it differs. So a node that is new or
-//! was down learns of members that are lost, have left or were forgotten, which gossip does not tell for long.
+//! Compares this node's roster of members with each peer's in turn, and merges theirs if it differs. So a node that is new or
+//! was down learns of members that are lost, have left or were forgotten, which gossip reports only briefly.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Renews the lease under which workers serve the primaries of this region, and copies the placements after an absence.
+//! Renews the `PlacementLease`, without which workers do not serve the primaries of this region. A node that was stalled or
+//! cut off may have missed a failover, so it first copies the placements from other regions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

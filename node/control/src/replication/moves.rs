@@ -1,4 +1,5 @@
-//! Puts the moves of the history into the snapshot, where they hold writes and let keys travel.
+//! Publishes in the snapshot which tenants a change is moving between regions. While a tenant is listed there, its writes are
+//! held, and its certificate keys may be copied to the new regions.
 //!
 //! A move applies from before its documents are presented until those that end it are in use. Otherwise a node could
 //! serve a write in the new region too early, or in the old one too late.
@@ -11,6 +12,7 @@ use graticule_node_policy::document::changes::Moves;
 
 use super::context::Context;
 
+/// Keeps the moves in the snapshot in step with the catalogue, and removes each only once its outcome is in use.
 pub(super) struct MoveFollower {
     context: Rc<Context>,
     /// The moves that the history has not ended.

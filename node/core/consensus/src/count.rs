@@ -1,5 +1,5 @@
-//! The count of a quota in one window, as the log has it. All its numbers only grow, so counts can be merged in any
-//! order, and any number of times.
+//! The *count* of a quota: what each node has spent of it in one window, such as a month, as recorded in the Raft log. All
+//! its numbers only grow, so counts can be merged in any order, and any number of times.
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::calendar::Window;
@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use crate::codec;
 
-/// Identifies a count. The limit is no part of it, so that another limit keeps the count.
+/// Identifies a count by its name and window. The limit is not part of the key, so changing a limit keeps the count.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct CountKey {
     #[cbor(n(0), with = "codec::text")]
@@ -20,7 +20,7 @@ pub struct CountKey {
     pub end_s: u64,
 }
 
-/// What the nodes have spent.
+/// What each node has spent and refunded of one quota in one window.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Count {
     #[n(0)]

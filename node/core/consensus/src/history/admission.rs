@@ -1,4 +1,5 @@
-//! Compares a new version of a tenant's document with those in force, which it may keep everything of.
+//! Checks a new version of a tenant's document against the limits of its signer and its plan. Only additions are checked:
+//! whatever a version in force already has may stay, even if the limits have narrowed since.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use super::hazards::{PublishedHazards, diagnostics, in_force};
 use super::signature::SignedDocument;
 use super::signer_rights::SignerRights;
 
-/// The state that the documents of one change are admitted to.
+/// The catalogue, signers, fleet document and plans against which the tenants of one change are checked.
 pub(super) struct Admissions<'a> {
     pub(super) catalogue: &'a Catalogue,
     pub(super) rights: &'a SignerRights,

@@ -1,4 +1,5 @@
-//! Checks an amendment: each of its versions may differ from the one that it replaces only in ways that need no stages.
+//! Validates an amendment, a change that replaces every version in force of a document at once. It skips the staged rollout,
+//! so each new version may differ from the one that it replaces only in ways that need none.
 
 use super::catalogue::Catalogue;
 use super::change_refusal::InvalidChange;

@@ -1,4 +1,5 @@
-//! Remembers which requests the published tenants claim, so that a change is checked without parsing all of them.
+//! Caches which requests each published tenant *claims*, such as those for its hosts. A change can then be checked for
+//! conflicts with other tenants without parsing all their documents.
 
 use graticule_node_policy::document::{ClaimedRequests, Plans};
 use graticule_node_policy::policy::{PlanName, TenantMatch};

@@ -1,5 +1,5 @@
-//! The files of documents that are loaded only to be compared. A description takes long to read, and most changes leave
-//! all descriptions as they are.
+//! Supplies the files that documents name, when the documents are loaded only to compare them before and after a change. An
+//! OpenAPI description takes long to parse, so one that the change leaves alone is represented by a digest instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 

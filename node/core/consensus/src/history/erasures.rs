@@ -1,4 +1,4 @@
-//! The tenants that were erased, and what tells their data from that of their successors.
+//! Lists the erased tenants, and distinguishes their data from that of later tenants with the same id (*successors*).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use graticule_node_policy::policy::Life;
 use graticule_node_routing::quota::CountName;
 use minicbor::{Decode, Encode};
 
-/// The last erasure of an id. It is about all lives that no later text names.
+/// The last erasure of a tenant id. It covers every life of the id that no later version of the document names.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Erasure {
     /// The index of its change.

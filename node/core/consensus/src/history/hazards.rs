@@ -1,4 +1,5 @@
-//! Refuses the hazards that a change adds to the documents in force.
+//! Refuses a change that adds a *hazard*: a finding in a document that loads, but is unsafe (`Diagnostics::hazard`). A hazard
+//! that a version in force already has is tolerated.
 
 use std::cell::OnceCell;
 use std::sync::Arc;

@@ -45,7 +45,7 @@ pub struct CallRecord {
     pub key_name: Option<String>,
 }
 
-/// The memos of one tenant, the oldest first.
+/// The accumulated memos of one tenant: its recent idempotent calls and its revoked credentials, the oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Memory {
     #[n(0)]

@@ -1,4 +1,4 @@
-//! The documents that are in force after a change.
+//! A view of the documents as they would be after a change, so that the change can be checked before it is accepted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::change_refusal::InvalidChange;
 use super::document_path::DocumentPath;
 use super::signature::SignedDocument;
 
-/// The active documents of a catalogue, some of which are replaced.
+/// The active documents of a catalogue, overlaid with new versions of some of them. The catalogue is not modified.
 #[derive(Clone)]
 pub(super) struct Outcome<'a> {
     catalogue: &'a Catalogue,

@@ -1,4 +1,5 @@
-//! Compares what documents permit before and after a change.
+//! Classifies a change by comparing what the documents permit before and after it: whether it permits more or less, or is
+//! routine. This decides, among other things, whether the change needs a staged rollout.
 
 use std::collections::BTreeSet;
 use std::slice;

@@ -1,4 +1,4 @@
-//! A signed document that the catalogue and the documents in force have in common.
+//! A reference-counted signed document, so that the catalogue and the documents in force share one copy in memory.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use super::signature::SignedDocument;
 
-/// A pointer that is encoded like its document.
+/// An `Arc` of a `SignedDocument`, with the same CBOR encoding as the document itself.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Deref)]
 #[deref(forward)]
 pub(super) struct SharedDocument(Arc<SignedDocument>);

@@ -1,4 +1,5 @@
-//! The leader's state machine for leases: when it reigns, and when its answers may be sent.
+//! The leader's state machine for leases. It begins a *reign* for each Raft term in which this node leads, and holds back
+//! each grant until a majority has confirmed that the node still leads. An *ask* is a node's request for leases.
 
 use std::collections::BTreeMap;
 

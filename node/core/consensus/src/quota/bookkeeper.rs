@@ -77,7 +77,7 @@ pub enum Contact {
     Lost,
 }
 
-/// What a node knows at one time.
+/// The inputs of the bookkeeper from the rest of the node: the catalogue, the size of the fleet, and the time.
 #[derive(Debug, Clone, Copy)]
 pub struct Surroundings<'a> {
     /// `None` if the fleet has no history.

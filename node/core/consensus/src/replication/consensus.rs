@@ -69,7 +69,8 @@ pub enum LeadershipEvent<'a> {
     Lost(&'a NodeName),
 }
 
-/// What keeps entries in the log that are to be removed.
+/// The result of `Consensus::discard_entries`, which removes the entries of erased tenants from the log: whether they are
+/// gone, or what is needed first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Discarding {
     /// Nothing: the log has none of them, and will not get them.

@@ -1,4 +1,4 @@
-//! The requests that wait for the voters.
+//! The requests that the leader answers only after their entry is applied, or after a majority has confirmed that it leads.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::consensus::Consensus;
 use crate::history::{Rejection, Response, SubmitError};
 use crate::raft::{Position, ProposalStatus, Replica, Round};
 
-/// `R` is where the response to a request goes.
+/// The requests that wait for the voters, up to a limit. `R` is the caller's handle for sending a response.
 #[derive(Debug)]
 pub struct PendingRequests<R>(Vec<PendingRequest<R>>);
 

@@ -18,7 +18,7 @@ pub(super) struct Startup {
     is_over: bool,
 }
 
-/// What the node knows at one moment.
+/// What a starting node knows about the histories of other nodes, from which it decides whether its own is current.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(super) struct Knowledge {

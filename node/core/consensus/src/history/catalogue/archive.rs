@@ -1,4 +1,5 @@
-//! Keeps earlier texts out of memory.
+//! Keeps the texts of earlier versions of documents on the node's disk rather than in memory. Despite its name, this module
+//! does not use the region's object storage.
 //!
 //! A record in memory has only an index of most of its earlier texts, and the stored record has the texts themselves.
 //! So each record is merged with the stored one when it is saved. Texts that neither has are copied from other nodes.

@@ -9,7 +9,7 @@ use super::Catalogue;
 use super::change_record::ChangeRecord;
 use super::record::{Record, RecordKey};
 
-/// Identifies a change. Two branches of a history can have the same index, but not at the same time.
+/// Identifies a change. Two branches of a history can have different changes at one index, so it includes the time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct ChangeId {
     /// The index of its entry.

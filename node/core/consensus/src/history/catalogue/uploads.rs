@@ -1,4 +1,5 @@
-//! The descriptions that were uploaded through the tenant API: who names them, and which are no longer needed.
+//! Finds the OpenAPI descriptions that were uploaded through the tenant API (*uploads*), the documents that refer to them,
+//! and the uploads that no document refers to any more.
 
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::source::MANAGED_MARK;

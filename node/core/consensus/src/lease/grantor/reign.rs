@@ -1,4 +1,5 @@
-//! The decisions of one reign: which asks count, and when leases may grow.
+//! Decides the requests for leases during one *reign*, the time in which one node leads in one Raft term. It drops late
+//! requests, and freezes leases while those of earlier leaders may exist that their holders have not reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -12,7 +12,7 @@ use crate::lease::messages::{Grant, Listing, ReignId, Unspent};
 use crate::lease::portion::{Demand, Portion, WHOLE};
 use crate::lease::rules::{Rule, enforced};
 
-/// What all accounts of a node depend on.
+/// The facts about the fleet that apply to all strict budgets of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Circumstances {
     /// The number of equal shares.

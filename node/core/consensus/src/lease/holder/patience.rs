@@ -1,5 +1,5 @@
-//! How long a node waits for an answer. Leases take a round trip to the leader, and another from there to a majority.
-//! Safety does not depend on the result.
+//! Adapts the timeout of a request for leases to the measured response times. A grant takes a round trip to the leader, and
+//! another from there to a majority. Safety does not depend on the result.
 
 use std::time::Duration;
 

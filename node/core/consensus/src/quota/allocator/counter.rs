@@ -1,4 +1,4 @@
-//! One count at the leader, with the allowances that nodes hold of it.
+//! The leader's state for one quota in one window: what is spent, and the *allowance* that each node may still spend.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ struct Holding {
     tight_limit: u64,
 }
 
-/// The time in which the leader knows the allowances of one process.
+/// What the leader keeps about one node's process while it reports. When the session ends, its allowances are void.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) id: u64,

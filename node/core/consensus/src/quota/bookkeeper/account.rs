@@ -36,7 +36,7 @@ pub(super) struct Account {
     pub(super) used_at: Moment,
 }
 
-/// What the disk has of an account. Allowances end with the process.
+/// The part of an account that is saved on disk. It has no allowance, because allowances end with the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub(super) struct Figures {
     #[n(0)]
