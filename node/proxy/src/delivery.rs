@@ -1,6 +1,7 @@
-//! Follows one response to its end, and says what its client has got.
+//! Observes a response until it ends, and classifies the result: complete, broken, timed out or cancelled by the client.
 //!
-//! The record of a request, its attempts at backends and its samples for graded health each follow a copy, so that they agree.
+//! The record of a request, its attempts at backends and its samples for graded health each use their own copy of `Delivery`,
+//! so that all judge a response by the same rules.
 
 use std::task::Poll;
 use std::time::Duration;

@@ -1,4 +1,6 @@
-//! Which requests a service that `node.toml` names may learn of: a collector of telemetry, or an engine of the firewall.
+//! Applies residency rules to the outside services that `node.toml` names: telemetry collectors and WAF engines.
+//!
+//! The location of such a service decides which requests it may get data about. This module calls both kinds collectors.
 
 use graticule_geo::Country;
 use graticule_gossip_core::RegionName;

@@ -1,4 +1,5 @@
-//! When a node has last confirmed that its documents are current, and until when it may therefore serve a tenant.
+//! Tracks when a node has last confirmed that its documents are current. A tenant with `unconfirmed_max` may be served only
+//! for that long afterwards; this module calls that duration the tenant's limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use graticule_node_atomics::Moment;
 use graticule_node_policy::policy::{Tenant, TenantId};
 
-/// What a node with a history has confirmed since its start.
+/// The times at which a node that uses the history has last confirmed its documents. They do not outlast a restart.
 #[derive(Debug, Clone, Default)]
 pub struct Confirmations {
     /// When the node had all that a majority of the voters had committed.

@@ -1,6 +1,7 @@
 //! Where the primary of each tenant is, and whether its writes are held.
 //!
-//! Of two orders for one tenant, the greater one applies. So nodes may learn them in any sequence and from any source.
+//! An *order* is a versioned record of one tenant's placement. Of two orders for a tenant, the one with the higher epoch, and
+//! then the higher revision, applies. So nodes may learn them in any sequence and from any source.
 
 use std::fmt;
 use std::str::FromStr;

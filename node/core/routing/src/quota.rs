@@ -1,6 +1,7 @@
-//! Finds the tallies that a request is charged to, without locks.
+//! Finds the tallies that a request is charged to, without locks. A *tally* holds what this node may still spend of one
+//! quota, for a tenant or for one of its consumers.
 //!
-//! Their allowances are set by the bookkeeper of `graticule-node-consensus`.
+//! Workers spend these allowances, and the bookkeeper of `graticule-node-consensus` sets them.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

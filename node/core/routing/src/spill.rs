@@ -2,6 +2,17 @@
 //!
 //! Each node judges by the requests that it forwards itself, so a region is judged as its clients experience it. The
 //! verdicts of neighbours are only a starting point.
+//!
+//! Workers report samples of their attempts, which `health_monitor` turns into the weights that routing reads. The modules
+//! below use these words:
+//!
+//! - A **tick** is one period of `TICK`, whose samples are evaluated together.
+//! - An **endpoint** is a path without the segments that look like ids, for either reads or writes. It is not a server.
+//! - The **strain** of a response is 0 at a usual latency, and rises to 1 at a latency that counts as late.
+//! - A **guest** is a request that a pool gets because it was spilled from, or has failed over from, another region.
+//! - A **trial** sends a few requests to another region, to test whether that serves them better.
+//! - A **probe** is a request that stays in a degraded region although its client has moved, so that a recovery is noticed.
+//! - A **verdict** is the state of a spill, as one node reports it to its neighbours.
 
 mod admission;
 mod agreement;

@@ -2,7 +2,7 @@
 
 use minicbor::{Decode, Encode};
 
-/// Whose an archive is.
+/// The mesh and the region to which an archive belongs.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Owner {
     #[n(0)]

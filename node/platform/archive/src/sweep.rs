@@ -1,7 +1,8 @@
-//! Deletes what erasure or residency forbids.
+//! Deletes the archived data of tenants that are erased, or whose residency rules forbid this region.
 //!
-//! All nodes of a region share the archive, and one that is behind would take a successor for erased, or a tenant that has
-//! moved here for forbidden. So a sweep first lists, then has its documents confirmed, and only then decides.
+//! All nodes of a region share the archive. A node with outdated documents could delete valid data, such as that of a new
+//! tenant with the id of an erased one, or of a tenant that has just moved here. So a sweep first lists candidates, then
+//! confirms that the node's documents are current, and checks each candidate again before deleting it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

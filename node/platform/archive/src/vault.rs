@@ -16,7 +16,8 @@ mod tenant_objects;
 pub(crate) use data_keys::DATA_KEYS;
 use data_keys::KeyCache;
 
-/// What the calls on the archive's thread share.
+/// The encrypted view of the storage, with its keys and the rules for tenants' data. All calls on the archive's thread share
+/// it.
 pub(crate) struct Vault {
     pub(crate) storage: Storage,
     pub(crate) secret: Secret,

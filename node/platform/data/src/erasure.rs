@@ -1,4 +1,4 @@
-//! The orders with which the data directory has the owner of a store erase tenants.
+//! Passes requests to erase tenants from the data directory to the task that owns a store, and returns the result.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -28,10 +28,11 @@ pub struct ErasureError {
     pub cause: io::Error,
 }
 
-/// The queue of a task that owns a store.
+/// The queue from which the task that owns a store receives requests to erase tenants.
 #[derive(Debug)]
 pub struct ErasureOrders(mpsc::Receiver<ErasureOrder>);
 
+/// A request to remove the erased tenants from one store. Its owner reports the result with `finish`.
 #[derive(Debug)]
 pub struct ErasureOrder {
     pub round: ErasureRound,

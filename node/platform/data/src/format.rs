@@ -1,4 +1,4 @@
-//! What a file can turn out to be, and how one of a newer format is recognised.
+//! The results of loading a stored file, and the check for a format that a later release has written.
 
 use serde::Deserialize;
 

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::format::{Invalid, Loaded};
 use crate::store::{Change, Store};
 
-/// Cheap to clone.
+/// A text file in the data directory that holds one piece of state, and is written in the background. Cheap to clone.
 #[derive(derive_more::Debug, Clone)]
 #[debug("{store:?}")]
 pub struct StateFile {

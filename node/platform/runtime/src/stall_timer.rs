@@ -1,4 +1,4 @@
-//! Detects a peer that does not take what waits for it.
+//! A timer that detects when the other end of a connection has stopped reading the output that waits for it.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

@@ -1,4 +1,4 @@
-//! A request body from its beginning, as the source of a filter that takes its place.
+//! Replays a partly read request body from its beginning, as the input of a filter that replaces the body.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -8,6 +8,7 @@ use graticule_node_base::shares::{Lane, ShareLimits, Shares};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_state::NodeState;
 
+/// The waiting requests of one worker, of which each tenant may have only a share.
 #[derive(Debug)]
 pub(crate) struct HeldRequests {
     shared: Arc<NodeState>,

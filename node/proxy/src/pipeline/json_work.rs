@@ -9,7 +9,8 @@ use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::task::poll_slice;
 use graticule_node_state::NodeState;
 
-/// All work of one request whose duration depends on the length of a body passes here.
+/// Runs the JSON jobs of one request. All work whose duration depends on the length of a body must go through it, so that
+/// none blocks the worker.
 #[derive(Clone)]
 pub(super) struct JsonWork {
     pub(super) shared: Arc<NodeState>,

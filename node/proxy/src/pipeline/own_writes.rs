@@ -1,4 +1,7 @@
-//! Lets a client without cookies read its own writes: the edge remembers its consumer and subject.
+//! Gives read-after-write consistency to authenticated clients without cookies.
+//!
+//! After a write, the edge remembers the client's consumer and subject for `read_after_write`, and routes its reads to the
+//! tenant's primary during that time.
 
 use std::rc::Rc;
 

@@ -23,8 +23,9 @@ pub(super) enum Awaited {
     Agreement,
 }
 
-/// Subjects a request that has terms to later holds and moves. The task must not have waited since it has loaded the
-/// snapshot that admits the request, or else a hold could miss a write.
+/// Records that a request goes to its tenant's primary, so that later holds and moves apply to it.
+///
+/// The task must not have waited since it has loaded the snapshot that admits the request, or else a hold could miss a write.
 #[cold]
 pub(super) fn mark(slot: &Slot, usage: PrimaryUse, epoch: u64, method: &Method, headers: &Headers) {
     slot.add_terms(|terms| terms.primary = Some(PrimaryTerms::new(usage, epoch, method, headers)));
@@ -61,7 +62,8 @@ pub(super) fn may_be_replaced(gateway: &Gateway, decided: &Snapshot, tenant: &Te
         && tenant.served_in().len() > 1
 }
 
-/// Returns whether a request that has waited for a pool is a write that has to be routed again, for the same reason.
+/// Returns whether a request that has waited for a pool is a write that has to be routed again, because the node's lease has
+/// expired and it may have missed a failover.
 pub(super) fn is_fenced(gateway: &Gateway, slot: &Slot) -> bool {
     slot.read_terms(|terms| Some(terms.is_write_here())) == Some(true) && has_lease_expired(gateway)
 }

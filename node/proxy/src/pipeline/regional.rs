@@ -27,7 +27,7 @@ pub(super) struct RegionalRequest<'a> {
     pub(super) content_rule: Option<&'a dyn Fn() -> Option<usize>>,
 }
 
-/// What the stages need that do not depend on the pool of a request.
+/// The context of a request for the stages that do not depend on its pool.
 #[derive(Clone, Copy)]
 pub(super) struct RegionalScope<'a> {
     pub(super) gateway: &'a Gateway,
@@ -58,7 +58,7 @@ pub(super) enum RegionalHead<'a> {
     Gated(&'a mut UpstreamRequest, RegionalStages<'a>),
 }
 
-/// The request policies that the node applies which contacts a backend.
+/// The request policies that are applied by the node that contacts the backend.
 #[derive(Clone, Copy)]
 pub(super) struct RegionalStages<'a> {
     pub(super) route: &'a GateRoute,

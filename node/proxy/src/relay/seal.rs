@@ -1,4 +1,7 @@
-//! Obtains and gives the proof that a request which was sent through an earlier tunnel has reached no backend.
+//! Finds out whether a request that was sent through a lost tunnel has reached a backend, so that it can be retried safely.
+//!
+//! Over the next tunnel, the edge asks the serving node to *seal* the earlier one: to pass no more of its unsafe requests to
+//! backends, and to return its watermark. This module has both sides of that call.
 
 use std::rc::Rc;
 

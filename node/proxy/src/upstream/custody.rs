@@ -1,10 +1,10 @@
-//! Keeps the secret files under an id, and what was read from them, from the next tenant with that id.
+//! Prevents a tenant from using the secret files of an earlier tenant with the same id, or values that were read from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_policy::policy::{Life, Policy, TenantId};
 
-/// Whose files may be read under some policies. Every reader of a tenant's files asks it.
+/// Decides whose secret files may be read under the policies in force. Every reader of a tenant's files asks it.
 #[derive(Debug, Default)]
 pub(super) struct Custody {
     /// The life that each id has, unless that is its first.

@@ -1,4 +1,5 @@
-//! Dials: cordons for a percentage of a region's requests, of one tenant or of all. They do not affect readiness or DNS.
+//! Dials: partial cordons, which move a percentage of requests away from a region, for one tenant or for all.
+//! They do not affect readiness or DNS.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,7 +28,7 @@ pub struct Ramp {
     pub duration_ms: u32,
 }
 
-/// The greater of two orders wins.
+/// An operator's order to change the percentage of one target. Of two orders for a target, the later one wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Dial {
     unix_ms: u64,

@@ -1,4 +1,4 @@
-//! The pings of one kind on all paths to a peer, and the comparison of those paths.
+//! Keeps the results of pings on every path to one peer, direct or through a forwarder, and ranks those paths.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +22,7 @@ pub struct Forwarder {
     pub is_usable: bool,
 }
 
+/// The ping results of all paths to one peer. Ordinary pings and those between the ports of workers have separate records.
 #[derive(Debug)]
 pub(super) struct Records {
     by_path: BTreeMap<Path, PathRecord>,

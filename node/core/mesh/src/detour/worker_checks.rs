@@ -9,7 +9,10 @@ use graticule_node_atomics::Moment;
 
 use super::records::{ALTERNATIVES_MAX, Forwarder, INTERVAL, Path, Records, SEARCH_TIME, SLOW_INTERVAL};
 
-/// The current path is checked while it is in doubt, and the direct one while it seems ready to end a detour.
+/// Schedules the large pings to one peer, and keeps their results.
+///
+/// The current path is checked while its request tunnels are in trouble, and the direct one while it seems ready to end a
+/// detour.
 #[derive(Debug)]
 pub(super) struct WorkerChecks {
     pub(super) records: Records,

@@ -1,4 +1,4 @@
-//! Where the nodes are that have equal shares, for budgets that only some regions charge.
+//! Counts the live nodes of each region, for budgets that are divided into equal shares among the nodes of only some regions.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
-//! Goes through all buckets of a node: to pass their levels to a node that has missed reports or to the disk, and to
-//! remove the full ones. With many clients, this is too slow for a thread that others wait for.
+//! Scans all token buckets of a node, to export their fill levels or to remove the full ones.
+//!
+//! Levels are sent to a node that has missed reports, or saved to the disk. With many clients, a scan is too slow for a
+//! thread that others wait for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use super::limiter::Limiter;
 use super::report::{BudgetReport, Level, Report};
 use super::spending::Account;
 
-/// Where levels go.
+/// The recipient of exported levels, which determines the buckets that are included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Destination {
     Peer,

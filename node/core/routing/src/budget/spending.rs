@@ -1,4 +1,5 @@
-//! Takes from a limiter's buckets and places, and tells the reporter what has changed.
+//! Spends from a limiter: takes tokens from its buckets, or a place under its limit of requests in flight. Changes are queued
+//! for the reporter, which sends them to other nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
@@ -12,7 +13,7 @@ use super::limiter::{Audience, Buckets, Change, Counter, Limiter};
 use super::meter::{Enforcement, Reading};
 use super::report::Level;
 
-/// One bucket of a limiter, at one time.
+/// A handle to the token bucket of one client, or of the whole tenant, for operations at the time `now`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Account<'l> {
     pub(super) limiter: &'l Arc<Limiter>,

@@ -1,4 +1,6 @@
-//! The load of a node while nothing waits. Unlike the load in a flood, it shows what its tenants need there.
+//! Measures how many requests a node has in flight at a shared pool while none is queued.
+//!
+//! The adaptive limit uses this as the normal demand of the node's tenants, which the load during a flood does not show.
 
 /// The mean concurrency of the latest rounds in which no request has waited, in the node or in the backends.
 #[derive(Debug, Default)]

@@ -1,13 +1,14 @@
 //! Detects that a node may have missed a failover, and decides how long the requests for its primaries wait.
 //!
-//! A node was absent if it was stalled, if it reaches other regions again, or if they have vanished together with its
-//! clients. One that has lost only the other regions serves on, because they may be the ones that are down.
+//! A node counts as absent after its start, after its process was stalled, when it regains contact with other regions, and
+//! when both that contact and its clients' requests stop. It must then ask for the current placements, or wait for a timeout.
+//! A node that has lost only the other regions keeps serving, because they may be the ones that are down.
 
 use std::time::Duration;
 
 use graticule_node_atomics::Moment;
 
-/// The absences of one node. It begins with one, because the node has just started.
+/// Tracks whether this node may rely on its placements. It begins as absent, because the node has just started.
 #[derive(Debug)]
 pub struct AbsenceDetector {
     observed_at: Moment,

@@ -1,7 +1,8 @@
-//! The regions that a forced move has retired. Their databases follow no primary, so they serve the tenant no more.
+//! Records in a placement order which regions a forced move has retired. Their databases no longer follow the primary, so
+//! they must not serve the tenant.
 //!
-//! Nodes of 0.5.0 reject an order with a further field. So the upper half of the revision has two marks, each a hash of a
-//! region's name. Those nodes store and pass them on unchanged.
+//! Nodes of 0.5.0 reject an order with an additional field. So up to two retired regions are encoded in the upper 32 bits of
+//! the order's `revision`, each as a *mark*: a 16-bit hash of its name. Those nodes store and pass on the marks unchanged.
 
 use graticule_gossip_core::RegionName;
 

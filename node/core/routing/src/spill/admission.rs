@@ -1,7 +1,8 @@
-//! How many of the requests of other regions a pool takes.
+//! Limits the share of guests that a pool accepts, which are the requests that are spilled or fail over from other regions.
 //!
-//! A spilled request can return to its first region, so any harm is a reason to decline it. A failover that is declined
-//! may be lost, so only an overload is one: a queue or 503s that go away with less traffic.
+//! A spilled request can return to its first region, so errors or slower responses are reason enough to decline it. A
+//! declined failover may be lost, so failovers are declined only in an overload: a queue or 503s that go away with less
+//! traffic.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use graticule_node_atomics::Moment;
 use super::throttle::Throttle;
 use super::window::{AGE_MAX, Grade, Tally, Window};
 
-/// Exists while a pool has guests.
+/// The accepted shares of spilled requests and of failovers at one pool. It exists only while the pool gets such requests.
 #[derive(Debug)]
 pub(super) struct Admission {
     spills: Throttle,

@@ -1,4 +1,5 @@
-//! Whether several tenants of the same backends have bad results, so that the fault is not that of one of them.
+//! Checks whether several tenants of the same backends have bad results. Only then does the health monitor suspect the
+//! backends, because the failures of a single tenant may be its own fault.
 
 use std::collections::VecDeque;
 
@@ -6,7 +7,7 @@ use graticule_node_atomics::Moment;
 
 use super::window::AGE_MAX;
 
-/// The tenants that have last used a set of backends, the latest first. A flood takes only one place.
+/// The tenants that have last used a set of backends, the latest first. Each has one entry, however many requests it sends.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement(VecDeque<Vote>);
 

@@ -23,6 +23,8 @@ mod verdict;
 use spill::Spill;
 pub(crate) use verdict::Verdict;
 
+/// The health of one pool, or of a part of its traffic, as this node measures it.
+///
 /// Pass it the samples of a tick, and then call [`handle_tick`](Self::handle_tick) with the same time.
 #[derive(Debug)]
 pub(super) struct RegionHealth {

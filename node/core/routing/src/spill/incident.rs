@@ -1,4 +1,5 @@
-//! What is wrong with a pool, and whether that is unusual for it.
+//! Classifies the trouble of a pool as errors, slow responses or hanging requests, and compares it with the pool's usual
+//! share of failures.
 
 use graticule_node_atomics::Moment;
 
@@ -6,7 +7,7 @@ use super::sample::{Kind, Progress, Sample};
 use super::weight::Cause;
 use super::window::{Tallies, Tally, Window};
 
-/// The latest results of a pool, beside what it usually does.
+/// The results of a pool since it became suspect, and its usual shares of failures and rejections.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Incident {
     /// Since the pool became suspect.
@@ -92,7 +93,8 @@ impl Incident {
         self.usual_rejections[kind as usize].value
     }
 
-    /// Returns the most harmless kind of request that is frequent, by its `rates`, and shows the incident.
+    /// Returns the kind of request that trials and probes use: the safest to move among those that show the incident. Kinds
+    /// that are frequent by their `rates` are preferred.
     pub(super) fn witness(&self, rates: [f32; 3]) -> Kind {
         let bad_share = |kind| {
             Some(self.results.of(kind)).filter(|tally| tally.all > 0.0).map(|tally| tally.bad() / tally.all)

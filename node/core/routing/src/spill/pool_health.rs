@@ -10,10 +10,12 @@ use super::weight::{Shift, Weight, percent};
 use super::weights::{Part, PoolWeight};
 use super::window::Grade;
 
+/// The health of one pool in one region. Single endpoints and the writes are also judged separately once they begin to fail.
+///
 /// Pass it the samples of a tick, and then call [`handle_tick`](Self::handle_tick) with the same time.
 ///
-/// For backends that are judged across tenants, samples come with the hash of their `tenant`. That then takes the place
-/// of the client, so that one tenant's failures move nothing.
+/// For backends that are judged across tenants, samples come with the hash of their `tenant`. That then takes the place of
+/// the client, so that one tenant's failures move nothing.
 #[derive(Debug)]
 pub(crate) struct PoolHealth {
     whole: RegionHealth,

@@ -1,4 +1,4 @@
-//! Which pool a sample is about, and why its request has gone there.
+//! The report that a worker sends to the health monitor: a sample, the pool that it measures, and why the request went there.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use graticule_node_policy::policy::{PoolIndex, Tenant};
 
 use super::sample::Sample;
 
-/// A sample, and what it is about.
+/// A sample of one attempt, with the tenant and the pool whose health it shows.
 #[derive(Debug, Clone)]
 pub struct Report {
     pub tenant: Arc<Tenant>,
@@ -29,7 +29,7 @@ pub struct RegionalPool {
     pub pool: PoolIndex,
 }
 
-/// Why an attempt has gone to its region.
+/// Why an attempt has gone to its region. It is unrelated to the placement of a tenant's primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Placement {
     FirstChoice,

@@ -29,7 +29,7 @@ pub struct Source {
     pub has_cookies: bool,
 }
 
-/// What a request may lose in another region. Later variants may lose more.
+/// Classifies requests by the risk of serving them in another region, from the lowest to the highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Kind {

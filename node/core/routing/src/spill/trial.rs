@@ -12,7 +12,7 @@ use graticule_node_base::backoff::Backoff;
 use super::sample::{Progress, Sample};
 use super::window::{Grade, Tally};
 
-/// A sequential probability ratio test of one other region.
+/// A sequential probability ratio test of whether one other region has fewer bad results than the degraded one.
 #[derive(Debug)]
 pub(super) struct Trial {
     pub(super) region: RegionIndex,
@@ -29,6 +29,7 @@ pub(super) struct Trial {
     logged_out: u64,
 }
 
+/// The result of a trial so far, which is `Open` until there is enough evidence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
     Open,

@@ -41,7 +41,7 @@ pub struct Probes {
     pub timeout: Option<Duration>,
 }
 
-/// What decides whether a request belongs to a share.
+/// The properties of a request that decide whether it is within a percentage of a `Weight`, and so moves or is accepted.
 #[derive(Debug, Clone, Copy)]
 pub struct Ticket {
     pub source: Source,

@@ -1,4 +1,7 @@
-//! The latest results of a region's requests, without those of one client or endpoint that fails while others succeed.
+//! A sliding window of the latest results of requests in one region, by which its health is judged.
+//!
+//! One client and one endpoint can be left out as outliers if they fail while others succeed, so that neither can make the
+//! whole region look degraded.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -54,7 +57,8 @@ struct Entry {
 }
 
 impl Window {
-    /// Returns a window for some of these results. It knows from the start that other clients succeed.
+    /// Returns an empty window for a part of the traffic, such as one endpoint. It inherits which clients have succeeded
+    /// lately.
     pub(super) fn of_part(&self) -> Self {
         Self { successes: [self.successes[CLIENT], [None; 2]], ..Self::default() }
     }

@@ -23,7 +23,7 @@ pub struct IssuedCertificates {
     exceptions: ArcSwap<WildcardExceptions>,
 }
 
-/// The hosts for which a wildcard does not do.
+/// The hosts that need a certificate of their own although a wildcard certificate covers them.
 #[derive(Debug, Default)]
 pub struct WildcardExceptions {
     /// The automatic wildcard above them belongs to another customer.

@@ -7,7 +7,8 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::identity::HandshakeSignatures;
 
-/// Accepts every certificate, and none. The issuer is checked when a request has identified the tenant.
+/// A verifier that accepts a client with any certificate whose key it has, and also one without a certificate. The issuer is
+/// checked later, when a request has identified the tenant.
 #[derive(Debug)]
 pub(super) struct KeyPossession {
     pub(super) signatures: HandshakeSignatures,

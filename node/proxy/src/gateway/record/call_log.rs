@@ -12,7 +12,9 @@ use http::StatusCode;
 
 use super::RequestRecord;
 
-/// The record of a request shares it with the response's body, which charges the last call before the line is written.
+/// The calls to model providers that one request has made. It is unrelated to the call log of portals.
+///
+/// The record of the request shares it with the response's body, which charges the last call before the line is written.
 #[derive(derive_more::Debug, Default)]
 #[debug("CallLog {{ .. }}")]
 pub(crate) struct CallLog {

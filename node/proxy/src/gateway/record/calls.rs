@@ -1,8 +1,11 @@
-//! Hands a finished request of a tenant with a portal to the call log, at one end of its tunnel only.
+//! Writes a finished request of a tenant with a portal to the call log, at only one end of its tunnel.
 //!
-//! A serving node records the requests that it responds to. Only the edge knows what becomes of the others, so it records
-//! these. If it may not, the serving node records its own final failures, and the edge has the rest forwarded. An
-//! edge in a fallback region has all of them forwarded, because a serving node leaves them to any permitted edge.
+//! - A serving node records the requests that it responds to.
+//! - The edge records all others, because only it knows whether a retry has succeeded.
+//! - If residency forbids the edge to record, the serving node records those of its failures that cannot be retried. The edge
+//!   marks the remaining calls to be forwarded to the regions of the portal.
+//! - An edge in a fallback region also forwards those final failures, because a serving node leaves them to any permitted
+//!   edge.
 
 use std::sync::Arc;
 

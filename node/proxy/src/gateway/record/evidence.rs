@@ -10,7 +10,7 @@ use graticule_node_state::{AppliedRule, Handling};
 use super::RequestRecord;
 use crate::gateway::witness::{RuleCounters, Witness};
 
-/// Empty unless the node records evidence and knows the request's tenant.
+/// What has been counted as evidence for one request. It is empty unless the node records evidence and knows the tenant.
 #[derive(Default)]
 pub(super) struct Witnessed {
     /// Those of the last decision.

@@ -1,4 +1,5 @@
-//! Makes records for the fetches that a response from the cache needs after its request has handed over its own.
+//! Creates the records for fetches that the cache makes while it is already sending a response. By then, the client's request
+//! has passed its own record to the response's body.
 
 use std::rc::Rc;
 
@@ -9,7 +10,8 @@ use crate::gateway::recorder::RequestRecorder;
 use crate::gateway::slots::TaskSlots;
 use crate::gateway::snapshots::ActivePolicy;
 
-/// Unlike a record, it holds no slot.
+/// The parts of a request's record from which records for later fetches are created. Unlike a record, it holds no request
+/// slot.
 pub(crate) struct FetchRecords {
     recorder: Rc<RequestRecorder>,
     slots: TaskSlots,

@@ -1,4 +1,4 @@
-//! What a request is for: the operation of an API, and the labels of its content rule.
+//! Records which operation of an API a request calls, and the labels of its content rule, and counts the request for both.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use graticule_node_policy::policy::{Labels, Life, PoolName, RuleLabels, Tenant, 
 use super::RequestRecord;
 use crate::gateway::api_record::ApiRecord;
 
-/// The parts share one box, so that a request without any pays for one test.
+/// The optional details of a request's record. They share one box, so that a request without any costs only one check.
 #[derive(Default)]
 pub(super) struct PurposeRecord {
     api: OnceCell<ApiRecord>,

@@ -1,4 +1,4 @@
-//! Reports a sampled attempt once its body has shown whether the status was true.
+//! Delays the health sample of an attempt with a successful status until its body has shown whether it really succeeds.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,4 +1,6 @@
-//! When a hold or a move ends a request that was sent to its tenant's primary.
+//! Decides when a request in flight to a tenant's primary is ended, because writes are now held or the primary has moved.
+//!
+//! The grace period depends on the kind of request, and on how far its response has come.
 
 use std::time::Duration;
 

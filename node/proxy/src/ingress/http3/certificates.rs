@@ -8,7 +8,9 @@ use rustls::sign::CertifiedKey;
 
 use crate::ingress::handshake;
 
-/// The library's error does not have the server name. A worker handles that error before the next `ClientHello`.
+/// A certificate resolver that remembers the last server name without a certificate, because the library's error lacks it.
+///
+/// One name is enough, because a worker handles that error before the next `ClientHello`.
 #[derive(Debug)]
 pub(super) struct Certificates {
     all: Arc<dyn ResolvesServerCert>,

@@ -1,4 +1,4 @@
-//! A fetch's registration in the store, which ends however the fetch does.
+//! Registers a fetch in the cache's store, and removes the registration whether the fetch succeeds, fails or is cancelled.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,6 +11,8 @@ use tokio::sync::watch;
 
 use super::request::CacheRequest;
 
+/// The registration of one fetch, through which it reserves memory and stores its response.
+///
 /// Dropping it frees the reserved memory, and then wakes the requests that wait for the fetch.
 pub(super) struct Claim {
     pub(super) request: Rc<CacheRequest>,

@@ -12,14 +12,14 @@ use graticule_node_cache_core::{Body, Memory};
 
 use super::source::Source;
 
-/// The client's end.
+/// The reading end, from which the client's response takes bytes as the download receives them.
 pub(super) struct Feed {
     /// The bytes of the object that the response contains.
     pub(super) span: Range<usize>,
     shared: Rc<RefCell<Shared>>,
 }
 
-/// The download's end.
+/// The writing end, into which the download puts the slice that it is receiving.
 pub(super) struct Feeder(Rc<RefCell<Shared>>);
 
 #[derive(Default)]

@@ -34,7 +34,7 @@ use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::{AttemptResult, responses};
 use crate::response_body::ResponseBody;
 
-/// The phases that follow the cache. One request can need several fetches.
+/// Sends the request of a fetch through the phases that follow the cache. One client request can need several fetches.
 pub(super) trait Origin: 'static {
     /// Returns the request in the form that they expect.
     fn head(&self) -> &UpstreamRequest;
@@ -68,7 +68,7 @@ pub(super) struct Fetch {
     sent: Moment,
 }
 
-/// What a fetch asks about its stale entry.
+/// Whether a fetch revalidates its stale entry with a conditional request.
 pub(super) enum Validation {
     None,
     /// Whether it is still valid.

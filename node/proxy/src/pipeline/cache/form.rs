@@ -16,6 +16,7 @@ use super::source::Source;
 use crate::message::Response;
 use crate::response_body::ResponseBody;
 
+/// How a fetch changes the range and the conditional headers of the client's request before it sends it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     /// With the client's range and conditions, because they are signed, or the response is unlikely to be stored.

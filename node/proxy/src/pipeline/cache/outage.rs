@@ -1,4 +1,6 @@
-//! Stored responses for requests that have no usable region: those of this edge, or of nodes without backends.
+//! Responds from a cache when a request has no usable region.
+//!
+//! The response comes from this edge's cache, or from that of a live node in a permitted region whose backends are down.
 
 use std::sync::Arc;
 

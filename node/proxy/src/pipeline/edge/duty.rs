@@ -1,4 +1,5 @@
-//! What HTTP obliges the edge to do for a few requests before it forwards them.
+//! Handles three special cases of HTTP before the edge forwards a request: `Max-Forwards: 0`, a body that precedes an
+//! upgrade, and `Expect: 100-continue` without a body. Each is an `EdgeDuty`.
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;

@@ -2,7 +2,9 @@
 
 use graticule_node_http::headers::Headers;
 
-/// Empty if the header is missing, repeated or a list, which recipients read in different ways.
+/// The value of `Content-Type`, split into the type and its parameters.
+///
+/// It is empty if the header is missing, repeated or a list, which recipients read in different ways.
 pub(super) struct MediaType<'h> {
     pub(super) essence: &'h [u8],
     parameters: &'h [u8],

@@ -15,7 +15,8 @@ use graticule_node_waf_core::{Block, refusal};
 use crate::message::UpstreamRequest;
 use crate::pipeline::regional::GuardedRequest;
 
-/// Dropping it counts the request, and remembers it if the firewall has objected.
+/// Holds the firewall's outcome for one request. Dropping it counts the request, and remembers it if the firewall has
+/// objected.
 pub(super) struct Account {
     firewall: Arc<Firewall>,
     tenant: TenantId,

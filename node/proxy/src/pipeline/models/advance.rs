@@ -1,4 +1,5 @@
-//! Gives the frames of a provider's response to its reader: on the worker if that is little work, and otherwise on another thread.
+//! Feeds the body of a provider's response to the `ResponseReader` that parses it, one frame at a time. Little input is
+//! parsed on the worker, and more on the node's threads for JSON.
 
 use std::future::poll_fn;
 
@@ -8,7 +9,7 @@ use graticule_node_models_core::{ApiError, ResponseReader};
 
 use crate::pipeline::json_work::{JsonWork, is_short, poll_turn};
 
-/// A reader that has had a frame or the end of its body on another thread.
+/// The result of parsing on another thread: the reader, which has to be put back, and the output that it has produced.
 pub(super) struct Advanced {
     reader: ResponseReader,
     output: Vec<u8>,

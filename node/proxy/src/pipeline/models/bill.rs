@@ -16,6 +16,8 @@ use super::token_account::TokenAccount;
 use crate::body::Traffic;
 use crate::gateway::{CallLog, RevocationSignal};
 
+/// The charges of one request to a model, for the tokens and cost of all its attempts.
+///
 /// Dropping it charges the attempt in progress, such as that of a client that has disconnected. Without one, the reservation
 /// is refunded.
 pub(super) struct Bill {

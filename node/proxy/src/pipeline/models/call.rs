@@ -30,6 +30,7 @@ use crate::pipeline::json_work::JsonWork;
 use crate::pipeline::regional::RegionalScope;
 use crate::upstream::{LastAttempt, OutgoingRequest, PooledBody, TargetPool};
 
+/// What is needed to send one attempt to a provider.
 pub(super) struct Call<'a> {
     pub(super) scope: RegionalScope<'a>,
     pub(super) last_attempt: &'a LastAttempt,
@@ -57,7 +58,7 @@ pub(super) struct Answer {
     pub(super) pause_max: Duration,
 }
 
-/// Its text has nothing of the provider's, and may be logged.
+/// Why a call to a provider has produced no output. Its text quotes nothing from the provider, so it may be logged.
 pub(super) enum CallError {
     NoResponse(Failure),
     Status {

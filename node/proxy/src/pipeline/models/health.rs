@@ -1,4 +1,7 @@
-//! Tells a target's rest and meter how an attempt has gone, also if its client has disconnected.
+//! Reports the outcome of an attempt at a *target*, a model at one provider, even if the client has disconnected.
+//!
+//! The outcome updates the target's metrics and its *rest*: a period after failures in which the target is tried last, except
+//! by the requests that probe whether it has recovered.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,7 +16,8 @@ use super::call::CallError;
 use super::patience::Lapse;
 use crate::gateway::Gateway;
 
-/// Dropping it while the first output is awaited counts as a client that has given up.
+/// Reports the outcome of one attempt. Dropping it after a long wait for the first output counts as a client that has given
+/// up.
 pub(super) struct HealthReport {
     gateway: Rc<Gateway>,
     id: RestId,

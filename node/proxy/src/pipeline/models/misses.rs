@@ -1,4 +1,5 @@
-//! Which failures lead to the next target, and what the client gets if none has answered.
+//! Collects the failures of a request's attempts at models. Decides whether the next target is tried, and which error the
+//! client gets if none has answered.
 
 use graticule_node_atomics::Moment;
 use graticule_node_base::Reason;

@@ -1,4 +1,4 @@
-//! How long an attempt waits for its first output.
+//! The timeouts for the first output of an attempt at a model. Most apply only if the request can move to another target.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// What the wait of one attempt depends on.
+/// The settings and circumstances that determine the timeouts of one attempt.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     /// The alias's `first_token_timeout`.
@@ -20,7 +20,7 @@ pub(super) struct Limits {
     pub(super) is_last: bool,
 }
 
-/// The limit that has run out.
+/// The timeout that has expired before the first output.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lapse {
     Probe,
@@ -33,7 +33,7 @@ pub(super) enum Lapse {
     Response,
 }
 
-/// The running limits of one attempt.
+/// The running timeouts of one attempt.
 pub(super) struct Patience<'a> {
     lapse: Pin<&'a mut (dyn Future<Output = Lapse> + 'a)>,
     /// Whether neither another target nor a limit is left, for which events would have to be held back.

@@ -16,7 +16,8 @@ use crate::message::Response;
 use crate::pipeline::json_work::poll_turn;
 use crate::upstream::PooledBody;
 
-/// Decompresses only as much as is read, so the limits of its reader apply to the result.
+/// A provider's body, decompressed if necessary. It decompresses only as much as is read, so the limits of its reader apply
+/// to the result.
 pub(super) struct ProviderBody {
     source: PooledBody,
     decompression: Option<Box<Decompression>>,

@@ -1,4 +1,4 @@
-//! The ends of a request that gets no answer of a model.
+//! The reasons why a request gets no answer from a model, and their conversion to an error response or a failed attempt.
 
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::responses::{self, ErrorFormat};
 use crate::response_body::ResponseBody;
 
+/// Why a request to a model ends without an answer.
 pub(super) enum Stop {
     /// The edge decides whether another node is tried.
     Failed(Failure),

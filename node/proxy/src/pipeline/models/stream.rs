@@ -18,7 +18,7 @@ use super::health::HealthReport;
 use crate::pipeline::json_work::{JsonWork, is_short, poll_turn};
 use crate::response_body::{DynBody, FRAME_BYTES_MAX};
 
-/// Dropping it closes the connection to the provider, which then stops generating.
+/// The body of a streamed answer. Dropping it closes the connection to the provider, which then stops generating.
 pub(super) struct EventStream {
     answer: Answer,
     bill: Bill,

@@ -1,4 +1,5 @@
-//! Remembers which regions a node of a large fleet uses or would use next, and derives the peers to probe often.
+//! Selects the peers that a node of a large fleet probes often: those of the regions that it sends requests to, and a few of
+//! the regions that it would fail over to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
