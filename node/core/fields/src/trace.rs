@@ -1,4 +1,7 @@
-//! Follows rules along a path through a body of which only the structure is known.
+//! Predicts what rules do to a field from its path alone, without a body.
+//!
+//! The check of a tenant's documents walks the response schemas of its APIs with this, to find the rules that match nothing, and
+//! the places where a field that should be hidden still leaves.
 
 use crate::editor::RULES_MAX;
 use crate::pointer::Segment;

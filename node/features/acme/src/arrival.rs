@@ -1,4 +1,4 @@
-//! Tells whether the keys of tenants have reached this node, before other regions delete theirs.
+//! Tells the tenant API whether the TLS keys of a moving tenant have reached this node, before the old regions delete theirs.
 
 use std::sync::Arc;
 

@@ -20,6 +20,7 @@ use super::dns01::ChallengeZone;
 use super::handle::Acme;
 use super::transport::Transport;
 
+/// What all ACME jobs of this node share, such as the HTTP client and the state of each CA.
 pub(super) struct Orderer {
     pub(super) acme: Arc<Acme>,
     pub(super) mesh: Rc<Mesh>,

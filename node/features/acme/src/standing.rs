@@ -1,4 +1,6 @@
-//! Whether this node can order: its accounts, and how its CAs compare with those of the fleet.
+//! The methods of `State` that decide whether this node can order certificates, and explain why not.
+//!
+//! They manage the region's accounts, and compare this node's CAs with those that the fleet uses.
 
 use graticule_gossip_core::RegionName;
 use graticule_node_acme_core::{Account, AccountRenewal, Answer, ErrorCode, Host, Offer, Trouble};

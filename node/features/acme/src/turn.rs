@@ -1,4 +1,6 @@
-//! Advances one order for some seconds. If that is not enough, the order stays in the host's record for the next turn.
+//! Drives one ACME order through validation, finalization and the download of its certificate, for a *turn* of about 25 s.
+//!
+//! If the CA needs longer, the order stays in the host's record, and a later turn resumes it.
 
 use std::time::Duration;
 

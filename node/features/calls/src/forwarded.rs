@@ -1,4 +1,5 @@
-//! The calls that this node has answered and may not record. They wait in memory until a permitted node takes them.
+//! Queues the calls that this node has answered, but that residency forbids it to log. They wait in memory until they are sent to
+//! a node that may log them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

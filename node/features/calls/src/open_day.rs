@@ -1,4 +1,4 @@
-//! The day of one tenant that gets its calls: the totals, and the end of the last segment.
+//! Records a tenant's calls of one day: counts them in the day's totals, and appends them to its last segment file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,6 +21,7 @@ use rustc_hash::FxHashMap;
 use crate::context::{Context, Rules};
 use crate::directory::Directory;
 
+/// The state in memory of a day that calls are being added to.
 #[derive(Debug)]
 pub(crate) struct OpenDay {
     pub(crate) owner: Owner,
@@ -50,7 +51,7 @@ pub(crate) struct Catalogue {
     pub(crate) scopes: BTreeSet<Scope>,
 }
 
-/// What a change of a day needs.
+/// What `OpenDay` borrows in order to write: the directory, the summary of the tenant's files, and the documents and time.
 pub(crate) struct Files<'f> {
     pub(crate) directory: &'f mut Directory,
     pub(crate) catalogue: &'f mut Catalogue,

@@ -1,6 +1,7 @@
-//! Limits the records that reports and checkpoints cause in addition to the hourly ones.
+//! Limits the rate at which a node signs extra records.
 //!
-//! All nodes sign for the same requests, so the node that is asked can tell from its own allowance what the others have left.
+//! A report or checkpoint that reaches up to the present makes every node sign a record before its hour is over. All nodes sign
+//! for the same requests, so the node that is asked can tell from its own allowance what the others have left.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The time since the last record, with everything that the next one will say.
+//! The *open period*: the time since the node's last signed record, and the counts and peers that the next record will state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
-//! The repairs that targets have needed, so that later requests do not cost a refused call first.
+//! Remembers the changes to requests that a target has needed, so that later requests get them without being refused first.
 //!
-//! A prompt can provoke almost any error, so each tenant has lessons of its own, and its own room for them.
+//! Each remembered change is a *lesson*, and lasts an hour. A prompt can provoke almost any error, so each tenant has lessons of
+//! its own, and its own room for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
-//! What a node knows about the providers of models: its keys for them, what they refuse, which of them rest, and their traffic.
+//! What a node knows about the providers of models: its keys for them, what they refuse, which are in cooldown, and their
+//! traffic.
 //!
-//! `graticule_node_models_core` has the formats of their APIs.
+//! A *target* is one model of one provider. The code calls a cooldown a *rest*. `graticule_node_models_core` has the formats of
+//! the providers' APIs.
 
 use std::sync::Arc;
 

@@ -1,11 +1,14 @@
-//! The rest of one target: which failures begin it, when it is probed, and when it ends by itself.
+//! The cooldown of one target, which is one model of one provider: which failures begin it, when it is probed, and when it ends.
+//!
+//! The code calls a cooldown a *rest*. A *probe* is a client's request that tries the target to find out whether it has
+//! recovered. Its *patience* is how long it waits for the target before another one takes over.
 
 use std::time::Duration;
 
 use graticule_node_atomics::Moment;
 use graticule_node_base::backoff::Backoff;
 
-/// A target that rests is tried last, except by its probes.
+/// The cooldown of a target that has failed. Such a target is tried last, except by its probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rest {
     pub cause: RestCause,
@@ -15,7 +18,7 @@ pub struct Rest {
     pub until: Moment,
     /// Whether the provider has asked for it with `Retry-After`. Then only probes try the target.
     pub is_requested: bool,
-    /// It is in force from [`STRIKES_MIN`] on.
+    /// The weighted number of failures. The cooldown applies once this reaches `STRIKES_MIN`.
     pub(crate) strikes: u32,
     pub(crate) probes: u32,
     pub(crate) impatience: Option<Impatience>,
@@ -23,7 +26,7 @@ pub struct Rest {
     pub(crate) request_bytes: usize,
 }
 
-/// What a client that has given up means for the probes.
+/// How long a client waited for the target before it disconnected. Probes wait at most half as long, apart from rare trials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Impatience {
     waited: Duration,
@@ -31,6 +34,7 @@ pub(crate) struct Impatience {
     trial_at: Moment,
 }
 
+/// The kind of failure that has begun or prolonged a cooldown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestCause {
     RateLimited,
@@ -54,7 +58,7 @@ pub struct RestRank {
     failed_at: Moment,
 }
 
-/// An attempt that has failed.
+/// A failed attempt to call a target, which counts towards its cooldown.
 #[derive(Debug, Clone, Copy)]
 pub struct Setback {
     pub cause: RestCause,

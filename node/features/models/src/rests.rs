@@ -1,7 +1,7 @@
-//! The targets that requests avoid, and which request probes one of them.
+//! The node's table of cooldowns (*rests*): the targets that requests avoid, and which request probes one of them.
 //!
-//! A prompt can provoke almost any error, so a rest applies to the tenant that has met the failure. Only one that would cost
-//! every tenant time is shared, and that changes the order of targets but never refuses a request.
+//! A prompt can provoke almost any error, so a cooldown applies to the tenant that has met the failure. Only a failure that would
+//! cost every tenant time is shared, and that changes the order of targets but never refuses a request.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +17,7 @@ use graticule_node_routing::providers::PermittedTarget;
 use crate::keys::Credential;
 use crate::rest::{Rest, RestCause, Setback};
 
+/// The cooldowns of all targets. Workers read the table without a lock, and replace it as a whole.
 #[derive(Debug, Default)]
 pub struct Rests {
     table: ArcSwap<Table>,

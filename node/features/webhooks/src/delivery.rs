@@ -1,4 +1,7 @@
-//! Gives the tenants of one destination their turns, and sends test events.
+//! Delivers the waiting events to one webhook destination, and sends test events.
+//!
+//! Tenants take turns. In a turn, the node asks its peers what they have delivered, and then sends the tenant's remaining events
+//! until one fails.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,7 @@
-//! What a node has found to be true of a tenant, and whether it may still keep and tell that.
+//! The observations from which webhook events are derived.
+//!
+//! A *fact* is the present state of a *subject*, such as a domain or a threshold of a quota. It becomes an event if that state
+//! has changed. This file also tells whether a fact's tenant still exists, and whether its events may name consumers.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -60,7 +63,7 @@ pub(super) struct Documents<'d> {
     pub(super) catalogue: Option<&'d Catalogue>,
 }
 
-/// What has become of an owner.
+/// Whether the tenant that events are about still exists in the documents.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Standing<'s> {
     InForce(&'s Tenant),

@@ -1,4 +1,5 @@
-//! Finds the marks for internal parts that leave those parts published.
+//! Finds the `x-internal` marks that do not hide their part of a description from the portal, for example because they are
+//! misspelt, or stand on a required parameter.
 
 use std::collections::BTreeSet;
 use std::ptr;

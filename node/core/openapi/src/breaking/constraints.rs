@@ -1,4 +1,5 @@
-//! The bounds, patterns and formats that a receiver has, and that a sender does not keep to.
+//! Finds the bounds, patterns and formats that the receiver's schema demands of a value, and the sender's schema does not
+//! guarantee.
 
 use super::change::Difference;
 use super::variant::Variant;

@@ -1,4 +1,5 @@
-//! Follows the references of a description, and pays for each with steps. Functions return `None` once none is left.
+//! Follows `$ref` during a comparison, and charges each reference to its `StepLimit`. Functions return `None` once that is used
+//! up.
 
 use graticule_node_base::StepLimit;
 

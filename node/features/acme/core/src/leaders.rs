@@ -1,4 +1,7 @@
 //! Selects the node that orders for each region, and the region for each host, by rendezvous hashing.
+//!
+//! A region's *leader* is the one node in it that orders certificates, and has nothing to do with Raft. A host's *orderer* is the
+//! leader of the region that is selected for the host.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Decides when an uploaded key that no node shows counts as lost. It no longer does once a node has it again.
+//! Decides when the private key of an uploaded certificate counts as lost, because searches among the nodes keep missing it. It
+//! stops counting as lost once a node has it again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,7 @@
-//! Decides what an orderer does next, so that broken domains take neither the time nor the rate limits of others.
+//! Schedules the DNS lookups, orders, renewal checks and revocations of a node that orders certificates.
+//!
+//! Broken domains must take neither the time nor the CA's rate limits from others. So an order for a name that does not lead to
+//! the fleet, or that has failed before, is *doubtful*: it comes last, and has a smaller allowance.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

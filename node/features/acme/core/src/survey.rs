@@ -12,11 +12,11 @@ use crate::inventory::Inventory;
 use crate::record::Record;
 use crate::stable_hash;
 
-/// What a node tells about itself.
+/// What a node tells a peer that asks about its ACME settings, accounts and certificate files.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Offer {
-    /// Those of its CAs.
+    /// The URLs of the ACME directories of its CAs.
     pub directories: Vec<String>,
     /// Whether it has an account at a CA that the fleet uses.
     pub has_account: bool,
@@ -45,6 +45,7 @@ pub struct Peer {
     pub heard: u64,
 }
 
+/// The latest answers of the peers, and the CAs that the fleet uses according to them.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub peers: BTreeMap<NodeName, Peer>,

@@ -1,4 +1,4 @@
-//! What one CA's refusals mean for the orders of other hosts.
+//! Tracks the rate limits and outages of one CA, so that the orders for other hosts pause, or try the other CAs first.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ pub struct Throttle {
     pause: Option<(u64, Cause)>,
     /// Until when the other CAs are asked first.
     avoided_until: u64,
-    /// The same for the tenants that have met a rate limit, which may apply to their domains alone.
+    /// For each tenant that has met a rate limit, until when the other CAs are asked first. The limit may apply to its domains
+    /// alone.
     limited: BTreeMap<TenantId, u64>,
     /// The last of them, unless the CA has accepted an order since.
     last_limited: Option<TenantId>,

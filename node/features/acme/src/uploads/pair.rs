@@ -1,4 +1,4 @@
-//! Turns an uploaded pair into what nodes store, and checks what they have stored.
+//! Checks an uploaded *pair* of certificate chain and private key, and converts it to the stored form and back.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,5 @@
-//! What the uploads of a node amount to at one time, for reports and for the queue of orders.
+//! Derives the present state of each uploaded certificate: which hosts it serves, and which of them need no automatic
+//! certificate. Reports and the queue of orders read the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

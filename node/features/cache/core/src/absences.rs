@@ -12,6 +12,8 @@ use graticule_node_atomics::Moment;
 
 use crate::store::Store;
 
+/// Tracks the contact with each peer, and decides whom to ask for missed purges. A *withheld* entry stays stored, but is not
+/// served.
 #[derive(Debug, Default)]
 pub struct Absences {
     peers: BTreeMap<NodeName, Contact>,
@@ -31,6 +33,7 @@ pub struct Question {
     asked_at: Moment,
 }
 
+/// The changes that `Absences::tell` has yet to apply to the store.
 #[derive(Debug, Clone, Copy, Default)]
 struct News {
     withholds: bool,
@@ -61,6 +64,7 @@ struct Lapse {
     hold: Option<Hold>,
 }
 
+/// A time in which the entries are withheld, because the answer of one peer is awaited.
 #[derive(Debug, Clone, Copy)]
 struct Hold {
     until: Moment,

@@ -1,4 +1,7 @@
-//! The purges that nodes have missed, which the called node and its peers keep until these have them.
+//! The table of purges that have not reached all nodes.
+//!
+//! The node that was asked to purge keeps such a purge, and its peers copy it. It stays until the absent nodes have received it,
+//! or can no longer have the responses.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -17,6 +20,7 @@ pub struct MissedPurges {
     version: u64,
 }
 
+/// One purge, with the nodes that have yet to apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissedPurge {
     /// Random, and the same on all nodes.
@@ -26,7 +30,7 @@ pub struct MissedPurge {
     /// The text of a [`Purge`](crate::Purge).
     pub purge: Arc<str>,
     pub nodes: BTreeSet<NodeName>,
-    /// When these can no longer have the responses.
+    /// When the responses have expired at those nodes anyway, so that the purge is no longer needed.
     pub expires: Moment,
 }
 

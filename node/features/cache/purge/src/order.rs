@@ -1,4 +1,4 @@
-//! A purge as a call between nodes.
+//! The call with which one node tells another to purge responses of a tenant.
 
 use graticule_gossip_core::NodeName;
 use graticule_node_cache_core::Purge;

@@ -1,4 +1,6 @@
-//! What many calls have in common, which a file contains once; and the filter that selects by it.
+//! The *labels* of logged calls, which are their consumer, operation and way, and the filter that selects calls by them.
+//!
+//! Many calls share a label, so a file contains each label once, and calls refer to it by number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +24,7 @@ pub struct Operation {
     pub name: String,
 }
 
+/// The way of a call through the fleet: where it was received, and where it was served.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Way {
     pub receiving: Place,

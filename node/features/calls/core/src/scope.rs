@@ -1,4 +1,6 @@
-//! What a file keeps of the paths and clients of its calls, so that later residency rules can be applied to it.
+//! Describes which paths and clients the calls in a file may have, so that later residency rules can be applied to the file.
+//!
+//! Residency can depend on a request's path and on its client's country, but the call log has neither for a single call.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +10,8 @@ use graticule_node_policy::policy::{ClientCountry, Residency, Tenant, UnknownLoc
 
 use crate::codec::{Reader, put_bytes, put_list, put_number, stable_hash};
 
-/// The requests to which some calls belong. Paths are not recorded, so rules have to permit all of these requests.
+/// A set of requests, given by a path prefix and a client's country, that includes some logged calls. A region may keep those
+/// calls only if the rules permit it for all requests of the set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
     prefix: PathPrefix,

@@ -1,7 +1,8 @@
-//! Selects the addresses for a client: those of the nearest region among the allowed ones with the best standing.
+//! Selects the addresses in a DNS answer: those of the nearest region among the allowed ones with the best standing.
 //!
-//! Nodes that reach none of the regions that serve the tenant, or whose rules are too old for it, come after all others.
-//! Nodes without a port of a service are never named for it.
+//! An *edge* is a node with public addresses, and its *standing* is its health, from healthy to unreachable. Nodes that reach
+//! none of the regions that serve the tenant, or whose rules are too old for it, come after all others. Nodes without a port of a
+//! service are never named for it.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

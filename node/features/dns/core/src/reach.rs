@@ -1,4 +1,5 @@
-//! Which regions a node cannot reach. It tells name servers, which then avoid it for the tenants of these regions.
+//! Tracks the regions that this node cannot reach. The node reports them to the name servers, which then avoid its addresses for
+//! the tenants that are served only there.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a node has done with one tenant's data: the contents of a leaf.
+//! Counts what a node has done with one tenant's data in one period. The counts become the rows of the tenant's leaf in a record.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a node stores for one record.
+//! The stored form of one signed record: the record, its signature, and the encrypted leaves from which reports are made.
 
 use serde::{Deserialize, Serialize};
 

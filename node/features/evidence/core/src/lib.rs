@@ -5,6 +5,10 @@
 //! `docs/reference/evidence-format.md` specifies the formats and the verdict.
 //!
 //! What is hashed or signed is the JSON of a struct, so such structs declare their fields in alphabetical order.
+//!
+//! Each node signs a *record* about every period, usually an hour. A record has the hash of the one before, so they form a
+//! *chain*. It also has the root of a Merkle tree with one *leaf* for each tenant. A leaf commits to *rows*, each of which counts
+//! one kind of event under one residency rule. A *run* is the time from one start of a node to its end.
 
 mod activity;
 mod audit;

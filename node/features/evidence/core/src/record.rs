@@ -1,4 +1,4 @@
-//! What a node signs about a period.
+//! The record that a node signs about a period. `docs/reference/evidence-format.md` specifies its fields.
 
 use graticule_node_policy::policy::{Life, TenantId};
 use serde::de::value::{Error, StrDeserializer};
@@ -21,14 +21,18 @@ pub struct Record {
     pub(crate) fleet: String,
     /// The number of tenants of which the node has handled anything.
     pub leaves: u64,
+    /// Whether counts of this period were lost.
     pub lossy: bool,
     pub node: String,
     pub(crate) previous: Digest,
     pub(crate) release: String,
+    /// The root of the Merkle tree that has a leaf for each tenant.
     pub(crate) root: Digest,
     pub run: u64,
+    /// The digest of the list of the other nodes that this one saw alive in the period.
     pub(crate) seen: Digest,
     pub sequence: u64,
+    /// What the node's clock showed when it signed.
     pub(crate) signed: u64,
     /// The earliest start of the chain's records so far.
     pub since: u64,
@@ -79,7 +83,8 @@ pub struct Sighting {
     pub run: u64,
 }
 
-/// The latest record of a chain, which a checkpoint holds the node to.
+/// A record with its signature and certificates. A checkpoint has the latest one of each chain, so that an auditor notices if the
+/// chain is rewritten later.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Head {

@@ -1,9 +1,11 @@
-//! When the events of a row occurred, and which documents the node had then.
+//! The time and the document versions that are noted with each count of events.
+//!
+//! The verifier needs both to tell whether a node still followed old rules after newer ones had been published.
 
 use graticule_node_policy::policy::{Policy, Tenant};
 use serde::{Deserialize, Serialize};
 
-/// What relates events to the changes of a tenant's rules.
+/// When some events occurred, and which versions of the documents the node had then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stamp {
     pub revision: Revision,

@@ -1,7 +1,7 @@
-//! All that a node needs to read one tenant's leaves: its secret and its texts.
+//! What a node needs to read one tenant's stored counts: the secret that encrypts them, and a dictionary of their *texts*.
 //!
-//! Entries have a tenant's counts only encrypted with that secret, so deleting this file erases the tenant and leaves
-//! the chain as it is.
+//! The texts are the residency rules and the kinds of rows, to which packed counts refer by number. Stored records have a
+//! tenant's counts only in encrypted form, so deleting this file erases the tenant and leaves the chain as it is.
 
 use std::collections::BTreeMap;
 use std::fmt;

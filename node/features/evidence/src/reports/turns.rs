@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::busy;
 use crate::Asker;
 
-/// Operators and tenants each have one report in progress, so that tenants cannot hold up an audit. Each tenant has one
-/// place in the queue, so that it cannot hold up the others.
+/// The queues for reports. One report for operators and one for tenants can be in progress at a time, so that tenants cannot hold
+/// up an audit. Each tenant has one place in the queue, so that it cannot hold up the others.
 #[derive(Debug, Default)]
 pub(super) struct ReportTurns {
     operators: Lane<()>,

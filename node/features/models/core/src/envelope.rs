@@ -1,4 +1,7 @@
-//! Addresses a finished request to its cloud, and applies the operator's edits to its parameters.
+//! The last step before a request goes to a provider: adapts it to the provider's platform, and applies the parameter edits.
+//!
+//! Vertex AI, Bedrock and Azure offer the usual APIs under other paths, and partly with other members in the body. These
+//! differences are the provider's *envelope*.
 
 use graticule_node_base::envelope::{Envelope, ParameterEdits};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -28,7 +31,8 @@ pub struct Sealed {
 }
 
 impl Addressee<'_> {
-    /// `path` is that of the endpoint that the body is for. An error concerns only this target.
+    /// Returns the path, body and beta flags to send. `path` is that of the endpoint that the body is for. An error concerns only
+    /// this target.
     pub fn seal(&self, path: &str, body: Vec<u8>) -> Result<Sealed, ApiError> {
         let keeps_body = matches!(self.envelope, Envelope::Plain | Envelope::AzureDeployments { .. });
         // Forms with audio or images have no parameters in JSON.

@@ -1,4 +1,4 @@
-//! What the reader of a response knows about its request.
+//! The facts about a request that are needed to read the provider's response, and the errors for responses that are unusable.
 
 use graticule_node_base::model::Tokens;
 
@@ -6,6 +6,7 @@ use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::fault::Fault;
 
+/// One attempt at one provider. `client` is the endpoint that the client has called, and `provider` the one that the node calls.
 #[derive(Clone)]
 pub(crate) struct Exchange {
     pub(crate) client: Endpoint,
@@ -13,6 +14,7 @@ pub(crate) struct Exchange {
     pub(crate) delivery: Delivery,
     pub(crate) keep_alive: &'static [u8],
     pub(crate) estimate: Tokens,
+    /// The provider's key, which is removed from the errors in the response.
     pub(crate) key: Box<str>,
 }
 

@@ -1,4 +1,4 @@
-//! How long a provider asks to rest.
+//! Reads from the headers of a provider's response how long the node should wait before it calls the provider again.
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use crate::json::Object;
 use crate::meter::Meter;
 
-/// Each value can be followed only by later ones.
+/// How far a streamed response has come. It only advances, in the order of the variants.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Onset {
     /// There has been nothing but events that open a response or an empty text.

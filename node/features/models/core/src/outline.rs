@@ -1,4 +1,7 @@
-//! Finds the usage of a response that is too long to be held, while it passes.
+//! Finds the token usage in a JSON response that is too long to be buffered.
+//!
+//! While the body passes to the client, this keeps a copy in which all arrays are empty. That *outline* is small enough to be
+//! parsed at the end, and still has the member `usage`.
 
 /// A JSON text without the elements of its arrays. How the text is split makes no difference.
 #[derive(Default)]

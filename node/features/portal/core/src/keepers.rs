@@ -1,4 +1,5 @@
-//! Chooses the nodes that keep a tenant's names, by rendezvous hashing.
+//! Chooses a tenant's *keepers* by rendezvous hashing. These are the nodes that store the names, descriptions and other texts
+//! that people have entered in the tenant's portal.
 
 use std::cmp::Reverse;
 

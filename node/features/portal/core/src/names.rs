@@ -1,8 +1,9 @@
-//! What people have written about a tenant's applications. Documents reach every region, so they have none of it.
+//! A tenant's *names*: what people have entered in its portal, such as the names of teams and applications, and the labels of
+//! keys. They are kept out of the tenant's document, because documents reach every region.
 //!
-//! Each record is replaced as a whole, and the later one wins. So copies can be merged in any order, and only two writes
-//! of the same record compete. Records never permit anything: they describe what the tenant's document has, or say that
-//! a link or a session is no longer valid.
+//! Each record is replaced as a whole, and the later one wins. So copies can be merged in any order, and only two writes of the
+//! same record compete. Records never permit anything: they describe what the tenant's document has, or say that a link or a
+//! session is no longer valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! Decides which nodes a file of names is offered to, and when this node deletes its own copy.
+//!
+//! The file has the texts that people have entered in one tenant's portal. It belongs on the tenant's *keepers*: two or three
+//! live nodes in the regions that may have all of the tenant's data. Any other node hands its copy over to them.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Keeps the descriptions that were published last, because a large one takes long to derive and compress.
+//! Caches the OpenAPI descriptions that the portal serves to developers, because a large one takes long to derive and compress.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -19,7 +19,7 @@ pub(super) struct Publications {
     making: Mutex<()>,
 }
 
-/// Everything that a published description depends on.
+/// The key of the cache: everything that a published description depends on.
 #[derive(Debug)]
 pub(super) struct Edition {
     /// Every change of its documents makes a new tenant.

@@ -1,4 +1,5 @@
-//! Tells the operator what keeps portals from working at this node. Their users cannot mend it.
+//! Reports to the operator why portals do not work at this node: the fleet's portal secret is missing, or no reachable node can
+//! sign the changes that forms make.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,6 @@
-//! Sums up the verdicts on the copies of one request, each of which has the whole head and a part of the body.
+//! Adds up the scores of a request that the engine inspects in several copies, each with the whole head and a part of the body.
+//!
+//! The head adds to the score of every copy, but must count only once in the total.
 
 use graticule_node_base::waf_outcome::Verdict;
 

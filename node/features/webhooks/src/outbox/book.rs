@@ -1,4 +1,4 @@
-//! What one destination was told about one tenant, and the events that still wait.
+//! A *book* is one tenant's part of a destination's outbox: the last state of each subject, and the events that wait to be sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::fact::{Condition, Fact, Now, Owner, Standing, Subject, forget_consumer, hosts, open_requests};
 
-/// It is saved as JSON.
+/// The states and the waiting events of one tenant for one destination. It is saved as JSON.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Book {
     marks: BTreeMap<Subject, Mark>,

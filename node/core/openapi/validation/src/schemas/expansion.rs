@@ -1,11 +1,15 @@
-//! Limits how many schemas apply to one value, which bounds the library's stack and its work between two accesses.
+//! Limits how many schemas apply to one value through references and keywords such as `allOf`.
+//!
+//! Validation counts its steps only when `jsonschema` reads the value. This limit bounds the library's work between two such
+//! reads, and its stack.
 
 use graticule_node_openapi::Json;
 
 use super::keywords::{children, definition_of, is_in_place};
 use crate::effort::Prices;
 
-/// Fails with the number of a definition and its problem.
+/// Returns the worst cases by which validation counts its steps. If a limit is exceeded, returns the number of the definition and
+/// a message.
 pub(super) fn measure(definitions: &[Json]) -> Result<Prices, (usize, String)> {
     let mut expansion = Expansion {
         definitions,

@@ -1,4 +1,4 @@
-//! Everything by which a stored response can be purged.
+//! What a purge is compared with to select a stored response. A *mark* is the hash of its URL, of a prefix of that, or of a tag.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
-//! The objects of one tenant that are being fetched whole, and whose slices must not evict each other.
+//! Tracks the large responses of one tenant that are being fetched whole, ahead of their clients.
+//!
+//! Such a response is an *object* that is stored in slices, and its slices must not evict each other.
 
 use std::sync::{Arc, Weak};
 

@@ -1,4 +1,5 @@
-//! What the store knows about objects in slices: which ones it lacks, and whether it has room for all.
+//! The store's methods for *objects*, which are large responses stored in slices: finding a slice, finding the missing ones, and
+//! deciding whether a whole object fits.
 
 use std::ops::Range;
 use std::sync::Arc;

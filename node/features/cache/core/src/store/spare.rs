@@ -1,5 +1,5 @@
-//! The allocations of evicted entries, which new ones take over. Freed ones would be of use only to the worker that has
-//! made them.
+//! Reuses the allocations of evicted entries for new ones. If they were freed, the allocator would give the memory back only to
+//! the worker that has allocated it.
 
 use std::sync::Arc;
 

@@ -4,9 +4,10 @@ use graticule_node_atomics::Moment;
 
 #[derive(Debug)]
 pub(super) struct Trust {
-    /// The sequence number before which fetches are withheld, and since when.
+    /// Entries whose fetch has a lower sequence number than this are not served. The moment is when that began.
     pub(super) withheld: Option<(u64, Moment)>,
-    /// The control runtime keeps this ahead. So workers that wake from a pause before it does serve nothing.
+    /// No entry is served from this moment on. The control runtime keeps moving it ahead, so after the process was frozen,
+    /// workers serve nothing until the control runtime has noticed the pause.
     pub(super) until: Moment,
 }
 

@@ -1,4 +1,4 @@
-//! Adds up the time of gaps.
+//! Computes how much of a report's period lies in gaps, which are the times about which its records prove nothing.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! Judges rows by the rules that the fleet had published, and that their node did not have yet.
+//! Finds the events that a node handled under outdated rules, after newer rules that forbid them had become binding.
+//!
+//! Rules become binding when the grace period after their publication ends, whether or not the node has received them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -41,6 +43,7 @@ pub(super) struct Occurrence<'a> {
     is_brief: bool,
 }
 
+/// Compares the rows of records with the rules that were published later than their own, and caches the results.
 pub(super) struct Judge<'a, 't> {
     timeline: &'t Timeline<'a>,
     contacts: &'t Contacts,

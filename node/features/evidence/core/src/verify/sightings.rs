@@ -1,6 +1,7 @@
-//! Finds the runs that nodes have seen, and of which the report has no records at that time.
+//! Finds the nodes that are missing from a report, although other nodes saw them alive.
 //!
-//! A report cannot leave out a node or a run without leaving out all that have seen it.
+//! Each record lists its *sightings*: the other nodes that were alive, each with its *run*, a number that rises at every start.
+//! So a report cannot leave out a node or a run without leaving out all nodes that have seen it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a target's refusal of one request says about later ones.
+//! What is remembered after a target has refused a request and accepted a changed one: the change, and which requests need it.
 
 use graticule_node_base::model::ModelFormat;
 

@@ -1,4 +1,4 @@
-//! A response without its format, as far as it has arrived.
+//! A model's response in a form that is independent of the API formats, through which responses are translated.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use crate::error::ApiError;
 use crate::exchange::unusable;
 use crate::json::{Json, is_blank};
 
-/// Its texts are escaped.
+/// The part of a response that has arrived so far. Its texts stay escaped, as they are between the quotes of a JSON string.
 #[derive(Default)]
 pub(super) struct Answer {
     pub(super) has_begun: bool,
@@ -37,6 +37,7 @@ enum AnswerCall {
     Begun(Option<u64>),
 }
 
+/// One piece of an answer: a text, a refusal, reasoning, or the call of a tool.
 pub(super) struct Block {
     pub(super) kind: Kind,
     /// The provider's number for it.

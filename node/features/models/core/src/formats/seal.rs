@@ -1,6 +1,8 @@
-//! Carries a model's reasoning through a client of another format, back to a provider of the same.
+//! Preserves a model's reasoning across the turns of a conversation whose client and provider use different API formats.
 //!
-//! The client gets a seal where it expects a signature or encrypted content: a mark, the origin, and the provider's proof.
+//! Providers attach a proof to their reasoning, such as a signature, and expect it back in the next turn. The client gets a
+//! *seal* in the field where its own format has such a proof: `graticule.seal.ORIGIN:PROOF`. When the client sends that back, the
+//! origin says where the provider expects the proof.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! The fields of a request that depend on the prices of its target.
+//! Decides whether a request may select a service tier, with `service_tier` or `speed`, by the prices that its target has.
 
 use graticule_node_base::cost::TierFactors;
 use graticule_node_base::model::ServiceTier;

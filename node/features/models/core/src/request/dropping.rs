@@ -1,4 +1,6 @@
-//! Lets a request reach a target whose format cannot express a parameter that its model drops anyway.
+//! Retries the translation of a request without the parameters that are configured to be dropped for the target's model.
+//!
+//! Those parameters are otherwise removed after the translation, so one that the target's format cannot express would fail it.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the name of a model says about the server that has it.
+//! Guesses from the name of a model whether its server lacks the newer fields of chat completions.
 
 /// Returns whether a model is of a maker whose servers reject or ignore `store` and `max_completion_tokens`.
 ///

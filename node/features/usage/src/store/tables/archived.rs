@@ -1,4 +1,4 @@
-//! Brings the tables in line with what the archive knows.
+//! Reconciles the usage tables with the archive: removes the records that are already exported, and restores records and totals.
 
 use graticule_node_usage_core::Amounts;
 use redb::ReadableTable;
