@@ -1,4 +1,7 @@
-//! An operator's own documents in a simulated fleet: their requests, and stand-ins for what only the real fleet has.
+//! Runs an operator's own documents in a simulated fleet, as a rehearsal does.
+//!
+//! This module derives requests that reach the tenants of the documents. It also replaces what only the real fleet has,
+//! such as backends, credentials and files, with simulated substitutes, which are called stand-ins.
 
 use std::collections::BTreeMap;
 use std::io;

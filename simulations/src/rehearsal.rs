@@ -1,8 +1,11 @@
-//! Rehearses the failures of an operator's fleet without a scenario.
+//! Predicts what failures would do to an operator's own tenants, for `graticule-sim rehearse`. It needs no scenario.
 //!
-//! The flows of all tenants are sorted into classes that fare alike. For each incident, a simulated fleet gets one request
-//! of each class in each region, so the time depends on the variety of the tenants and hardly on their number.
-//! Graded health needs far more requests, so the journeys past a degraded region are derived from the usual ones.
+//! An *incident* is one failure, such as the loss of a region. A *flow* is a sample request of a tenant, and flows that
+//! behave alike in every failure form a *class*. In a *trial*, a simulated fleet suffers one incident and gets one
+//! request of each class in each region. So the time depends on the variety of the tenants, and hardly on their number.
+//!
+//! Slow and failing regions get no trial, because nodes need far more requests to notice them. Their results are
+//! derived from the trial without a failure.
 
 use std::collections::HashMap;
 use std::io;

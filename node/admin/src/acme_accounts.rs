@@ -1,4 +1,4 @@
-//! Lists the accounts at CAs, and has them replaced.
+//! The handlers that list the fleet's ACME accounts, and replace selected ones with new accounts.
 
 use std::sync::Arc;
 

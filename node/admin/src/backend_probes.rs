@@ -62,7 +62,7 @@ fn failing(snapshot: &Snapshot) -> Vec<Member> {
     failing.take(BACKENDS_MAX).cloned().collect()
 }
 
-/// Returns the pools of this region that cannot serve now.
+/// Returns the pools of this region that cannot serve now. It first connects to backends that have no health check.
 pub(super) async fn survey(observer: &Arc<Observer>) -> Option<PoolSurvey> {
     let snapshot = observer.shared.snapshot();
     let own = Arc::clone(&snapshot);

@@ -19,7 +19,8 @@ use graticule_node_tls::certificates::Certificates;
 
 use super::{AdminState, models, name_servers, pools, primaries, responses, unconfirmed_rules};
 
-/// Takes a while with many tenants: call this on the background thread.
+/// Returns the problems that this node finds in its own state, such as failing backends and expiring certificates. This
+/// takes a while with many tenants, so call it on the background thread.
 pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     let snapshot = state.shared.snapshot();
     let now_s = seconds(state.clock.wall());

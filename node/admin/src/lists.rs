@@ -1,5 +1,7 @@
-//! Lists that clients can watch. Each node maintains lists of its own state, and collects those of the
-//! whole fleet only while a client or a scraper reads them.
+//! Maintains the lists that clients of the admin API can watch, such as those of tunnels, pools and problems.
+//!
+//! A client gets a whole list first, and then its changes. Each node samples its own part of a list. The node that a
+//! client calls collects the parts of all nodes, but only while a client or a scraper of metrics reads the list.
 
 use std::sync::Arc;
 

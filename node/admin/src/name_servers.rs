@@ -1,4 +1,4 @@
-//! Finds what is wrong with this node as a name server, and with the others as resolvers would reach them.
+//! Reports the problems of the fleet's DNS zone: faults of this node's name server, of the other ones, and of the delegation.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

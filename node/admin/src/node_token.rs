@@ -86,7 +86,7 @@ impl NodeToken {
         })
     }
 
-    /// Blocks.
+    /// Creates a new token file if the present one is missing or was changed. This blocks on the disk.
     fn renew_if_changed(&self) {
         let written = self.file().as_ref().ok().map(|file| (file.path.clone(), file.stamp));
         if written.is_some_and(|(path, stamp)| self.disk.stamp(&path).ok() == Some(stamp)) {

@@ -7,7 +7,7 @@ use graticule_node_diagnosis::local;
 
 use super::AdminState;
 
-/// Returns one problem for each region. Takes a while with many tenants.
+/// Returns one problem for each region with primaries that cannot take writes. This takes a while with many tenants.
 pub(super) fn findings(state: &AdminState) -> Vec<Finding> {
     let snapshot = state.shared.snapshot();
     let policy = &snapshot.policy;

@@ -9,7 +9,7 @@ use graticule_node_diagnosis::Starts;
 use graticule_node_runtime::world::{Clock, World};
 use tokio::time::timeout;
 
-/// The starts up to that of this process.
+/// The recent starts of this node, including that of this process, and the file that keeps them.
 #[derive(Debug)]
 pub struct StartLog {
     starts: Starts,

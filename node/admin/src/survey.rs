@@ -1,4 +1,6 @@
-//! Serves what a rehearsal needs: this node's documents, and one sample of the fleet's traffic.
+//! Serves the input of `graticule-sim rehearse`: this node's documents, and one sample of the fleet's state.
+//!
+//! The sample has the status, tunnels and traffic of the nodes, and the pools of each region that cannot serve.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,8 @@
-//! Carries over a restart what only requests have shown: the usual figures of tenants, the backends and models that fail,
-//! and the incidents of evidence. Otherwise a restart would end problems whose causes last.
+//! Saves what this node has learnt from requests about problems, and restores it after a restart.
+//!
+//! The file has the usual traffic of each tenant, the backends and models that fail, and the incidents that the
+//! evidence has recorded. Without it, a restart would remove problems from `graticule status` although their causes
+//! last.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -216,7 +219,7 @@ impl Symptoms {
         self.tenants.len() + self.backends.len() + self.models.len() + self.incidents.len()
     }
 
-    /// An idle node writes nothing.
+    /// Returns the contents of the file: JSON, or an empty text if there is nothing to save.
     fn text(&self) -> String {
         if self.len() == 0 { String::new() } else { serde_json::to_string(self).unwrap_or_default() }
     }

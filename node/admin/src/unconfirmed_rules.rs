@@ -1,4 +1,6 @@
-//! Shows which tenants this node refuses because their rules are not confirmed.
+//! Reports the tenants that this node refuses because their rules were last confirmed more than `unconfirmed_max` ago.
+//!
+//! The result appears as a problem in `graticule status`, and as a stage in `graticule why`.
 
 use std::sync::Arc;
 
@@ -23,7 +25,7 @@ pub(super) fn finding(state: &AdminState) -> Option<Finding> {
     ))
 }
 
-/// Explains the limit of a tenant, if it has one.
+/// Returns the stage of `graticule why` that compares the age of a tenant's rules with its `unconfirmed_max`, if it has one.
 pub(super) fn stage(state: &AdminState, tenant: &Tenant) -> Option<WhyStage> {
     let limit = tenant.unconfirmed_max?;
     let has_expired = state.shared.confirmations.have_expired(tenant, &*state.clock);

@@ -8,7 +8,8 @@ use graticule_node_policy::policy::{Mode, Receive, Residency, Tenant};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::termination::{self, Termination};
 
-/// `host` is empty for a tenant without one, and `rules` are those of the request.
+/// Returns the regions that may decrypt `host`, or `None` if the tenant is not an HTTP service or nothing restricts it.
+/// `host` is empty for a tenant without one, and `rules` are the residency rules of the request.
 pub(super) fn describe(
     snapshot: &Snapshot,
     tenant: &Tenant,

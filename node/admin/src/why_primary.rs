@@ -4,7 +4,8 @@ use graticule_node_api::WhyStage;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide::{PrimaryUse, Snapshot};
 
-/// Returns `None` for a tenant without a primary, unless a move holds its writes.
+/// Returns the stage that names the tenant's primary, and says whether the request must go there. Returns `None` for a
+/// tenant without a primary, unless a move holds its writes.
 pub(super) fn stage(snapshot: &Snapshot, tenant: &Tenant, usage: Option<PrimaryUse>) -> Option<WhyStage> {
     let placement = snapshot.placement(tenant)?;
     let region = placement.region.and_then(|index| snapshot.policy.fleet.region(index));

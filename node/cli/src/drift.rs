@@ -12,7 +12,7 @@ use super::Failure;
 use super::client::{Caller, call_as};
 use super::published::{Difference, PublishedDocuments};
 
-/// How far the nodes follow the history.
+/// The nodes that do not use the published documents, or whose documents are unknown.
 #[derive(Debug)]
 pub(super) struct NodeDrift {
     /// The live nodes that use other documents.

@@ -1,5 +1,6 @@
-//! What an exported directory remembers about the documents that it began with, so that `apply` can tell its edits
-//! from the changes of other writers.
+//! Records which documents a directory had when it was exported, in `.graticule/base.json`.
+//!
+//! Like the base of a three-way merge, this lets `graticule apply` tell local edits from the changes of other writers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

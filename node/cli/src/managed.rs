@@ -7,7 +7,7 @@ use graticule_node_editing::is_managed;
 
 use super::published::PublishedDocuments;
 
-/// What becomes of the tenants that the API manages.
+/// Whether a command takes over the tenants that the tenant API manages, as `graticule apply --adopt` does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Adoption {
     /// They stay as they are.

@@ -1,5 +1,7 @@
-//! Judges the files of tenants that the tenant API manages, if the fleet does not have their text: whether they come
-//! from an export or somebody wrote them, and whether they can be restored.
+//! Classifies the local files of tenants that the tenant API manages, where they differ from the fleet's documents.
+//!
+//! `graticule apply` does not publish such files. One that comes unchanged from an export is only outdated, and can
+//! restore a missing tenant. One that somebody wrote or edited is an error, because its author expects an effect.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -136,7 +136,7 @@ impl PublishedDocuments {
         self.by_path.get(path)?.text.as_deref()
     }
 
-    /// Returns the text before that; for a removed document its last one, unless it was erased.
+    /// Returns the text before the one in force. For a removed document, that is its last text, unless it was erased.
     pub(super) fn previous(&self, path: &DocumentPath) -> Option<&str> {
         self.by_path.get(path)?.previous.as_deref()
     }

@@ -17,7 +17,7 @@ impl Election {
         Self { lock: LeaseLock::new(client, &namespace, parameters) }
     }
 
-    /// Says for ever whether this replica leads.
+    /// Keeps trying to acquire or renew the Lease, and publishes in `leading` whether this replica leads. It never returns.
     pub(crate) async fn campaign(&self, leading: watch::Sender<bool>) {
         let mut renewed: Option<Instant> = None;
         loop {

@@ -27,7 +27,7 @@ pub(crate) struct Environment {
     pub(crate) health: Arc<Health>,
 }
 
-/// Dropping it cancels all calls in progress.
+/// The state of this replica while it leads. Dropping it cancels all calls in progress.
 pub(crate) struct Leader<'a> {
     environment: &'a Environment,
     translation: Translation,

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tokio::time::Instant;
 
-/// Has each key at most once, so it is no longer than the number of resources or tenants.
+/// A first-in, first-out queue of keys, which can also be postponed. It has each key at most once, so it is no longer
+/// than the number of resources or tenants.
 #[derive(Debug)]
 pub(crate) struct Queue<K> {
     order: VecDeque<K>,

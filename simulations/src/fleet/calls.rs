@@ -1,4 +1,4 @@
-//! The TLS of clients that call the tenants of an operator's documents.
+//! Performs the TLS handshake of simulated clients, for requests to the tenants of an operator's own documents.
 
 use std::io;
 use std::sync::Arc;

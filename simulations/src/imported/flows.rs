@@ -1,4 +1,7 @@
-//! Finds the flows of a tenant: one request for each way in which its documents route requests.
+//! Finds the flows of a tenant, which are the requests that a rehearsal tests.
+//!
+//! A flow is one sample request that stands for all of the tenant's requests that are routed alike. Flows of any
+//! tenants that behave alike in every failure have the same `FlowClass`, and only one flow of each class is simulated.
 
 use std::collections::{BTreeSet, HashMap};
 use std::mem::{Discriminant, discriminant};

@@ -32,7 +32,7 @@ pub(crate) struct TenantRequest {
     pub(crate) prompt: Option<String>,
 }
 
-/// What a request depends on, apart from residency.
+/// What decides whether a request can be served, apart from residency: its pools, authorizers, primary and limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Outlook {
     /// Whether the edge responds by itself.
@@ -108,7 +108,7 @@ impl TenantRequest {
         self
     }
 
-    /// Returns whether it is a read without a cookie, which leaves a slow region without any setting.
+    /// Returns whether this is a `GET` or `HEAD` without a cookie. Such a request spills from a slow region by default.
     pub(super) fn is_plain_read(&self) -> bool {
         [Method::GET, Method::HEAD].contains(&self.method)
             && self.headers.iter().all(|(name, _)| name != "cookie")
@@ -131,7 +131,7 @@ impl TenantRequest {
         Content { method: &self.method, path: &self.path, query: &self.query, headers }
     }
 
-    /// Returns what it depends on, or `None` if it does not belong to its tenant.
+    /// Returns the `Outlook` of this request, or `None` if it does not reach its tenant or the tenant has nothing to serve it.
     pub(crate) fn outlook(&self, directory: &Directory) -> Option<Outlook> {
         let tenant = directory.tenant(self.tenant);
         let headers = self.forwarded_headers();

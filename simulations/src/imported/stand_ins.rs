@@ -26,7 +26,7 @@ use crate::plan::{
     tenant_host, tenant_path,
 };
 
-/// What becomes of the amounts in budgets and in the limits of pools.
+/// Whether the simulated documents keep the amounts of budgets and the limits of pools, or lift them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Limits {
     Kept,

@@ -15,7 +15,8 @@ pub(crate) struct Criteria {
     pub(crate) requires_spill: bool,
 }
 
-/// `TENANT` or `plan:PLAN`, optionally followed by `@REGION`.
+/// An operator's statement that some tenants may fail in a rehearsal. It is written as `TENANT` or `plan:PLAN`,
+/// optionally followed by `@REGION`.
 #[derive(Debug, Clone)]
 pub(crate) struct Acceptance {
     tenants: Tenants,

@@ -1,4 +1,6 @@
-//! Compares the journeys during an incident with the usual ones, and groups the tenants that fare alike.
+//! Finds how an incident affects each tenant: which of its requests are refused, or move to another region.
+//!
+//! It compares the journeys during the incident with those without a failure, and groups the tenants with the same effect.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,8 @@ pub(super) struct Subject<'s> {
 }
 
 impl Subject<'_> {
-    /// Returns the plainest flow of the clients near a region, of all flows or of those to a `pool`.
+    /// Returns the first flow whose clients are in the country of the region `clients`, or else the first flow, with
+    /// the number of its class. With a `pool`, only the flows to that pool count.
     pub(super) fn flow_near(&self, clients: usize, pool: Option<PoolIndex>) -> Option<(usize, &Flow)> {
         let region = RegionIndex::new(clients)?;
         let flows = self.flows.iter().filter(|(_, flow)| pool.is_none_or(|pool| flow.pools.contains(&pool)));

@@ -1,4 +1,7 @@
-//! Follows the clients of each region to the nearest edge that is left for them, as DNS or a load balancer would.
+//! Derives from the replies of a trial what the clients of each region experience during an incident.
+//!
+//! A journey is the way of one class of requests from one region's clients. They connect to the nearest edge that still
+//! accepts them, as DNS or a load balancer would arrange, and get the reply that the trial has recorded there.
 
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ pub(crate) struct Setting {
     pub(crate) notes: Vec<String>,
 }
 
-/// A region.
+/// A region of the rehearsed fleet, with its nodes, round trips, traffic and capacity.
 #[derive(Debug, Clone)]
 pub(crate) struct Site {
     pub(crate) plan: RegionPlan,

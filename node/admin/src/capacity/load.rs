@@ -42,7 +42,8 @@ pub(super) struct Observation {
 }
 
 impl NodeLoad {
-    /// Takes time in proportion to the pools in `scope`.
+    /// Measures the demand of this node's pools in `scope`, and the parts of it that other regions would get in a
+    /// failover. The time that this takes grows with the number of these pools.
     pub(super) fn measure(node: &NodeState, clock: &dyn Clock, scope: &DemandQuery) -> Result<Self, Problem> {
         let snapshot = node.snapshot();
         let shares = node.outlook.shares.load_full();
@@ -92,7 +93,7 @@ impl PoolLoad {
     }
 }
 
-/// Returns `None` for all pools.
+/// Returns the ids of the pools that `scope` selects, or `None` if it selects all pools.
 fn pools_in(scope: &DemandQuery, snapshot: &Snapshot) -> Result<Option<BTreeSet<PoolId>>, Problem> {
     let Some(id) = &scope.tenant else {
         let shared = |name: &str| BTreeSet::from([PoolId { tenant: None, name: name.parse().ok() }]);

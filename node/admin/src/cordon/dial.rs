@@ -1,4 +1,6 @@
-//! Turns a dial, which cordons a region for a percentage of its requests.
+//! Handles the admin call that moves a percentage of a region's requests to other regions, at once or gradually.
+//!
+//! Such a partial cordon is called a dial, and applies to one tenant or to all. At 0 percent it moves no requests.
 
 use std::sync::Arc;
 
@@ -53,7 +55,7 @@ pub(crate) async fn post(
     Ok(Json(super::distribute(&state, &order, &nodes, percent == 100, bearer(&headers)).await))
 }
 
-/// Returns the order that turns a region's dial for all tenants back at once, if it is in use.
+/// Returns the order that sets a region's dial for all tenants to 0 percent at once. It is empty if that dial is not in use.
 pub(super) fn reset(state: &AdminState, region: &RegionName) -> Dials {
     let target = DialTarget { region: region.clone(), tenant: None };
     let cordons = state.cordons.current();

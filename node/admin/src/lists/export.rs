@@ -16,7 +16,7 @@ use super::super::AdminState;
 use super::ListKey;
 use super::fleet::{FleetKey, FleetList, Reader};
 
-/// Runs until the future is dropped.
+/// Updates the metric of problems whenever a scraper reads it, until the future is dropped.
 pub(crate) async fn export_problems(state: &Arc<AdminState>) {
     loop {
         state.problem_metrics.until_read().await;

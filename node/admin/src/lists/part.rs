@@ -24,7 +24,7 @@ pub(super) struct Part {
     pub(super) reporter: Reporter,
 }
 
-/// How far another node's part has been read.
+/// The position up to which this node has read another node's part of a list.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) position: String,

@@ -1,4 +1,6 @@
-//! Samples this node's request counters all the time, so that the past of a tenant is known before anybody asks.
+//! Samples this node's request counters continuously, and turns them into rates for each tenant.
+//!
+//! Unlike the lists, this runs while nobody watches, because the diagnosis compares a tenant's traffic with its usual traffic.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,8 @@
-//! Makes the change of a call in every version of its tenant that is in force during a rollout, or after a halt.
+//! Applies the edit of a call to every version of the tenant's document that is in force.
+//!
+//! During a rollout, or after one was halted, nodes use different versions of a document. An edit that must take effect
+//! at once, such as the revocation of a key, therefore has to change all of them. `draft/immediate.rs` signs the
+//! result.
 
 use std::collections::BTreeSet;
 
@@ -84,7 +88,7 @@ impl Amendment {
         self.versions.iter().all(|version| version.old == version.new)
     }
 
-    /// Returns whether it only removes the tenant, or changes who may send requests.
+    /// Returns whether the amendment only removes the tenant, or changes who may send requests.
     pub(super) fn changes_only_access(&self) -> bool {
         let mut pairs =
             self.versions.iter().filter_map(|version| version.old.as_ref().zip(version.new.as_ref()));

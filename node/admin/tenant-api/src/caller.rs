@@ -29,7 +29,7 @@ impl Caller {
         self.role == AdminRole::Tenants && self.tenants.is_some()
     }
 
-    /// Returns whether it stands above all owners.
+    /// Returns whether the caller may give a tenant to another owner, which takes a higher role than `Tenants`.
     pub(super) fn may_hand_over(&self) -> bool {
         self.role > AdminRole::Tenants
     }

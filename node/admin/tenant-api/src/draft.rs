@@ -40,7 +40,7 @@ pub(super) struct Signer {
     claims: Mutex<ClaimIndex>,
 }
 
-/// A call, and the state that it applies to.
+/// The input from which a `Draft` is made: a call, its edit, and the history and policy that it applies to.
 pub(super) struct Proposal<'p> {
     pub(super) signer: &'p Signer,
     pub(super) history: &'p HistoryState,
@@ -100,7 +100,8 @@ impl Signer {
         Self { key, root, claims: Mutex::default() }
     }
 
-    /// Signs the next version, and the one after it with the active text.
+    /// Signs the next version of a document, and its fallback: a still later version with the text that is active now,
+    /// to which a failed rollout returns.
     pub(super) fn revise(
         &self,
         catalogue: &Catalogue,
@@ -140,7 +141,7 @@ impl Signer {
         Ok(Revision { document: sign(version, text)?, fallback: sign(version.saturating_add(1), old)? })
     }
 
-    /// Makes the checks of the leader. If the change passes them only with stages, it gets those.
+    /// Checks a change as the leader will. If an immediate change is invalid, it becomes a staged rollout and is checked again.
     pub(super) fn examine(
         &self,
         catalogue: &Catalogue,

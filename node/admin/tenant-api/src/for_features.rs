@@ -1,4 +1,6 @@
-//! Gives the portal and webhooks what they need from the tenant API and from other features.
+//! Implements the traits through which the portal and webhooks publish edits, and read calls, usage, quotas and domains.
+//!
+//! Features do not depend on each other, so the tenant API connects them.
 
 use std::sync::Arc;
 

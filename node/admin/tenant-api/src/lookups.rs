@@ -8,7 +8,7 @@ use graticule_node_policy::policy::{DnsZone, HostPattern};
 use graticule_node_runtime::world::{NameRecord, Names};
 use tokio::time::{Instant, timeout_at};
 
-/// Lookups that end together. One that fails or is late leaves its part of the result unknown.
+/// DNS lookups with a common deadline. One that fails or is late leaves its part of the result unknown.
 #[derive(Clone, Copy)]
 pub(super) struct Lookups<'l> {
     pub(super) names: &'l dyn Names,
@@ -31,14 +31,14 @@ impl Lookups<'_> {
         Observation { aliases, challenge_aliases, texts, ..Observation::default() }
     }
 
-    /// Returns these, and the addresses.
+    /// Returns the records that can prove a claim, together with the addresses of the host.
     pub(super) async fn all(self, host: &HostPattern) -> Observation {
         let name = probe_name(host);
         let (proofs, addresses) = tokio::join!(self.proofs(host), self.addresses(&name));
         Observation { addresses, ..proofs }
     }
 
-    /// Returns `None` unless both families are known.
+    /// Returns the IPv4 and IPv6 addresses of a name, or `None` if either lookup has no result.
     pub(super) async fn addresses(self, name: &str) -> Option<Vec<IpAddr>> {
         let (ipv4, ipv6) =
             tokio::join!(self.values(name, NameRecord::A), self.values(name, NameRecord::Aaaa));

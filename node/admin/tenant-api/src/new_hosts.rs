@@ -1,6 +1,6 @@
-//! Marks the hosts that a call adds as unproven.
+//! Requires a proof of ownership for the hosts that a call adds to a tenant, by giving each a pending entry in `proofs`.
 //!
-//! A host without a mark is served. So a tenant keeps the hosts that it got while no proof was demanded.
+//! A host without such an entry is served. So a tenant keeps the hosts that it got while no proof was required.
 
 use crate::ownership::new_token;
 use graticule_node_consensus::history::{Catalogue, DocumentPath, SignedDocument};
@@ -15,7 +15,7 @@ use graticule_node_reader::source::Source;
 use crate::refusal::Refusal;
 use crate::resources::Latest;
 
-/// A tenant that a call changes.
+/// The tenant that a call changes, with the state that decides which of its hosts need a proof of ownership.
 pub(super) struct NewHosts<'n> {
     pub(super) catalogue: &'n Catalogue,
     pub(super) zone: Option<&'n DnsZone>,

@@ -1,4 +1,4 @@
-//! Keeps the tenants of each owner from the tokens of other owners.
+//! Authorizes calls by the `owner` of a tenant, so that the tokens of one owner cannot act for the tenants of another.
 
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_consensus::history::{Catalogue, DocumentPath};

@@ -1,4 +1,6 @@
-//! Turns DNS records that prove a claim into one change, which also takes the host from the tenants that have it.
+//! Drafts the change that marks a tenant's host as proven, once DNS records show that its customer owns the host.
+//!
+//! The same change takes the host from the other tenants that are served there.
 
 use std::sync::Arc;
 

@@ -21,7 +21,7 @@ use crate::proof_draft::ProofDraft;
 use crate::served_domains::fleet_addresses;
 use crate::{TenantApiState, rollouts};
 
-/// Runs until the future is dropped.
+/// Looks up the claims that are due, and publishes the proofs that it finds, until the future is dropped.
 pub(super) async fn watch(state: &TenantApiState, history: &HistoryHandle) {
     let begin = Instant::now();
     let mut published = state.shared.published();

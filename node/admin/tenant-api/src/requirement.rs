@@ -23,13 +23,14 @@ pub(super) async fn require_all(unconfirmed: Vec<UnconfirmedNode>, response: Res
     )
 }
 
-/// Returns all nodes that make a change with `require_all` fail.
+/// Adds the nodes that have `left` to the `unconfirmed` ones. Both make a change with `require_all` fail.
 pub fn with_left(mut unconfirmed: Vec<UnconfirmedNode>, left: &[NodeName]) -> Vec<UnconfirmedNode> {
     unconfirmed.extend(left.iter().cloned().map(UnconfirmedNode::left));
     unconfirmed
 }
 
-/// `result` is the JSON of the successful response.
+/// Returns the error 504 that names the nodes and regions which have not confirmed a change. It includes `result`, the
+/// JSON of the successful response, because the change is published nevertheless.
 pub fn failure(unconfirmed_nodes: Vec<UnconfirmedNode>, regions: Vec<String>, result: &Bytes) -> Response {
     let names: Vec<_> = unconfirmed_nodes.iter().map(|one| one.node.to_string()).chain(regions).collect();
     let detail = format!(

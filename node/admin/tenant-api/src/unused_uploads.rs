@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::{TenantApiState, rollouts};
 
-/// Runs until the future is dropped.
+/// Removes unused descriptions as the history changes, until the future is dropped.
 pub(super) async fn watch(state: &TenantApiState, history: &HistoryHandle) {
     loop {
         let presentation = history.state().presentation;
@@ -24,7 +24,7 @@ pub(super) async fn watch(state: &TenantApiState, history: &HistoryHandle) {
     }
 }
 
-/// Removes those of a tenant that is about to be erased. The erasure names any that remain.
+/// Removes the unused descriptions of a tenant that is about to be erased. The erasure names any that remain.
 pub(super) async fn remove_of(state: &TenantApiState, history: &HistoryHandle, tenant: &TenantId) {
     let has_uploads = || !history.state().catalogue.uploads(tenant).is_empty();
     // Another node may be removing them at the same time.

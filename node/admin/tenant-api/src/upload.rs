@@ -47,7 +47,7 @@ pub(super) struct UploadPermit<'l> {
 impl Upload {
     pub(super) const BODY_BYTES_MAX: usize = SOURCE_BYTES_MAX;
 
-    /// Reads JSON or YAML. This takes long.
+    /// Parses and validates an API description in JSON or YAML. This takes long for a large one.
     pub(super) fn read(path: DocumentPath, body: Bytes) -> Result<Self, Refusal> {
         if body.is_empty() {
             let detail = "the body is empty; send the description also to change only a parameter";
@@ -107,7 +107,9 @@ impl Default for UploadLanes {
 }
 
 impl UploadLanes {
-    /// Waits until a tenant may send a body of this length. A short one needs no lane.
+    /// Waits until a tenant may send a body of this length, and returns the permit for it. A short body needs no
+    /// permit. A long one needs its tenant's lane, a lock that admits one upload at a time, and a share of the memory
+    /// for uploads.
     pub(super) async fn enter(
         &self,
         tenant: &TenantId,

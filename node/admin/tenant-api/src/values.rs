@@ -1,4 +1,7 @@
-//! Adds the time to top-ups and to changes of the billing day, and keeps top-ups with their counts.
+//! Records in a tenant's document when a top-up was added or the billing day changed.
+//!
+//! A top-up is an amount that is added to a quota. If that quota gets another period or unit, the top-up is tied to the
+//! earlier one, so that it is not granted a second time.
 
 use std::cell::LazyCell;
 

@@ -1,4 +1,6 @@
-//! Refuses the hazards that a change adds, before anything is signed. The leader finds most of them too, but names only one.
+//! Refuses a change that adds hazards: settings with which documents load, but are unsafe.
+//!
+//! This check runs before anything is signed. The leader finds most hazards too, but names only one.
 
 use std::collections::BTreeSet;
 

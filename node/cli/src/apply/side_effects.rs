@@ -1,4 +1,6 @@
-//! Warns of what new documents take away from their tenants without saying so, and of moves that would fail.
+//! Prints warnings about the side effects of a change, and about tenants that would move to regions that are not ready.
+//!
+//! A side effect is something that a tenant loses although the document does not say so, such as the access of its consumers.
 
 use graticule_node_api::client;
 use graticule_node_editing::{SideEffect, side_effects};

@@ -148,7 +148,7 @@ fn newest<'a>(archive: &'a RegionSnapshots, history: &str) -> Option<&'a Archive
     archive.snapshots.iter().filter(|state| state.history == history).max_by_key(|state| position(state))
 }
 
-/// Orders the states of one history.
+/// Returns a key that sorts the snapshots of one history from the oldest to the newest.
 fn position(state: &ArchivedSnapshot) -> [u64; 3] {
     [state.recovered_ms, state.recoveries, state.index]
 }

@@ -5,7 +5,7 @@ use graticule_node_api::tenants::{PlacementResource, PlacementSummary, TenantCal
 
 use crate::client::{Caller, call_tenants};
 
-/// Returns `None` if no tenant has a primary, or the node cannot tell.
+/// Asks the tenant API where the primaries are. Returns `None` if no tenant has a primary, or the call fails.
 pub(super) async fn ask(admin: Caller<'_>) -> Option<PlacementSummary> {
     let call = TenantCall::<PlacementSummary>::new(TenantRoute::ListPlacements, &[]);
     call_tenants(admin, &call).await.ok()?.ok().filter(|summary| !summary.primaries.is_empty())

@@ -1,5 +1,8 @@
-//! Compares usage records with those that a file has already. A snapshot of a machine has the open records of the
-//! original, with their ids but smaller amounts. If it is exported first, the rest must still be billed.
+//! Compares usage records with those that an export file has already, so that each amount is billed once.
+//!
+//! A node that was started from a snapshot of a machine has the open records of the original, with the same ids but
+//! smaller amounts. If such a copy is exported first, the difference is appended as a supplement: a record with a
+//! derived id.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! A directory with one export file for each day. A record that comes again meets its earlier copy however late it
-//! is, because it belongs to the day of its start.
+//! Manages a directory with one export file of usage records for each day.
+//!
+//! A record always goes to the file of the day on which it started. So a duplicate is found there, however late it arrives.
 
 use std::path::{Path, PathBuf};
 

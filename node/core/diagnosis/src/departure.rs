@@ -1,4 +1,7 @@
-//! When a figure departs sharply from its usual value. Each rule has a factor, and a margin for small values.
+//! The thresholds at which latency, errors or the rate of requests count as abnormal.
+//!
+//! A figure must differ from its usual value by a factor. It must also pass an absolute margin, so that small values
+//! raise no problem.
 
 pub(crate) fn is_slower(ms: f64, usual_ms: f64) -> bool {
     ms >= usual_ms * 2.0 && ms >= usual_ms + 50.0

@@ -1,4 +1,4 @@
-//! Finds what will keep reports of evidence from being consistent.
+//! Reports the problems that spoil reports of residency evidence: violations, wrong clocks, and nodes that record none.
 
 use std::collections::BTreeSet;
 

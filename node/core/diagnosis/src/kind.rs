@@ -14,7 +14,7 @@ pub(crate) enum Severity {
 }
 
 impl Severity {
-    /// Treats the severities of later releases as warnings.
+    /// Returns the severity of a finding. An unknown one, as from a later release, counts as a warning.
     pub(crate) fn of(finding: &Finding) -> Self {
         let known =
             [Self::Critical, Self::Notice].into_iter().find(|known| known.into_str() == finding.severity);

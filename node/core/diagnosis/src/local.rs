@@ -402,7 +402,8 @@ pub fn unconfirmed_rules(node: &str, region: &str, mut tenants: Vec<String>, cau
     }
 }
 
-/// Paths are shown without `directory`, which would leave no room for the error.
+/// Returns the problem of a failed reload. The error is shown without the prefix `directory`, which would leave no room
+/// for the rest.
 pub fn refused_files(reload: &Reload, directory: &str) -> Option<Finding> {
     (!reload.successful).then(|| {
         let summary = format!("a change of the {} is refused", reload.what);

@@ -1,4 +1,6 @@
-//! Reports the regions that traffic avoids. Their clients are served, so no other rule finds them.
+//! Reports the regions whose requests go elsewhere, because they are degraded or an operator has cordoned them in part.
+//!
+//! These requests are still served, so no other rule reports the regions.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +38,7 @@ pub fn degraded_region(region: &str, spilled: &[SpilledTenant<'_>]) -> Option<Fi
     })
 }
 
-/// Returns the reminder of a dial, which is for one tenant or for all.
+/// Returns the notice that a region is cordoned for `percent` of the requests of one tenant, or of all tenants.
 pub fn dialled_region(region: &str, tenant: Option<&str>, percent: u8) -> Finding {
     let whose = tenant.unwrap_or("all tenants");
     let option = tenant.map_or_else(String::new, |tenant| format!(" --tenant {tenant}"));

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-/// The runs of the last day and the one before them, the current one last.
+/// The runs of a node's process during the last day, and the run before them. The current run comes last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Starts(Vec<Run>);
 

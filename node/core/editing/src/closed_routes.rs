@@ -1,4 +1,7 @@
-//! Closes the routes that were deleted in a cluster, in every version of the controller's tenant that is in force.
+//! Recognises and repeats the changes with which the Kubernetes controller closes the routes that a cluster has deleted.
+//!
+//! To close a rule is to replace it with one that responds with 404 to the same requests. The tenant API can apply such
+//! a change at once, to every version of the document that is in force.
 
 use serde_json::{Value, json};
 
@@ -59,7 +62,7 @@ pub fn is_refusal(rule: &Object) -> bool {
     rule.get(RESPOND).and_then(|respond| respond["status"].as_u64()).is_some_and(|status| status >= 400)
 }
 
-/// Ignores `lifts`, which depend on the other rules.
+/// Returns whether two rules are equal apart from `lifts`, which depends on the other rules of their documents.
 pub fn is_same_rule(one: &Object, other: &Object) -> bool {
     one.keys().chain(other.keys()).all(|key| key == LIFTS || one.get(key) == other.get(key))
 }

@@ -23,7 +23,8 @@ pub(crate) fn add(document: &mut Object, host: &HostPattern) {
     document.insert(DOMAINS.to_owned(), all.into());
 }
 
-/// A match that is left without a host is removed, because it would apply to all hosts.
+/// Removes a host from `domains` and from the matches of the tenant `id`. A match that is left without a host is
+/// removed, because it would apply to all hosts.
 pub(crate) fn remove(document: &mut Object, id: &str, host: &HostPattern) {
     let is_other = |written: &Value| !is_host(written, id, host);
     retain(document, DOMAINS, |written| is_other(written));

@@ -1,4 +1,6 @@
-//! Makes the change between two versions of a document in a third one.
+//! Applies the difference between two versions of a document to a third version, like a cherry-pick.
+//!
+//! The tenant API uses this during a rollout, to make one edit in every version that is in force.
 
 use serde_json::Value;
 

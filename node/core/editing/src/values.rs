@@ -1,4 +1,7 @@
-//! The owner, the values and the top-ups of a tenant: what a call keeps of them, and what nodes record.
+//! Maintains the keys of a tenant that outlast a `PUT`: `owner`, `metadata`, `values`, `top_ups` and `billing_change`.
+//!
+//! A `PUT` keeps the first three unless its body has them. Nodes record the other two, for example the time of each
+//! top-up, so a `PUT` cannot set them.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +58,7 @@ pub(crate) fn top_up<'d>(document: &'d Object, id: &str) -> Option<&'d Object> {
     document.get(TOP_UPS)?.get(id)?.as_object()
 }
 
-/// Gives the body of a top-up what nodes have recorded in the one that it repeats.
+/// Copies the fields that nodes record, `at_s` and `bought_for`, from an existing top-up to the body that repeats it.
 pub(crate) fn repeated_top_up(mut new: Object, old: Option<&Object>) -> Object {
     for key in [AT, BOUGHT_FOR] {
         new.remove(key);

@@ -1,11 +1,13 @@
-//! The rules that a platform adds to the hosts of its teams: redirects to HTTPS, and challenges of a CA.
+//! Recognises auxiliary rules: redirects from HTTP to HTTPS, and responses to ACME challenges.
+//!
+//! They often come from the namespace of a shared Gateway, so a resource with only such rules never becomes the owner of a host.
 
 use graticule_node_http::path::is_acme_token_path;
 
 use crate::model::{Action, PathMatch, Rule, Scheme};
 
 impl Rule {
-    /// Returns whether it only sends cleartext requests to the same URL with HTTPS.
+    /// Returns whether the rule only redirects cleartext requests to the same URL with HTTPS.
     pub(crate) fn is_https_redirect(&self) -> bool {
         let Action::Respond(respond) = &self.action else { return false };
         let redirect = &respond["redirect"];
@@ -14,7 +16,7 @@ impl Rule {
             && ["host", "path", "prefix"].into_iter().all(|part| redirect.get(part).is_none())
     }
 
-    /// Returns whether it only answers one challenge.
+    /// Returns whether the rule only serves the path of one ACME challenge.
     pub(crate) fn is_challenge(&self) -> bool {
         let (PathMatch::Exact(path) | PathMatch::Prefix(path)) = &self.condition.path else { return false };
         is_acme_token_path(path) && !self.condition.has_regex() && !self.policies.contains_key("rewrite")

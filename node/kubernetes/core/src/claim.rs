@@ -1,4 +1,7 @@
-//! What one resource asks for one host, and what is left of that beside the claims that take precedence.
+//! Groups rules into claims, and resolves conflicts between the claims to one host.
+//!
+//! A claim is all that one Ingress or route asks for one host. Where two claims have a rule for the same requests, the
+//! one with lower precedence gives way.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! Builds the tenants of one listener, one for each host, from the accepted claims and the rules of wider hosts.
+//! Builds the tenants of one listener, one for each host, from the claims that `ownership.rs` has accepted.
+//!
+//! A tenant can also inherit rules from wider hosts, which are the wildcards that cover its host and the rules without a host.
 
 use std::collections::{BTreeMap, BTreeSet};
 

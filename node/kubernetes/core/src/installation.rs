@@ -1,4 +1,7 @@
-//! Adds what the installation asks of all rules: defaults of pools, the headers and blocks of ingress-nginx, and labels.
+//! Applies the controller's own settings to all translated rules.
+//!
+//! These are the defaults of pools, the headers that ingress-nginx sets, the user agents and referrers that it blocks,
+//! and the labels of requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 

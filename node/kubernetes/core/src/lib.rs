@@ -1,4 +1,12 @@
-//! Translates Kubernetes resources into tenants and statuses.
+//! Translates Kubernetes resources into tenants and statuses, without any I/O. Start reading in `translation.rs`.
+//!
+//! Ingresses and routes first become the rules of `model.rs`. `ownership.rs` then decides whose rules each host serves,
+//! and `hosts.rs` builds one tenant for each host and listener. These words occur throughout:
+//!
+//! - A *source* is the resource that a rule comes from, and a *claim* is all that one source asks for one host.
+//! - The *owner* of a host is the namespace that has it. *Guests* are the other namespaces whose rules are served there.
+//! - The *platform* is the namespace of a Gateway to which the routes of other namespaces, the *teams*, are attached.
+//! - A *closed* rule refuses its requests, for example because its restrictions cannot be translated.
 
 mod addresses;
 mod auxiliary;

@@ -1,7 +1,8 @@
-//! Writes `lifts`, so that nodes accept a rule that lacks the policies of another.
+//! Writes the key `lifts` of each rule, which declares that the rule is meant to lack protections that other rules have.
 //!
-//! In Kubernetes, each rule has only the policies that it states, and the API prescribes their order. So such differences
-//! are intended. What remains a hazard is a rewrite that leads around a restriction, to the same backend.
+//! Without it, nodes treat such a difference as a hazard. In Kubernetes it is intended, because each rule has only the
+//! policies that it states, and the API prescribes the order of rules. The exception is a rewrite that leads around a
+//! restriction to the same backend: that restriction is lifted only if the resource's annotation lists it.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::model::Table;
 
-/// What one rule has.
+/// What decides whether one rule bypasses another: its protections, its backends, and whether it rewrites requests.
 struct Way<'p> {
     protections: BTreeSet<&'static str>,
     backends: BTreeSet<&'p str>,

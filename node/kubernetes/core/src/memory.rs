@@ -18,7 +18,7 @@ pub struct Memory {
     pub(crate) uploads: BTreeMap<(Option<ListenerName>, Host), Upload>,
 }
 
-/// Who has a host, at all listeners.
+/// The namespaces that share a host, and the plan of its tenants. It is the same at all listeners.
 #[derive(Debug)]
 pub(crate) struct Tenure {
     pub(crate) plan: String,
@@ -41,7 +41,7 @@ pub(crate) struct Upload {
     pub(crate) deadline: Option<Duration>,
 }
 
-/// Later variants are preferred.
+/// Whose Secret the certificate of a tenant comes from. Later variants are preferred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Supplier {
     Nobody,
@@ -96,7 +96,7 @@ impl Tenure {
         self.namespaces().any(|member| member == namespace)
     }
 
-    /// Returns whether the host waits for its owner to return.
+    /// Returns whether the owner has no rules for the host any more, but keeps it until a deadline.
     pub(crate) fn is_held(&self) -> bool {
         self.members.first().is_some_and(|owner| owner.deadline.is_some())
     }

@@ -1,4 +1,4 @@
-//! What resources of every kind are translated into, before that is grouped by host.
+//! The intermediate form into which Ingresses and routes are translated, before their rules are grouped into tenants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -44,7 +44,7 @@ pub struct ListenerHost {
     pub namespaces: Option<BTreeSet<String>>,
 }
 
-/// A resource. Sources are ordered as they take precedence: the oldest first, then by name.
+/// The resource that a rule comes from. Sources are ordered by precedence: the oldest first, then by name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{} {name}", self.kind.name())]
 pub struct Source {
@@ -124,7 +124,7 @@ pub struct Condition {
     pub stage: Stage,
 }
 
-/// Rules of snippets come before others, and keep their order.
+/// Where a rule stands in the order of its host's rules. Those of nginx snippets come first, and keep their order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     /// Before all paths of the host.

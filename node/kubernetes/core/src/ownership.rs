@@ -43,7 +43,8 @@ impl<'a> Input<'a> {
         self.resources.plan(namespace, self.settings)
     }
 
-    /// Returns until when something that is missing is waited for, unless that has passed.
+    /// Returns the time until which something that has disappeared keeps its place, or `None` if that has passed. It is
+    /// the `earlier` deadline if there is one, and otherwise `host_retention` from now.
     pub(crate) fn deadline(&self, earlier: Option<Duration>) -> Option<Duration> {
         let deadline = earlier.unwrap_or(self.now.saturating_add(self.settings.host_retention));
         (self.now < deadline).then_some(deadline)
@@ -91,7 +92,7 @@ impl<'a> Ownership<'a> {
             .find(|(_, tenure)| tenure.owner().is_some())
     }
 
-    /// Returns whether a namespace has a Gateway that a team of the host uses.
+    /// Returns whether `namespace` has a Gateway to which one of the host's namespaces has attached a route.
     pub(crate) fn is_platform_of(&self, namespace: &str, host: &Host) -> bool {
         let is_user = |user: &str| self.permissions.has_gateway_for(namespace, user);
         match self.permissions.reservation(host) {
@@ -139,7 +140,8 @@ impl<'a> Ownership<'a> {
         false
     }
 
-    /// Decides a host after all that cover it.
+    /// Decides the owner and the plan of a host, and which of its claims are served. All wildcards that cover the host
+    /// must have been decided before.
     fn decide_host(&mut self, host: &Host, claims: Vec<Claim>, reports: &mut Reports) {
         let (auxiliaries, mut claims): (Vec<_>, Vec<_>) = claims.into_iter().partition(Claim::is_auxiliary);
         claims.retain(|claim| match self.permissions.check(&claim.source, host, claim.listener) {

@@ -49,7 +49,8 @@ impl Permissions {
         patterns.find_map(|pattern| self.reservations.get(&pattern))
     }
 
-    /// A reservation outweighs all listeners, because teams may be able to create Gateways.
+    /// Checks that a resource may use a host. A reservation outweighs all listeners, because teams may be able to
+    /// create Gateways.
     pub(crate) fn check(&self, source: &Source, host: &Host, listener: Option<ListenerName>) -> Verdict {
         match self.reservation(host) {
             Some(namespaces) if !namespaces.contains(source.namespace()) => Err(Objection::new(

@@ -9,7 +9,7 @@ use crate::report::Objection;
 use crate::resources::Resources;
 use crate::settings::Settings;
 
-/// Where routes are served.
+/// The listener of the nodes at which routes are served; `None` for the default one. It is unrelated to primaries.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Placement {
     pub(crate) listener: Option<ListenerName>,

@@ -16,7 +16,7 @@ pub struct PublishResults {
     failed: BTreeMap<String, (Arc<Tenant>, Failure)>,
 }
 
-/// All live nodes use a tenant's document.
+/// A successful publication: all live nodes use the tenant's document.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Served {
     /// Why the rules of some sources are closed in it.
@@ -25,7 +25,7 @@ pub struct Served {
     pub certificate_error: Option<String>,
 }
 
-/// The nodes do not use a tenant's document.
+/// Why the nodes do not use the document that the controller wants for a tenant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
     /// They may later, and have the previous one until then.

@@ -127,7 +127,7 @@ impl Reports {
         }
     }
 
-    /// Tells the winner of a conflict between two namespaces.
+    /// Warns the resource that has won a conflict about its rival, if the two are in different namespaces.
     pub(crate) fn contest(&mut self, winner: &Source, rival: &Source, host: &Host) {
         if winner.namespace() != rival.namespace() {
             let message = format!("{rival} has a conflicting rule for {host}; ask its team to remove that");

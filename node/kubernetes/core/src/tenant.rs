@@ -60,7 +60,7 @@ pub(crate) struct Entry {
 /// The regions of each backend.
 type Regions = BTreeMap<String, BTreeSet<String>>;
 
-/// How much of a rule a document has.
+/// Whether a partial document serves a rule, closes it or leaves it out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extent {
     Whole,
@@ -244,7 +244,7 @@ pub(crate) fn refusing_networks() -> Value {
 }
 
 impl Rule {
-    /// Returns whether it stands for a rule that cannot be served.
+    /// Returns whether this rule refuses requests with a 5xx status, in place of a rule that cannot be served.
     pub(crate) fn is_closed(&self) -> bool {
         matches!(self.action, Action::Close(500..))
     }

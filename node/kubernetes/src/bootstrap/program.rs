@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// The directory and its keys are deleted when this is dropped.
+/// Runs `graticule` in a temporary directory, which is deleted with the keys in it when this is dropped.
 pub(super) struct Program {
     directory: TempDir,
 }

@@ -12,7 +12,7 @@ use aws_lc_rs::rand;
 use graticule_node_base::text::{Hex, from_hex};
 use k8s_openapi::ByteString;
 
-/// It has no `Debug`, because it is secret.
+/// The key that encrypts the private keys in the authority's Secret. It has no `Debug`, because it is secret.
 pub(super) struct SealingKey([u8; 32]);
 
 /// The files of a Secret.

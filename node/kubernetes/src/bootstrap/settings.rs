@@ -92,7 +92,7 @@ impl Cluster {
         self.first_pods(self.replicas)
     }
 
-    /// Includes the pods that `kubectl scale` may add.
+    /// Returns the pods that get a certificate, including some that `kubectl scale` may add later.
     pub(super) fn certified_pods(&self) -> Vec<String> {
         self.first_pods(self.replicas.max(CERTIFIED_PODS_MIN))
     }

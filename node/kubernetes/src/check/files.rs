@@ -12,7 +12,7 @@ use serde_saphyr::DuplicateKeyPolicy;
 
 use super::inventory::Inventory;
 
-/// Services and Secrets that the files lack are assumed to exist.
+/// Adds the manifests at `paths` to the inventory. Services and Secrets that the files lack are assumed to exist.
 pub(super) fn read(paths: &[PathBuf], inventory: &mut Inventory) {
     inventory.resources.is_partial = true;
     for path in paths {

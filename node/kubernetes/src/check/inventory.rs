@@ -145,7 +145,7 @@ impl Inventory {
     }
 }
 
-/// Templates often leave out the quotes.
+/// Turns the numbers, booleans and nulls of a table into strings, because templates often leave out the quotes.
 fn quote_values(table: &mut Value) {
     for value in table.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
         match value {

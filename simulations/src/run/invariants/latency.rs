@@ -1,4 +1,4 @@
-//! Checks that known suspects do not delay responses.
+//! Checks that a failed node delays no response, once the edge has had the promised time to detect the failure.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

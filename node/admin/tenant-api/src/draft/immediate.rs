@@ -100,7 +100,9 @@ impl Proposal<'_> {
         Ok(is_accepted.then_some(change))
     }
 
-    /// Returns an immediate change. `existed` is `None` if the call goes on after it.
+    /// Returns a change that applies at once, with a record of the call and of the revoked credentials. `existed` says
+    /// whether the target existed before. It is `None` if another change of the same call follows, and the call is then
+    /// not recorded.
     pub(super) fn change(
         &self,
         revisions: Vec<Revision>,

@@ -1,4 +1,6 @@
-//! Drafts the erasure of a tenant's predecessors: its document once more, with the note for that.
+//! Drafts the change that erases a tenant's predecessors, which are the earlier tenants with the same id.
+//!
+//! The change publishes the tenant's present document again, with a note that marks it as an erasure.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
-//! Signs the files of uploaded descriptions, and keeps each to its tenant.
+//! Adds the API description that a call uploads to its change, as a signed file, and drafts the removal of unused ones.
+//!
+//! A document may name only the descriptions that were uploaded for its own tenant.
 
 use std::collections::BTreeSet;
 

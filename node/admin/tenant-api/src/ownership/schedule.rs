@@ -13,7 +13,7 @@ pub(crate) struct Schedule {
     has_begun: bool,
 }
 
-/// A tenant with such claims.
+/// A tenant with claims to hosts that wait for a DNS lookup.
 #[derive(Debug)]
 struct Waiting {
     tenant: Arc<Tenant>,

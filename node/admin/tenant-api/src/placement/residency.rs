@@ -36,7 +36,7 @@ pub(super) struct Undo {
     residency: Object,
 }
 
-/// What the latest document says.
+/// The residency rules of the tenant's latest document, and which settings are its own and not its plan's.
 struct Rules {
     version: u64,
     /// The tenant's own table, or else that of its plan.

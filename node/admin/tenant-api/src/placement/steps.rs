@@ -54,7 +54,7 @@ impl<'c> Coordinator<'c> {
         Ok((policy, tenant))
     }
 
-    /// Returns the latest order that this node has.
+    /// Returns the latest placement of the tenant that this node knows, from its snapshot or its copy of the history.
     pub(super) fn known(&self) -> Result<PlacementOrder, Refusal> {
         let (policy, tenant) = self.tenant()?;
         let applied = self.state.shared.snapshot().placements.order_for(&policy, &tenant);
@@ -162,7 +162,8 @@ impl<'c> Coordinator<'c> {
         Ok(self.spread(&current).await)
     }
 
-    /// Gives an order without the voters.
+    /// Forces a placement without an entry of the history, and so without a majority of voters: this node saves the
+    /// order and sends it to the others.
     pub(super) async fn force(&self, order: PlacementOrder) -> Result<PlacementChange, Refusal> {
         let order = order.forced();
         tracing::warn!(%order, "operator has forced a placement");
@@ -237,7 +238,7 @@ impl<'c> Coordinator<'c> {
         Ok(next)
     }
 
-    /// Returns the index of the step's entry.
+    /// Records the step from `previous` to `next` in the history, and returns the index of its entry.
     async fn take(&self, previous: &PlacementOrder, next: &PlacementOrder) -> Result<u64, Refusal> {
         let steps = vec![PlacementStep { previous: previous.clone(), next: next.clone() }];
         let mut recorded = record(self.history, steps.clone()).await;
@@ -273,7 +274,8 @@ pub fn current_resource(order: &PlacementOrder, hold_starts: &HoldStarts) -> Pla
     PlacementResource { held_for_s: hold_starts.age(order).map(|age| age.as_secs()), ..resource(order) }
 }
 
-/// Precedes a forced order, which would lose against the orders that this node has missed.
+/// Copies the placement orders of the other nodes. Call this before forcing an order, which would otherwise lose
+/// against those that this node has missed.
 pub(super) async fn catch_up(state: &TenantApiState) {
     Box::pin(state.placements.copy_from_all(CATCH_UP_TIME_MAX)).await;
 }

@@ -46,7 +46,8 @@ impl Meter {
         AMOUNT_KEYS[self.amount]
     }
 
-    /// Returns whether both have one name, although this amount already contains the other.
+    /// Returns whether two meters would bill something twice: their events have the same name, and the amount of this
+    /// one includes that of `other`, as `requests` includes `cache_hits`.
     pub(super) fn bills_twice(&self, other: &Self) -> bool {
         let is_part = matches!(
             (self.key(), other.key()),

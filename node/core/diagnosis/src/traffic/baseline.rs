@@ -73,7 +73,7 @@ impl Baseline {
         learn(&mut self.served_p50_ms, &mut usual.served_p50_ms, period.served_p50_ms, is_slower);
     }
 
-    /// Takes the errors and durations as usual that have departed for at least `time_min`.
+    /// Accepts an error rate or latency as the new usual value, once it has been abnormal for at least `time_min`.
     pub(super) fn accept(&mut self, time_min: Duration) {
         for (series, usual) in self.qualities() {
             if series.departed_for >= time_min {
@@ -131,7 +131,7 @@ impl Series {
         self.departed_for = Duration::ZERO;
     }
 
-    /// With 49, this is the lower median.
+    /// Returns a percentile of the past periods, or `None` if there are too few. With 49, this is the lower median.
     fn percentile(&self, percent: usize) -> Option<f64> {
         (self.past.len() >= PERIODS_MIN).then(|| {
             let mut values = Vec::from(self.past.clone());

@@ -1,4 +1,6 @@
-//! What a `PUT` keeps of the applications of teams.
+//! Keeps a `PUT` from dropping the portal's applications, which are the consumers that have a `team`.
+//!
+//! Users of the portal change them, so the sender of the `PUT` may not know about them.
 
 use serde_json::Value;
 

@@ -231,7 +231,7 @@ fn tls(cluster: &Cluster<'_>, ingress: &Served<'_>, annotations: &mut Annotation
     tls
 }
 
-/// A private key must never get into a document.
+/// Returns whether a PEM text has valid certificates and no other blocks. A private key must never get into a document.
 pub(super) fn has_only_certificates(pem: &str) -> bool {
     let count = pem.matches("-----BEGIN").count();
     let blocks = Pem::iter_from_buffer(pem.as_bytes()).map_while(Result::ok);

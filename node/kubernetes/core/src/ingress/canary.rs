@@ -31,7 +31,7 @@ pub(super) struct Selection {
 }
 
 impl Canary {
-    /// Of two canaries for one path, the earlier one counts.
+    /// Reads the canaries of these Ingresses. Of two canaries for one path, the earlier one counts.
     pub(super) fn read_all<'r>(
         cluster: &Cluster<'r>,
         ingresses: &[&Served<'r>],

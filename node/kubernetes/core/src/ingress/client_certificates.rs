@@ -19,7 +19,8 @@ pub(super) struct ClientCertificates {
 }
 
 impl ClientCertificates {
-    /// Returns `None` if clients are not asked for one, or if it has closed all paths.
+    /// Reads the `auth-tls-*` annotations. Returns `None` if clients are not asked for a certificate, or if an error in
+    /// the annotations has closed all paths.
     pub(super) fn read(
         cluster: &Cluster<'_>,
         ingress: &Served<'_>,

@@ -17,7 +17,7 @@ pub(super) fn compile(source: &str) -> Option<CapturingRegex> {
     source.parse().ok()
 }
 
-/// Returns `None` if the expression is invalid, or too complex for the text.
+/// Returns whether the expression `source` matches `text`, or `None` if it is invalid or too complex for that text.
 pub(super) fn is_match(source: &str, text: &str) -> Option<bool> {
     let regex = compile(source)?;
     (text.len() <= regex.text_bytes_max()).then(|| regex.groups(text).is_some())

@@ -1,4 +1,6 @@
-//! Limits the responses of a guest's `server-snippet` to the paths of its own namespace.
+//! Limits the responses of a `server-snippet` to the paths of its own namespace, if another namespace owns the host.
+//!
+//! In nginx, such a snippet applies to all paths of the host, so a guest could answer the requests of the owner.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,8 @@ impl Condition {
     }
 }
 
-/// Repeats the responses before each path that they protect, or else closes that. `claims` are those of one tenant.
+/// Replaces each host-wide response of a guest with a copy before each of that guest's paths. A path for which this is
+/// impossible is closed with 503. `claims` are those of one tenant.
 pub(crate) fn confine_guests(claims: &mut [Claim], owner: Option<&str>, reports: &mut Reports) {
     let mut by_namespace = BTreeMap::<String, Vec<Rule>>::new();
     for claim in claims.iter_mut().filter(|claim| owner.is_some_and(|owner| owner != claim.namespace())) {

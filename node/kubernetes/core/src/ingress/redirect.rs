@@ -68,7 +68,7 @@ impl<'t> Url<'t> {
 }
 
 impl<'t> Redirect<'t> {
-    /// Returns `None` if nodes cannot redirect to this URL.
+    /// Parses the target of a redirect. Returns `None` if nodes cannot redirect to this URL.
     pub(super) fn new(status: u16, written: &'t str) -> Option<Self> {
         let redirect = Self { status, written, url: Url::parse(written)? };
         redirect.respond(&PathMatch::Rest).is_some().then_some(redirect)

@@ -14,7 +14,7 @@ use super::snippet::{CONFIGURATION_SNIPPET, SERVER_SNIPPET, Snippet, SnippetErro
 use super::variables::Variables;
 use crate::model::{Action, Condition, Host, Note, PathMatch, Rule, Source, Stage, Table};
 
-/// What one Ingress says about its hosts.
+/// The settings of one Ingress that apply to its whole host: its `server-snippet` and its client certificates.
 pub(super) struct Server {
     source: Source,
     snippet: Snippet,
@@ -93,7 +93,7 @@ pub(super) fn apply(cluster: &Cluster<'_>, rules: &mut Vec<Rule>, notes: &mut Ve
     notes.extend(found.into_iter().map(|(source, reason, message)| Note { source, reason, message }));
 }
 
-/// `servers` begin with the oldest.
+/// Adds the host-wide settings of `servers`, which begin with the oldest, to a rule. An error means that the rule must be closed.
 fn apply_to<'s>(rule: &mut Rule, servers: &[&Placed<'s>]) -> Result<(), Conflict<'s>> {
     if matches!(&rule.condition.path, PathMatch::Exact(path) if path.starts_with(CHALLENGES)) {
         return Ok(());

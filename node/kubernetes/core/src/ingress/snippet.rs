@@ -26,7 +26,7 @@ pub(super) struct Snippet {
     differences: Vec<String>,
 }
 
-/// Some requests that reach no backend.
+/// A response that a snippet gives by itself, without a backend, and the requests that get it.
 struct Exit {
     selector: Selector,
     reply: Reply,

@@ -22,7 +22,7 @@ impl Variables {
         ])
     }
 
-    /// Returns `None` if the text has another variable.
+    /// Replaces the variables in `text` with their values. Returns `None` if it has one that is not among these.
     pub(super) fn expand(&self, text: &str) -> Option<String> {
         substitute(text, |name| Some(self.0[Self::NAMES.iter().position(|known| *known == name)?].clone()))
     }

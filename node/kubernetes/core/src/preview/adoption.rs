@@ -1,4 +1,6 @@
-//! Makes all classes the controller's, with the listeners that an operator would have to add.
+//! Rewrites the resources of a preview as if all Ingress and Gateway classes belonged to this controller.
+//!
+//! It also assumes the listeners that an operator would have to add, and notes each in a remark.
 
 use std::collections::BTreeSet;
 

@@ -9,7 +9,7 @@ use crate::ingress::backend::token;
 use crate::ingress::variables::{Variables, header_of, substitute};
 use crate::model::{Action, Rule, Table};
 
-/// Values may still have [`Variables`].
+/// The changes that a snippet makes to headers. Their values may still contain [`Variables`].
 #[derive(Default)]
 pub(super) struct HeaderChanges {
     pub(super) request: Table,

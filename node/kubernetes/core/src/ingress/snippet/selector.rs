@@ -9,7 +9,7 @@ use crate::ingress::expressions::{self, beginning};
 use crate::ingress::variables::header_of;
 use crate::model::{Condition, PathMatch, Rule, Scheme, Stage};
 
-/// Hosts, paths and values are given as regular expressions.
+/// The condition of an `if` or a `location`. Hosts, paths and values are given as regular expressions.
 pub(super) enum Selector {
     All,
     Host { regex: String, is_negated: bool },
