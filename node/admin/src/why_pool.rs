@@ -63,7 +63,7 @@ fn settings(pool: &Pool) -> Vec<(&'static str, String)> {
     if pool.tls.as_ref().is_some_and(|tls| tls.authorities == BackendAuthorities::Unverified) {
         found.push(("tls", "the backend's certificate is not verified".to_owned()));
     }
-    if let Some(timeout) = pool.upgrade_timeout {
+    if let Some(timeout) = pool.options.upgrade_timeout {
         found.push(("upgrade_timeout", format!("a WebSocket may be idle for {}", shown_duration(timeout))));
     }
     found

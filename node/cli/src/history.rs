@@ -138,7 +138,7 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
         }
         HistoryCommand::Export { directory, admin } => {
             let published = block_on(PublishedDocuments::get_latest(admin.at()))??;
-            write_new(directory, &schema::add_if_referred(directory, published.files())?)?;
+            write_new(directory, &schema::add_if_referred(directory, published.files()))?;
             // A fleet may have no tenants, but a directory of documents needs their folder.
             std::fs::create_dir_all(directory.join("tenants"))
                 .map_err(|error| Failure::with_cause("cannot create the folder `tenants`", error))?;

@@ -46,7 +46,7 @@ pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
             Some(ca) => init_with_certificate(directory, node, region, ca, options.advertise),
             None => init_node(directory, node, region),
         },
-        _ => write_new(directory, &with_schemas(directory, starter::files())?),
+        _ => write_new(directory, &with_schemas(directory, starter::files())),
     }
 }
 
@@ -55,7 +55,7 @@ fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(
     fleet_with_region(&fleet, region)?;
     let name = configuration_name(node)?;
     files.push((&name, configuration(&starter_text(starter::NODE), node)));
-    write_new(directory, &with_schemas(directory, files)?)?;
+    write_new(directory, &with_schemas(directory, files))?;
     let certificates = directory.join("certificates");
     print_error(format_args!(
         "next, issue its certificate: graticule ca issue --ca AUTHORITY --region {region} --node {node} --out {}",
@@ -93,7 +93,7 @@ fn init_with_certificate(
     check_admission(&source, document.fleet(), &authority, node)?;
     let issued = authority.issue(region, node, ca::UNTIL_AUTHORITY_EXPIRES_DAYS, now).map_err(failed)?;
 
-    let documents = with_schemas(directory, documents)?;
+    let documents = with_schemas(directory, documents);
     let mut files: Vec<_> =
         documents.into_iter().map(|(name, text)| NewFile::public(directory.join(name), text)).collect();
     if is_new {
@@ -183,9 +183,9 @@ fn documents<'p>(directory: &Path) -> Result<(Files<'p>, Source), Failure> {
 }
 
 /// Adds the schemas that `directory` lacks. The starter files refer to them.
-fn with_schemas(directory: &Path, files: Files<'_>) -> Result<Vec<(String, String)>, Failure> {
-    let schemas = schema::missing_in(directory)?;
-    Ok(files.into_iter().map(|(name, text)| (name.to_owned(), text)).chain(schemas).collect())
+fn with_schemas(directory: &Path, files: Files<'_>) -> Vec<(String, String)> {
+    let schemas = schema::missing_in(directory);
+    files.into_iter().map(|(name, text)| (name.to_owned(), text)).chain(schemas).collect()
 }
 
 fn starter_text(file: &str) -> String {

@@ -60,7 +60,7 @@ pub(super) fn run(options: &JoinOptions, wiring: Wiring) -> Result<(), Failure> 
         },
     ));
     let documents = Vec::from_iter(invitation.documents.clone());
-    let documents = schema::add_if_referred(&config.documents, documents)?;
+    let documents = schema::add_if_referred(&config.documents, documents);
     files
         .extend(documents.into_iter().map(|(path, text)| NewFile::public(config.documents.join(path), text)));
     // Last, so that no node starts with the files of an interrupted run.

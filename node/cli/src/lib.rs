@@ -245,7 +245,10 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Node(options) => (wiring.run_node)(options),
         Command::Serve(options) => serve::run(options, wiring),
         Command::Check(options) => check::run(&options, wiring),
-        Command::Schema(options) => schema::run(&options),
+        Command::Schema(options) => {
+            schema::run(&options);
+            Ok(())
+        }
         Command::Openapi(command) => openapi::run(&command),
         Command::Init(options) => init::run(&options),
         Command::Invite(options) => invite::run(&options),

@@ -3,14 +3,13 @@
 use std::path::Path;
 
 use clap::ValueEnum;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_policy::document::{fleet_shape, plan_shape, tenant_shape};
+use graticule_node_reader::forms::table;
+use graticule_node_reader::shape::Shape;
 use serde_json::json;
 
-use super::Failure;
 use super::output::print;
-
-mod shape;
-
-use shape::{Shape, Tables};
 
 /// Print the JSON Schema of a kind of file.
 #[derive(Debug, clap::Args)]
@@ -27,36 +26,33 @@ enum FileKind {
     Node,
 }
 
-pub(super) fn run(options: &SchemaOptions) -> Result<(), Failure> {
-    print(options.kind.schema(&tables()?));
-    Ok(())
+pub(super) fn run(options: &SchemaOptions) {
+    print(options.kind.schema());
 }
 
 /// Returns the schemas that `directory` lacks, each with the path by which the starter files refer to it.
-pub(super) fn missing_in(directory: &Path) -> Result<Vec<(String, String)>, Failure> {
-    let tables = tables()?;
-    let file = |kind: &FileKind| (format!("schemas/{}.json", kind.name()), kind.schema(&tables) + "\n");
+pub(super) fn missing_in(directory: &Path) -> Vec<(String, String)> {
+    let file = |kind: &FileKind| (format!("schemas/{}.json", kind.name()), kind.schema() + "\n");
     let files = FileKind::value_variants().iter().map(file);
-    Ok(files.filter(|(name, _)| !directory.join(name).exists()).collect())
+    files.filter(|(name, _)| !directory.join(name).exists()).collect()
 }
 
 /// Adds the missing schemas to the `files` that are copied to `directory`, if one of those refers to a schema.
 pub(super) fn add_if_referred<T: AsRef<[u8]> + From<String>>(
     directory: &Path,
     mut files: Vec<(String, T)>,
-) -> Result<Vec<(String, T)>, Failure> {
+) -> Vec<(String, T)> {
     if files.iter().any(|(_, contents)| contents.as_ref().starts_with(b"#:schema .")) {
-        for (name, text) in missing_in(directory)? {
+        for (name, text) in missing_in(directory) {
             if files.iter().all(|(other, _)| *other != name) {
                 files.push((name, text.into()));
             }
         }
     }
-    Ok(files)
+    files
 }
 
 impl FileKind {
-    /// Returns the name of the kind, and of its top-level table in [`DECLARATIONS`].
     fn name(self) -> &'static str {
         match self {
             Self::Tenant => "tenant",
@@ -67,11 +63,16 @@ impl FileKind {
     }
 
     fn shape(self) -> Shape {
-        Shape { table: Some(self.name().to_owned()), ..Shape::default() }
+        match self {
+            Self::Tenant => tenant_shape(),
+            Self::Plan => plan_shape(),
+            Self::Fleet => fleet_shape(),
+            Self::Node => table(NodeConfig::KEYS),
+        }
     }
 
-    fn schema(self, tables: &Tables) -> String {
-        let mut schema = self.shape().schema(tables);
+    fn schema(self) -> String {
+        let mut schema = self.shape().schema();
         // Taplo documents support for no later draft.
         schema["$schema"] = json!("http://json-schema.org/draft-04/schema#");
         schema["title"] = json!(format!("A {} file of Graticule {}", self.name(), env!("CARGO_PKG_VERSION")));
@@ -79,17 +80,20 @@ impl FileKind {
     }
 }
 
-fn tables() -> Result<Tables, Failure> {
-    toml::from_str(DECLARATIONS)
-        .map_err(|error| Failure::with_cause("the built-in schemas are invalid", error))
-}
-
-const DECLARATIONS: &str = concat!(
-    include_str!("schema/tenant.toml"),
-    include_str!("schema/policies.toml"),
-    include_str!("schema/fleet.toml"),
-    include_str!("schema/node.toml"),
-);
-
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copied_files_get_the_missing_schemas_if_they_refer_to_one() {
+        let directory = tempfile::tempdir().unwrap();
+        crate::init::write_new(directory.path(), &[("schemas/node.json", "{}")]).unwrap();
+        let added = |text: &str| -> Vec<String> {
+            let files = ["fleet.toml", "schemas/plan.json"].map(|name| (name.to_owned(), text.to_owned()));
+            let files = add_if_referred(directory.path(), files.to_vec());
+            files.into_iter().skip(2).map(|(name, _)| name).collect()
+        };
+        assert_eq!(added("version = 1"), [""; 0]);
+        assert_eq!(added("#:schema ./schemas/fleet.json"), ["schemas/tenant.json", "schemas/fleet.json"]);
+    }
+}

@@ -90,9 +90,9 @@ impl ConfigWatcher {
         let refusal = changed.as_ref().err().map(ReloadRefusal::of);
         reloads.record(Reloadable::Configuration, self.settings.world.clock.now(), refusal);
         let Ok(config) = changed else { return };
-        self.running.log_level = config.log_level;
-        match self.log.set_level(config.log_level) {
-            Ok(()) => tracing::info!(level = ?config.log_level, "configuration reloaded"),
+        self.running.log.level = config.log.level;
+        match self.log.set_level(config.log.level) {
+            Ok(()) => tracing::info!(level = ?config.log.level, "configuration reloaded"),
             Err(error) => tracing::error!(%error, "cannot change the log level"),
         }
         if self.running != config {
@@ -127,7 +127,7 @@ mod tests {
         assert!(settings.read().unwrap().0.is_some());
         assert_eq!(settings.changed(), None);
         write(&format!("{LEAST}[log]\nlevel = \"debug\"\n"));
-        let level = settings.changed().unwrap().unwrap().log_level;
+        let level = settings.changed().unwrap().unwrap().log.level;
         assert_eq!(level, graticule_node_config::config::LogLevel::Debug);
         assert_eq!(settings.changed(), None);
         write(&format!("{LEAST}[log]\nlevel = \"loud\"\n"));
@@ -146,7 +146,7 @@ mod tests {
         std::fs::write(directory.path().join("node.toml"), LEAST).unwrap();
         let mut settings = settings(directory.path(), &[("log.level", "error")]);
         let config = settings.changed().unwrap().unwrap();
-        assert_eq!(config.log_level, graticule_node_config::config::LogLevel::Error);
+        assert_eq!(config.log.level, graticule_node_config::config::LogLevel::Error);
         assert_eq!(config.documents, directory.path().join("."), "paths are relative to the file");
     }
 }

@@ -50,16 +50,17 @@ pub(super) fn unrehearsed(policy: &Policy) -> Vec<Unrehearsed> {
 struct Coverage<'c> {
     /// `None` while the fleet is examined.
     tenant_id: Option<&'c str>,
-    by_key: BTreeMap<&'static str, Unrehearsed>,
+    by_key: BTreeMap<String, Unrehearsed>,
 }
 
 impl Coverage<'_> {
     /// Names a key in the report if it `is_used`.
-    fn name(&mut self, is_used: bool, key: &'static str, assumption: &'static str) {
+    fn name(&mut self, is_used: bool, key: &str, assumption: &'static str) {
         if !is_used {
             return;
         }
-        let named = self.by_key.entry(key).or_insert(Unrehearsed { key, assumption, tenants: Vec::new() });
+        let unnamed = || Unrehearsed { key: key.to_owned(), assumption, tenants: Vec::new() };
+        let named = self.by_key.entry(key.to_owned()).or_insert_with(unnamed);
         if named.tenants.last().map(String::as_str) != self.tenant_id {
             named.tenants.extend(self.tenant_id.map(str::to_owned));
         }
@@ -145,10 +146,12 @@ impl Coverage<'_> {
         for (_, pool) in pools {
             keys! { Pool = pool;
                 simulated: balance, protocol, slow_start, retry;
-                irrelevant: connect_timeout, header_case, buffer_body_bytes_max, idle_timeout, proxy_protocol,
-                    upgrade_timeout;
+                irrelevant: connect_timeout, header_case, idle_timeout;
                 examined: backends, tls, check, ejection, limits, response_timeout, wait_for_backends, headers,
-                    affinity_cookie, session_header;
+                    affinity_cookie, session_header, options;
+            }
+            for option in options.plain_keys().filter(|option| !IRRELEVANT_OPTIONS.contains(&option.name)) {
+                self.name(option.is_set(), &format!("pools.{}", option.name), "it changes no result");
             }
             self.name(check.is_some(), "pools.check", "it notices no slow or failing region");
             self.name(wait_for_backends.is_some(), "pools.wait_for_backends", "no pool is scaled to zero");
@@ -264,5 +267,7 @@ fn has_example(condition: &ContentCondition) -> bool {
         && queries.iter().all(|query| query.example().is_some())
 }
 
+/// The options of pools with which requests fare the same. Any other is named in the report if it is set.
+const IRRELEVANT_OPTIONS: [&str; 3] = ["buffer_body_bytes_max", "proxy_protocol", "upgrade_timeout"];
 const FILES: &str = "the nodes of every region have the files";
 const UNMET_CONDITIONS: &str = "no request needs cleartext, host_labels or an unusual pattern to match";

@@ -52,7 +52,7 @@ pub(super) struct Unexercised {
 /// Something that affects availability, and for which the simulator has only an assumption.
 #[derive(Debug, Serialize)]
 pub(super) struct Unrehearsed {
-    pub(super) key: &'static str,
+    pub(super) key: String,
     pub(super) assumption: &'static str,
     /// Empty if it concerns the whole fleet.
     pub(super) tenants: Vec<String>,

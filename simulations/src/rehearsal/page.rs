@@ -148,7 +148,7 @@ fn pools(findings: &Findings) -> Option<String> {
 
 fn assumptions(findings: &Findings) -> String {
     let rows = findings.not_rehearsed.iter().map(|unrehearsed| {
-        vec![element("code", unrehearsed.key), names(&unrehearsed.tenants), escaped(unrehearsed.assumption)]
+        vec![element("code", &unrehearsed.key), names(&unrehearsed.tenants), escaped(unrehearsed.assumption)]
     });
     section("assumed", "Not rehearsed", &["Key", "Tenants", "Assumption"], rows)
 }

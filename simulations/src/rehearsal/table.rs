@@ -67,7 +67,7 @@ type Row = [String; 3];
 fn assumptions(unrehearsed: &[Unrehearsed]) -> String {
     let rows = unrehearsed.iter().map(|Unrehearsed { key, assumption, tenants }| {
         let tenants = if tenants.is_empty() { String::new() } else { names(tenants) };
-        vec![(*key).to_owned(), tenants, (*assumption).to_owned()]
+        vec![key.clone(), tenants, (*assumption).to_owned()]
     });
     table(&["NOT REHEARSED", "TENANTS", "ASSUMPTION"], &rows.collect::<Vec<_>>())
 }

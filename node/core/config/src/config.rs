@@ -7,13 +7,13 @@ use graticule_gossip_core::NodeName;
 use graticule_node_mesh::shutdown::ShutdownSettings;
 use graticule_node_policy::destination::DestinationRules;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
+use graticule_node_reader::keys;
 use graticule_node_reader::network_readers::{ListenAddress, ResolverAddress};
-use graticule_node_reader::settings::{combined, default, optional, required, section, settings, within};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
-use graticule_node_reader::table_reader::{Key, Table, key};
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Node, parse};
-use graticule_node_reader::value_readers::{count, expecting, one_of, parsed, text, values};
+use graticule_node_reader::value_readers::{expecting, text};
 
 mod acme;
 mod admin;
@@ -65,75 +65,98 @@ pub use usage::UsageConfig;
 pub use waf::WafConfig;
 pub use webhooks::{EventType, WebhookDestination, WebhooksConfig};
 
-settings! {
+keys! {
     /// The configuration of one node.
     #[derive(Debug, Clone, PartialEq)]
     pub struct NodeConfig {
         /// The node's name, as in its certificate.
-        name: NodeName = required("\"eu-central-1\"", parsed);
-        /// The directory for persistent state.
-        data: PathBuf = required("\"data\"", path);
-        /// The history that the documents come from; `None` if they are files of this node only.
-        history: Option<HistoryConfig> = optional(HistoryConfig::read);
-        /// The directory with fleet.toml and tenants/*.toml. With a history, they are used until the fleet
-        /// has one.
-        documents: PathBuf = documents(data.as_ref(), history.as_ref());
-        /// Number of workers, 1 to [`NodeConfig::WORKERS_MAX`]; `None` for one per core.
-        workers: Option<u16> = optional(count(1..=Self::WORKERS_MAX));
+        pub name: NodeName = parsed().required("\"eu-central-1\"").public();
+        /// The node's own data directory, which is created if it is missing.
+        pub data: PathBuf = string(path).required("\"data\"").public();
+        /// Enables replicated configuration.
+        pub history: Option<HistoryConfig> = HistoryConfig::form().optional().public();
+        /// The directory with fleet.toml, tenants/ and plans/. Required without `history`.
+        key documents =
+            text().optional().example("\".\"").otherwise("`documents` in the data directory").public();
+        /// The directory with fleet.toml and tenants/*.toml. With a history, they are used until the fleet has
+        /// one.
+        let documents: PathBuf = |table| documents(table, data.as_ref(), history.as_ref());
+        /// The number of threads that serve requests.
+        pub workers: Option<u16> = integer(1..=Self::WORKERS_MAX).otherwise("one per core").public();
         /// The listeners for clients.
-        ingress: IngressConfig = section(IngressConfig::read);
+        pub ingress: IngressConfig = IngressConfig::form().section().public();
+        /// Enables automatic certificates. Needs `ingress.https`.
+        key acme = table(AcmeConfig::KEYS).optional().public();
         /// Automatic certificates, if they are enabled.
-        acme: Option<AcmeConfig> = combined(acme::read);
-        /// The connections to other nodes.
-        mesh: MeshConfig = required(MESH_EXAMPLE, MeshConfig::read);
-        /// The address and the access tokens of the admin API.
-        admin: AdminConfig = section(admin::read);
-        /// The registries in which the services of pools are looked up.
-        discovery: DiscoveryConfig = section(DiscoveryConfig::read);
-        /// The connections to backends.
-        backends: BackendsConfig = section(BackendsConfig::read);
-        /// The cache of responses.
-        cache: CacheConfig = section(CacheConfig::read);
+        let acme: Option<AcmeConfig> = acme::read;
+        /// The node's identity, and how it reaches its peers.
+        pub mesh: MeshConfig = MeshConfig::form().required(MESH_EXAMPLE).public();
+        /// The admin API.
+        pub admin: AdminConfig = AdminConfig::form().check(admin::check).section().public();
+        /// The registries in which services are looked up.
+        pub discovery: DiscoveryConfig = DiscoveryConfig::form().section().public();
+        /// Credentials and exceptions for connections to backends.
+        pub backends: BackendsConfig = BackendsConfig::form().section().public();
+        /// The response cache.
+        pub cache: CacheConfig = CacheConfig::form().section().public();
         /// The engines of the web application firewall.
-        waf: WafConfig = section(waf::read);
-        /// The DNS servers that resolve the names of backends; the system's own if there are none.
-        dns_servers: Vec<SocketAddr> = within("servers", default(Vec::new(), values(8, resolver))) => "dns";
-        /// The sources for geolocation of IP addresses.
-        geo: GeoConfig = section(GeoConfig::read);
-        /// Maximum number of requests in flight.
-        requests_in_flight_max: u32 =
-            within("requests_in_flight_max", default(10_000, count(1..=1_000_000))) => "limits";
+        pub waf: WafConfig = WafConfig::form().check(waf::check).section().public();
+        /// How the node resolves names.
+        pub dns_servers as "dns": Vec<SocketAddr> =
+            DnsTable::form().then(|_, _, dns| Some(dns.servers)).section().public();
+        /// How the node finds a client's country.
+        pub geo: GeoConfig = GeoConfig::form().section().public();
+        /// The node's capacity.
+        pub requests_in_flight_max as "limits": u32 =
+            LimitsTable::form().then(|_, _, limits| Some(limits.requests_in_flight_max)).section().public();
         /// The timing of a graceful shutdown.
-        drain: ShutdownSettings = section(drain::read);
-        /// The minimum severity of log messages.
-        log_level: LogLevel = within("level format", default(LogLevel::Info, one_of(LEVELS))) => "log";
-        /// The format of log messages.
-        log_format: LogFormat = combined(log_format) => "log";
-        /// The file of the access log, if it is enabled; [`NodeConfig::STANDARD_OUTPUT`] stands for
-        /// standard output.
-        access_log: Option<PathBuf> = optional(access_log);
-        /// The listener for metrics, and the limits on the number of series.
-        metrics: MetricsConfig = section(MetricsConfig::read);
-        /// The call log of tenants with a portal, if it is enabled.
-        calls: Option<CallsConfig> = optional(CallsConfig::read);
-        /// The usage records for billing, if they are enabled.
-        usage: Option<UsageConfig> = optional(UsageConfig::read);
-        /// The evidence of residency, if it is enabled.
-        evidence: Option<EvidenceConfig> = optional(EvidenceConfig::read);
-        /// The archive of the region, if it has one.
-        archive: Option<Box<ArchiveConfig>> = optional(archive::read);
+        pub drain: ShutdownSettings = custom(drain::read, drain::DrainTable::form).section().public();
+        /// The log on standard error.
+        pub log: LogConfig = LogConfig::form().section().public();
+        /// Enables the access log.
+        // `NodeConfig::STANDARD_OUTPUT` stands for standard output.
+        pub access_log: Option<PathBuf> =
+            AccessLogTable::form().then(|_, _, log| Some(log.path)).optional().public();
+        /// Metrics for Prometheus.
+        pub metrics: MetricsConfig = MetricsConfig::form().section().public();
+        /// Enables the call log of tenants with a portal.
+        pub calls: Option<CallsConfig> = CallsConfig::form().optional().public();
+        /// Enables usage records for billing.
+        pub usage: Option<UsageConfig> = UsageConfig::form().optional().public();
+        /// Enables evidence of residency.
+        pub evidence: Option<EvidenceConfig> = EvidenceConfig::form().optional().public();
+        /// Enables the region's archive.
+        pub archive: Option<Box<ArchiveConfig>> = ArchiveConfig::form()
+            .check(archive::check)
+            .then(|_, _, archive| Some(Box::new(archive)))
+            .optional()
+            .public();
         /// Where events about tenants are sent.
-        webhooks: WebhooksConfig = section(WebhooksConfig::read);
-        /// The export to a collector, if it is enabled. [`NodeConfig::parse`] reads it, together with its variables.
-        otlp: Option<OtlpConfig> = default(None, |_, _| Some(None));
+        pub webhooks: WebhooksConfig = WebhooksConfig::form().section().public();
+        /// Enables the export to OpenTelemetry. `OTEL_*` variables override the defaults.
+        key otlp = table(OtlpTable::KEYS).optional().public();
+        /// The export to a collector, if it is enabled. [`NodeConfig::parse`] reads it, together with its
+        /// variables.
+        let otlp: Option<OtlpConfig> = |_| None::<OtlpConfig>;
         /// What follows for each worker from the limits of the process.
-        worker_limits: WorkerLimits = combined(|_| WorkerLimits::default()) => "";
+        let worker_limits: WorkerLimits = |_| WorkerLimits::default();
         /// The memory for the buckets of rate-limited clients, which is no setting.
-        bucket_bytes_max: u64 = combined(|_| 256_u64 << 20) => "";
+        let bucket_bytes_max: u64 = |_| 256_u64 << 20;
         /// Where each setting was written, for diagnostics.
-        places: SettingLocations = combined(SettingLocations::of) => "";
+        let places: SettingLocations = SettingLocations::of;
         /// What a bug report shows of the settings.
-        redacted: RedactedSettings = combined(RedactedSettings::of) => "";
+        let redacted: RedactedSettings = RedactedSettings::of;
+    }
+}
+
+keys! {
+    /// The configuration of log messages.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct LogConfig {
+        /// The lowest severity that is logged.
+        pub level: LogLevel = one_of(LEVELS).or(LogLevel::Info).public();
+        /// The format of each line.
+        pub format: LogFormat = one_of(FORMATS).or(LogFormat::Text).public();
     }
 }
 
@@ -271,24 +294,14 @@ impl NodeConfig {
 
 /// Reads the directory of documents, which may be missing if there is a history.
 fn documents(
+    table: &Table<'_>,
     data: Option<&PathBuf>,
     history: Option<&Option<HistoryConfig>>,
-) -> impl FnOnce(&Table<'_>, &'static str) -> Option<PathBuf> {
-    let absent = if let Some(Some(_)) = history { data.map(|data| data.join("documents")) } else { None };
-    move |table, key| match absent {
-        Some(absent) if table.entry(key).is_none() => Some(absent),
-        _ => required("\".\"", path)(table, key),
+) -> Option<PathBuf> {
+    if let (Some(data), Some(Some(_)), None) = (data, history, table.entry("documents")) {
+        return Some(data.join("documents"));
     }
-}
-
-/// Reads `log.format`. The reader of `log.level` reports unknown keys in `[log]`.
-fn log_format(table: &Table<'_>) -> LogFormat {
-    let written = table.entry("log").and_then(|log| log.node.get("format"));
-    written.and_then(|node| one_of(FORMATS)(table.diagnostics(), node)).unwrap_or(LogFormat::Text)
-}
-
-fn access_log(diagnostics: &Diagnostics, node: &Node) -> Option<PathBuf> {
-    Some(Table::open(diagnostics, node, ACCESS_LOG_KEYS)?.required("path", path)?.value)
+    table.required("documents", path).map(|at| at.value)
 }
 
 fn address(diagnostics: &Diagnostics, node: &Node) -> Option<SocketAddr> {
@@ -311,9 +324,32 @@ fn path(diagnostics: &Diagnostics, node: &Node) -> Option<PathBuf> {
     Some(PathBuf::from(written))
 }
 
-const MESH_EXAMPLE: &str = "{ certificate = \"node.pem\", key = \"node.key\", authorities = \"ca.pem\" }";
+keys! {
+    /// `[dns]`.
+    struct DnsTable {
+        /// The addresses of resolvers, in order.
+        pub servers: Vec<SocketAddr> =
+            values(8, string(resolver)).or_default().otherwise("from /etc/resolv.conf").public();
+    }
+}
 
-const ACCESS_LOG_KEYS: &[Key] = &[key("path", "\"access.log\"")];
+keys! {
+    /// `[limits]`.
+    struct LimitsTable {
+        /// Request slots, divided evenly among the workers.
+        pub requests_in_flight_max: u32 = integer(1..=1_000_000).or(10_000).public();
+    }
+}
+
+keys! {
+    /// `[access_log]`.
+    struct AccessLogTable {
+        /// The file, or `-` for standard output.
+        pub path: PathBuf = string(path).required("\"access.log\"").public();
+    }
+}
+
+const MESH_EXAMPLE: &str = "{ certificate = \"node.pem\", key = \"node.key\", authorities = \"ca.pem\" }";
 
 const LEVELS: &[(&str, LogLevel)] = &[
     ("error", LogLevel::Error),

@@ -59,8 +59,8 @@ pub use path_residency::SimilarPaths;
 pub use pool::{AffinityCookie, BackendAuthorities, SessionHeader};
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
-    Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
-    SecretId, Service,
+    Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, PoolOptions, Protocol, Registry,
+    RetryRule, SecretId, Service,
 };
 pub use portal::{Approval, ListedApi, Logo, Portal};
 pub use primary::{Primary, PrimaryRequests};

@@ -1,12 +1,16 @@
 //! Reads TOML as people write it, and reports every mistake with its location.
 
+pub mod declaration;
 pub mod diagnostics;
 mod duplicate_key;
 pub mod encoding;
+pub mod forms;
+mod keys;
 pub mod look_alike;
 mod nesting_limit;
 pub mod network_readers;
-pub mod settings;
+pub mod plain_value;
+pub mod shape;
 pub mod source;
 pub mod source_text;
 pub mod suggestions;

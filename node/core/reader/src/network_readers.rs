@@ -3,12 +3,11 @@
 use std::net::{AddrParseError, IpAddr, SocketAddr};
 use std::str::FromStr;
 
-use graticule_node_base::network_set::NetworkSet;
 use ipnet::IpNet;
 
 use super::diagnostics::{Diagnostics, Location, shortened};
 use super::toml_tree::Node;
-use super::value_readers::{text, values};
+use super::value_readers::text;
 
 /// An address to listen on. `:80` stands for `0.0.0.0:80`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,12 +76,6 @@ fn canonical(network: IpNet) -> IpNet {
     }
 }
 
-/// Reads a list of networks and addresses.
-pub fn network_set(diagnostics: &Diagnostics, node: &Node) -> Option<NetworkSet> {
-    values(NETWORKS_MAX, network)(diagnostics, node).map(NetworkSet::from)
-}
-
-const NETWORKS_MAX: usize = 256;
 /// Number of bits before the IPv4 address in an IPv4-mapped IPv6 address.
 const MAPPED_BITS: u8 = 96;
 

@@ -4,32 +4,8 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use super::diagnostics::{Diagnostics, Located, Location};
+use super::shape::Key;
 use super::toml_tree::{Entry, Node, Value};
-
-/// A key that a table may have, or several optional ones.
-#[derive(Debug)]
-pub struct Key {
-    /// The name. Names of several keys are separated by spaces.
-    pub name: &'static str,
-    /// An example value in TOML syntax, shown when the key is missing.
-    pub example: &'static str,
-}
-
-/// Creates a key with an example value in TOML syntax.
-pub const fn key(name: &'static str, example: &'static str) -> Key {
-    Key { name, example }
-}
-
-/// Creates optional keys. Their names are separated by spaces.
-pub const fn keys(names: &'static str) -> Key {
-    Key { name: names, example: "" }
-}
-
-impl Key {
-    pub fn names(&self) -> impl Iterator<Item = &'static str> + Clone + use<> {
-        self.name.split_ascii_whitespace()
-    }
-}
 
 /// A table that is being read. All errors are added to the document's diagnostics.
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +21,7 @@ impl<'d> Table<'d> {
     /// Reads `node` as a table with these keys, and reports all others.
     pub fn open(diagnostics: &'d Diagnostics, node: &'d Node, keys: &'d [Key]) -> Option<Self> {
         let entries = entries(diagnostics, node)?;
-        let names = || keys.iter().flat_map(Key::names);
+        let names = || keys.iter().map(|key| key.name);
         for entry in entries {
             if !names().any(|name| name == entry.key) {
                 diagnostics.unknown_key(entry.location, &entry.key, names());
@@ -59,6 +35,11 @@ impl<'d> Table<'d> {
         self.diagnostics
     }
 
+    /// Returns the keys that it may have.
+    pub fn keys(&self) -> &'d [Key] {
+        self.keys
+    }
+
     /// Returns all entries, ordered by key.
     pub fn entries(&self) -> &'d [Entry] {
         self.entries
@@ -66,10 +47,7 @@ impl<'d> Table<'d> {
 
     /// Returns the entry for `name`, if there is one.
     pub fn entry(&self, name: &str) -> Option<&'d Entry> {
-        debug_assert!(
-            self.keys.iter().flat_map(Key::names).any(|key| key == name),
-            "`{name}` is not a key of this table"
-        );
+        debug_assert!(self.keys.iter().any(|key| key.name == name), "`{name}` is not a key of this table");
         let found = self.entries.binary_search_by(|entry| entry.key.as_str().cmp(name)).ok();
         found.and_then(|at| self.entries.get(at))
     }
@@ -91,8 +69,7 @@ impl<'d> Table<'d> {
         form: impl FnOnce(&'d Diagnostics, &'d Node) -> Option<T>,
     ) -> Option<Located<T>> {
         if self.entry(name).is_none() {
-            let example = self.keys.iter().find(|key| key.name == name).map_or("...", |key| key.example);
-            self.diagnostics.missing(self.location, name, example);
+            self.report_missing(name);
         }
         self.optional(name, form)
     }
@@ -105,6 +82,17 @@ impl<'d> Table<'d> {
         form: impl FnOnce(&'d Diagnostics, &'d Node) -> Option<T>,
     ) -> T {
         self.optional(name, form).map_or(default, |at| at.value)
+    }
+
+    /// Calls a function that reads several keys. In a macro, this gives the parameter of a closure its type.
+    pub fn apply<T>(&self, read: impl FnOnce(&Self) -> T) -> T {
+        read(self)
+    }
+
+    pub(crate) fn report_missing(&self, name: &str) {
+        let example =
+            self.keys.iter().find(|key| key.name == name).and_then(|key| (key.shape)().notes.example);
+        self.diagnostics.missing(self.location, name, example.unwrap_or("..."));
     }
 }
 
@@ -150,11 +138,15 @@ pub fn tables<'d>(diagnostics: &Diagnostics, node: &'d Node, max: usize) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::forms::{self, Form};
     use crate::source_text::Text;
     use crate::toml_tree::parse;
     use crate::value_readers::{integer, text};
 
-    const KEYS: &[Key] = &[key("name", "\"x\""), key("size", "1")];
+    const KEYS: &[Key] = &[
+        Key { name: "name", about: "", shape: || forms::text().required("\"x\"").describe() },
+        Key { name: "size", about: "", shape: || forms::integer(1..=9).describe() },
+    ];
 
     fn read(written: &str) -> (Option<Located<String>>, Option<Located<i64>>, Vec<String>) {
         let diagnostics = Diagnostics::new("x.toml");

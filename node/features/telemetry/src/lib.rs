@@ -57,10 +57,10 @@ static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
 /// Starts logging with the configured level and format.
 pub fn start(config: &NodeConfig) -> Result<LogControl, LogError> {
-    let builder = tracing_subscriber::fmt().with_env_filter(filter(config.log_level)?);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter(config.log.level)?);
     let lines = LogLines::start(std::io::stderr(), &LOG_LINES_LOST)?;
     let builder = builder.with_writer(lines.clone());
-    let reload: Box<dyn Fn(_) -> _> = match config.log_format {
+    let reload: Box<dyn Fn(_) -> _> = match config.log.format {
         LogFormat::Text => {
             let builder = builder.with_ansi(false).with_filter_reloading();
             let handle = builder.reload_handle();

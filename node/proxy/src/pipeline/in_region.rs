@@ -78,7 +78,7 @@ pub(super) async fn serve(
     }
     let mut response = responses::from_backend(response);
     if request.is_upgrade
-        && let Some(timeout) = target.pool.upgrade_timeout
+        && let Some(timeout) = target.pool.options.upgrade_timeout
     {
         responses::mark_upgrade_timeout(response.headers_mut(), timeout);
     }

@@ -384,7 +384,7 @@ fn is_stale(result: &Exchanged) -> bool {
 
 /// Reads as much of a body of unknown length as the pool needs before the head is sent.
 async fn find_length(outgoing: &OutgoingRequest<'_>, pool: &Pool) -> Result<(), Reason> {
-    match (pool.buffer_body_bytes_max, pool.protocol) {
+    match (pool.options.buffer_body_bytes_max, pool.protocol) {
         _ if outgoing.request.is_upgrade => {}
         (0, Protocol::Http1) => read_first(outgoing).await,
         (0, Protocol::Http2) => {}

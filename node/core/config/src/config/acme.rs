@@ -4,43 +4,54 @@ use std::path::PathBuf;
 
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{combined, optional, required, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{text, values};
+use graticule_node_reader::value_readers::text;
 
 use super::path;
 
-settings! {
+keys! {
     /// The configuration of automatic certificates.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct AcmeConfig {
         /// The contact of new accounts.
-        email: String = required("\"ops@example.com\"", email);
+        pub email: String = string(email).required("\"ops@example.com\"");
+        /// The CAs, in order of preference.
+        fn authorities: Vec<AcmeAuthority> =
+            values(4, AcmeAuthority::form()).or_default().otherwise("that of `directory`").public();
+        /// The URL of one CA; replaces `authorities`.
+        fn directory: String = string(directory).or_text(LETS_ENCRYPT.to_owned());
+        use AcmeAuthority::{ca, profile};
         /// The CAs in the order in which they are tried, at least one.
-        authorities: Vec<AcmeAuthority> = combined(authorities) => "authorities directory ca profile";
+        let authorities: Vec<AcmeAuthority> = authorities;
     }
 }
 
-settings! {
+keys! {
     /// One CA.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct AcmeAuthority {
-        directory: String = required("\"https://ca.example/acme/directory\"", directory);
-        /// The roots that verify the CA's server; `None` for the public ones.
-        ca: Option<PathBuf> = optional(path);
-        profile: Option<String> = optional(text);
-        eab: Option<ExternalAccount> = optional(ExternalAccount::read);
+        /// The URL of the CA's ACME directory.
+        pub directory: String = string(directory).required("\"https://ca.example/acme/directory\"");
+        /// The file of CA certificates for HTTPS to the directory.
+        pub ca: Option<PathBuf> = string(path).otherwise("public CAs");
+        /// A certificate profile, such as `shortlived`.
+        pub profile: Option<String> = text().optional().public();
+        /// The external account binding.
+        pub eab: Option<ExternalAccount> = ExternalAccount::form().optional();
     }
 }
 
-settings! {
+keys! {
     /// The credentials for an external account binding.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct ExternalAccount {
-        id: String = required("\"k1\"", text);
-        /// The file with the HMAC key in Base64.
-        key_file: PathBuf = required("\"eab.key\"", path);
+        /// The key id that the CA has issued.
+        pub id: String = text().required("\"k1\"");
+        /// The file with the HMAC key.
+        // It is written in Base64.
+        pub key_file: PathBuf = string(path).required("\"eab.key\"");
     }
 }
 
@@ -67,7 +78,7 @@ pub(super) fn read(config: &Table<'_>) -> Option<AcmeConfig> {
 
 /// `directory` replaces the list, so that a variable keeps a trial away from all configured CAs.
 fn authorities(table: &Table<'_>) -> Vec<AcmeAuthority> {
-    let listed = table.or("authorities", Vec::new(), values(AUTHORITIES_MAX, AcmeAuthority::read));
+    let listed = AcmeConfig::authorities(table);
     if listed.is_empty() || table.entry("directory").is_some() {
         if let Some(entry) = table.entry("authorities").filter(|_| !listed.is_empty()) {
             table.diagnostics().warn(
@@ -77,7 +88,7 @@ fn authorities(table: &Table<'_>) -> Vec<AcmeAuthority> {
             );
         }
         return vec![AcmeAuthority {
-            directory: table.or("directory", LETS_ENCRYPT.to_owned(), directory),
+            directory: AcmeConfig::directory(table),
             ca: table.optional("ca", path).map(|at| at.value),
             profile: table.optional("profile", text).map(|at| at.value),
             eab: None,
@@ -114,5 +125,4 @@ fn email(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     is_valid.then(|| address.to_owned())
 }
 
-const AUTHORITIES_MAX: usize = 4;
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";

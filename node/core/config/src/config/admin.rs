@@ -7,46 +7,47 @@ use std::path::PathBuf;
 use graticule_node_base::text::from_hex;
 use graticule_node_policy::policy::{OwnerName, TenantId};
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, optional, required, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::tables;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, one_of, parsed, text, values};
+use graticule_node_reader::value_readers::text;
 
 use super::{address, path};
 
-settings! {
+keys! {
     /// The configuration of the admin API.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct AdminConfig {
-        /// The address to listen on.
-        listen: SocketAddr = default(([127, 0, 0, 1], 9901).into(), address);
-        /// The directory of the certificates for clients of the admin API; `None` to serve it without
-        /// TLS.
-        certificates: Option<PathBuf> = optional(path);
-        /// The accepted tokens. If there are none, the node makes one for its own user.
-        tokens: Vec<AdminToken> = default(Vec::new(), tokens);
-        /// Whether every process on the machine has full access without a token.
-        open: bool = default(false, boolean);
-        /// The file of the private key with which this node signs for callers of the tenant API.
-        signing_key: Option<PathBuf> = optional(path);
+        /// The address and port of the admin API.
+        pub listen: SocketAddr = string(address).or_text(([127, 0, 0, 1], 9901).into()).public();
+        /// A directory of certificates, which enables TLS.
+        pub certificates: Option<PathBuf> = string(path).optional();
+        /// Entries from `graticule token`. Without any, the node makes one for its own user.
+        pub tokens: Vec<AdminToken> =
+            custom(tokens, || tables(TOKENS_MAX, AdminToken::KEYS)).or_default().public();
+        /// Lets every process on the machine use the admin API without a token. Only on loopback.
+        pub open: bool = boolean().or(false).public();
+        /// The file with the key that signs changes made through the tenant API.
+        pub signing_key: Option<PathBuf> = string(path).optional();
     }
 }
 
-settings! {
+keys! {
     /// A token for the admin API. Only its hash is stored, so that the configuration does not reveal the
     /// token.
     #[derive(Clone, PartialEq, Eq)]
     pub struct AdminToken {
-        /// The name of the token's owner, for the log.
-        name: String = required("\"console\"", text);
-        /// The access that it grants.
-        role: AdminRole = required("\"viewer\"", one_of(ROLES));
-        /// SHA-256 of the token. A slower hash is not needed, because tokens are generated randomly.
-        sha256: [u8; 32] = required("\"..\"", digest);
-        /// The tenants to which a token of the role `tenants` or `purger` is limited; `None` for all.
-        tenants: Option<Vec<TenantId>> = optional(values(TOKEN_TENANTS_MAX, parsed));
-        /// The owner whose tenants a token of the role `tenants` manages; `None` for those without an owner.
-        owner: Option<OwnerName> = optional(parsed);
+        /// A name for the token.
+        pub name: String = text().required("\"console\"");
+        /// What the token may do.
+        pub role: AdminRole = one_of(ROLES).required("\"viewer\"").public();
+        /// The token's digest, as 64 hexadecimal digits.
+        // A slower hash is not needed, because tokens are generated randomly.
+        pub sha256: [u8; 32] = string(digest).required("\"..\"");
+        /// The ids that limit a token of the role `tenants` or `purger`.
+        pub tenants: Option<Vec<TenantId>> = values(1_000, parsed::<TenantId>()).optional();
+        /// The owner whose tenants a token of the role `tenants` manages.
+        pub owner: Option<OwnerName> = parsed::<OwnerName>().optional();
     }
 }
 
@@ -84,10 +85,9 @@ impl AdminRole {
     }
 }
 
-/// Reads the table. Refuses an open API that others can reach, and warns about one that they cannot use, or not safely.
-pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig> {
-    let config = AdminConfig::read(diagnostics, node)?;
-    let AdminConfig { listen, certificates, tokens, open, .. } = &config;
+/// Refuses an open API that others can reach, and warns about one that they cannot use, or not safely.
+pub(super) fn check(diagnostics: &Diagnostics, node: &Node, config: &AdminConfig) {
+    let AdminConfig { listen, certificates, tokens, open, .. } = config;
     let is_loopback = listen.ip().to_canonical().is_loopback();
     if *open && let Some(written) = node.get("open") {
         if !is_loopback {
@@ -97,7 +97,7 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig
             let message = "an open admin API would not check `[[admin.tokens]]`";
             diagnostics.error_with(written.location, message, "remove `open`, or the tokens");
         }
-        return Some(config);
+        return;
     }
     let (problem, help) = if tokens.is_empty() {
         (
@@ -110,13 +110,12 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig
             "add `certificates = \"tls\"`, a directory of certificates and their keys",
         )
     } else {
-        return Some(config);
+        return;
     };
     // The default address is local, so another one has a location.
     if !is_loopback && let Some(written) = node.get("listen") {
         diagnostics.warn(written.location, format!("the admin API listens on {problem}"), help);
     }
-    Some(config)
 }
 
 fn tokens(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<AdminToken>> {
@@ -174,4 +173,3 @@ const ROLES: &[(&str, AdminRole)] = &[
     ("purger", AdminRole::Purger),
 ];
 const TOKENS_MAX: usize = 64;
-const TOKEN_TENANTS_MAX: usize = 1_000;

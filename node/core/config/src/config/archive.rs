@@ -6,31 +6,35 @@ use std::time::Duration;
 
 use graticule_node_http::url::BaseUrl;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, optional, required, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{duration, text};
+use graticule_node_reader::value_readers::text;
 
 use super::path;
 
-settings! {
+keys! {
     /// The configuration of the archive.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct ArchiveConfig {
-        location: ArchiveLocation = required("\"s3://BUCKET/PREFIX\"", location) => "url";
-        /// The region's secret, with which all objects are encrypted.
-        secret_file: PathBuf = required("\"archive.secret\"", path);
-        /// The server of a service other than AWS.
-        endpoint: Option<BaseUrl> = optional(endpoint);
-        /// The bucket's region, as its provider names it.
-        region: Option<String> = optional(region);
-        /// `None` for the credentials of the environment or the machine.
-        credentials_file: Option<PathBuf> = optional(path);
-        /// The trusted certificates; `None` for those that browsers trust.
-        ca_file: Option<PathBuf> = optional(path);
-        save_interval: Duration =
-            default(Duration::from_secs(30), duration(Duration::from_millis(100)..=Duration::from_mins(10)));
-        snapshot_interval: Duration = default(Duration::from_hours(1), duration(SECOND..=DAY));
-        snapshot_retention: Duration = default(DAY * 7, duration(SECOND..=DAY * 3_660));
+        /// `s3://BUCKET/PREFIX`, or the path of a directory.
+        pub location as "url": ArchiveLocation = string(location).required("\"s3://BUCKET/PREFIX\"");
+        /// The file with the region's secret, which encrypts all objects.
+        pub secret_file: PathBuf = string(path).required("\"archive.secret\"");
+        /// The URL of an S3-compatible service.
+        pub endpoint: Option<BaseUrl> = string(endpoint).otherwise("AWS");
+        /// The bucket's region.
+        pub region: Option<String> = string(region).otherwise("that of the environment").public();
+        /// The file with an access key.
+        pub credentials_file: Option<PathBuf> =
+            string(path).otherwise("the key of the environment or machine");
+        /// The file of CA certificates for `endpoint`.
+        pub ca_file: Option<PathBuf> = string(path).otherwise("public CAs");
+        /// How often the node saves what has changed.
+        pub save_interval: Duration = duration(millis(100)..=minutes(10)).or(seconds(30)).public();
+        /// How often a snapshot is saved.
+        pub snapshot_interval: Duration = duration(seconds(1)..=hours(24)).or(hours(1)).public();
+        /// How long snapshots are kept.
+        pub snapshot_retention: Duration = duration(seconds(1)..=days(3_660)).or(days(7)).public();
     }
 }
 
@@ -68,8 +72,8 @@ impl fmt::Display for ArchiveLocation {
     }
 }
 
-pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Box<ArchiveConfig>> {
-    let config = ArchiveConfig::read(diagnostics, node)?;
+/// Reports the keys of a bucket in an archive that is a directory.
+pub(super) fn check(diagnostics: &Diagnostics, node: &Node, config: &ArchiveConfig) {
     if matches!(config.location, ArchiveLocation::Directory(_)) {
         for key in ["endpoint", "region", "credentials_file", "ca_file"] {
             if let Some(value) = node.get(key) {
@@ -82,7 +86,6 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Box<Archive
             }
         }
     }
-    Some(Box::new(config))
 }
 
 /// Errors do not quote the URL, because it may have a password.
@@ -129,6 +132,3 @@ fn is_name(text: &str) -> bool {
     !matches!(text, "" | "." | "..")
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
-
-const SECOND: Duration = Duration::from_secs(1);
-const DAY: Duration = Duration::from_hours(24);

@@ -1,25 +1,30 @@
 //! `[discovery]`: the registries of the node's region.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use graticule_node_http::url::BaseUrl;
 use graticule_node_policy::policy::Registry;
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{optional, settings};
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Node, Value};
-use graticule_node_reader::value_readers::{boolean, count, duration, non_empty, text, values};
+use graticule_node_reader::value_readers::{non_empty, text, values};
 
 use super::path;
 
-settings! {
+keys! {
     /// The registries that the node may query.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct DiscoveryConfig {
-        kubernetes: Option<RegistryConfig> = optional(kubernetes);
-        consul: Option<RegistryConfig> = optional(consul);
-        eureka: Option<RegistryConfig> = optional(eureka);
+        /// Enables `kubernetes:` backends. In a pod, an empty table is enough.
+        pub kubernetes: Option<RegistryConfig> =
+            custom(kubernetes, || table(KubernetesKeys::KEYS)).optional().public();
+        /// Enables `consul:` backends.
+        pub consul: Option<RegistryConfig> = custom(consul, || table(ConsulKeys::KEYS)).optional().public();
+        /// Enables `eureka:` backends.
+        pub eureka: Option<RegistryConfig> = custom(eureka, || table(EurekaKeys::KEYS)).optional().public();
     }
 }
 
@@ -67,9 +72,9 @@ impl DiscoveryConfig {
 }
 
 fn kubernetes(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
-    let table = Table::open(diagnostics, node, KUBERNETES_KEYS)?;
-    let mut config = common(&table, table.optional("url", url).map(|at| at.value), WATCH_INTERVAL);
-    config.all_namespaces = table.or("all_namespaces", false, boolean);
+    let table = Table::open(diagnostics, node, KubernetesKeys::KEYS)?;
+    let mut config = common(&table, KubernetesKeys::url(&table), KubernetesKeys::interval);
+    config.all_namespaces = KubernetesKeys::all_namespaces(&table);
     // The pod's token is not sent to another server unless the operator names it.
     if config.url.is_none() {
         config.ca.get_or_insert_with(|| PathBuf::from(SERVICE_ACCOUNT).join("ca.crt"));
@@ -79,25 +84,25 @@ fn kubernetes(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> 
 }
 
 fn consul(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
-    let table = Table::open(diagnostics, node, CONSUL_KEYS)?;
-    let config = common(&table, Some(table.required("url", url)?.value), WATCH_INTERVAL);
-    Some(RegistryConfig { watches_max: table.or("watches_max", 100, count(0..=20_000)), ..config })
+    let table = Table::open(diagnostics, node, ConsulKeys::KEYS)?;
+    let config = common(&table, Some(ConsulKeys::url(&table)?), ConsulKeys::interval);
+    Some(RegistryConfig { watches_max: ConsulKeys::watches_max(&table), ..config })
 }
 
 fn eureka(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
-    let table = Table::open(diagnostics, node, EUREKA_KEYS)?;
-    let urls = table.required("url", urls)?;
+    let table = Table::open(diagnostics, node, EurekaKeys::KEYS)?;
+    let urls = EurekaKeys::url(&table)?;
     if urls.value.iter().any(|url| url.prefix().is_empty()) {
         let help = "add `/eureka`; under a wrong path, all applications appear to have no instances";
         diagnostics.warn(urls.location, "the URL of Eureka has no path", help);
     }
     let mut urls = urls.value.into_iter();
-    let config = common(&table, Some(urls.next()?), POLL_INTERVAL);
+    let config = common(&table, Some(urls.next()?), EurekaKeys::interval);
     Some(RegistryConfig { other_urls: urls.collect(), ..config })
 }
 
-fn common(table: &Table<'_>, url: Option<BaseUrl>, interval: Duration) -> RegistryConfig {
-    let ca = table.optional("ca", path);
+fn common(table: &Table<'_>, url: Option<BaseUrl>, interval: fn(&Table<'_>) -> Duration) -> RegistryConfig {
+    let ca = KubernetesKeys::ca(table);
     if let Some(ca) = &ca
         && url.as_ref().is_some_and(|url| url.is_cleartext)
     {
@@ -111,8 +116,8 @@ fn common(table: &Table<'_>, url: Option<BaseUrl>, interval: Duration) -> Regist
         url,
         other_urls: Vec::new(),
         ca: ca.map(|at| at.value),
-        token_file: table.optional("token_file", path).map(|at| at.value),
-        interval: table.or("interval", interval, duration(Duration::from_secs(1)..=Duration::from_mins(10))),
+        token_file: KubernetesKeys::token_file(table),
+        interval: interval(table),
         all_namespaces: false,
         watches_max: 0,
     }
@@ -141,11 +146,48 @@ fn url(diagnostics: &Diagnostics, node: &Node) -> Option<BaseUrl> {
     url
 }
 
-const KUBERNETES_KEYS: &[Key] = &[keys("url ca token_file interval all_namespaces")];
-const CONSUL_KEYS: &[Key] =
-    &[key("url", "\"http://127.0.0.1:8500\""), keys("ca token_file interval watches_max")];
-const EUREKA_KEYS: &[Key] = &[key("url", "\"http://127.0.0.1:8761/eureka\""), keys("ca token_file interval")];
+keys! {
+    /// `[discovery.kubernetes]`.
+    struct KubernetesKeys;
+
+    /// The API server.
+    fn url: Option<BaseUrl> = string(url).otherwise("from `KUBERNETES_SERVICE_HOST`");
+    /// The file of CA certificates for HTTPS to the registry.
+    fn ca: Option<Located<PathBuf>> = string(path).located();
+    /// The file with the credentials for the registry.
+    fn token_file: Option<PathBuf> = string(path).optional();
+    /// The duration of each watch.
+    fn interval: Duration = duration(INTERVALS).or(seconds(30)).public();
+    /// Watches the whole cluster, which needs a ClusterRole.
+    fn all_namespaces: bool = boolean().or(false).public();
+}
+
+keys! {
+    /// `[discovery.consul]`.
+    struct ConsulKeys;
+
+    /// The URL of a Consul agent.
+    fn url: Option<BaseUrl> = string(url).required("\"http://127.0.0.1:8500\"");
+    use KubernetesKeys::{ca, token_file};
+    /// The duration of a blocking query, and the time between polls.
+    fn interval: Duration = duration(INTERVALS).or(seconds(30)).public();
+    /// Services with a blocking query; the rest are polled.
+    fn watches_max: u32 = integer(0..=20_000).or(100).public();
+}
+
+keys! {
+    /// `[discovery.eureka]`.
+    struct EurekaKeys;
+
+    /// The URLs of the servers.
+    fn url: Option<Located<Vec<BaseUrl>>> = custom(urls, || text().also(strings(EUREKA_SERVERS_MAX)))
+        .located()
+        .required("\"http://127.0.0.1:8761/eureka\"");
+    use KubernetesKeys::{ca, token_file};
+    /// The time between polls.
+    fn interval: Duration = duration(INTERVALS).or(seconds(10)).public();
+}
+
 const EUREKA_SERVERS_MAX: usize = 8;
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const WATCH_INTERVAL: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_mins(10);

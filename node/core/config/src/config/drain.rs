@@ -4,21 +4,18 @@ use std::time::Duration;
 
 use graticule_node_mesh::shutdown::ShutdownSettings;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::duration;
 
-struct DrainTable {
-    delay: Duration,
-    deadline: Duration,
-}
-
-settings! {
-    DrainTable {
-        // Enough for two failed checks of a load balancer that checks every 2 s.
-        delay = default(Duration::from_secs(5), duration(Duration::ZERO..=TIME_MAX));
-        // Below the 30 s that Kubernetes grants a process by default.
-        deadline = default(Duration::from_secs(25), duration(Duration::from_millis(100)..=TIME_MAX));
+keys! {
+    /// The table as it is written.
+    pub(super) struct DrainTable {
+        /// How long the node is not ready, but still serves.
+        // The default is enough for two failed checks of a load balancer that checks every 2 s.
+        pub delay: Duration = duration(Duration::ZERO..=hours(1)).or(seconds(5)).public();
+        /// When the node ends in any case; more than `delay`.
+        // The default is below the 30 s that Kubernetes grants a process.
+        pub deadline: Duration = duration(millis(100)..=hours(1)).or(seconds(25)).public();
     }
 }
 
@@ -33,5 +30,3 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<ShutdownSet
     }
     Some(ShutdownSettings { delay, deadline })
 }
-
-const TIME_MAX: Duration = Duration::from_hours(1);

@@ -2,18 +2,13 @@
 
 use std::time::Duration;
 
-use graticule_node_reader::settings::{default, settings};
-use graticule_node_reader::value_readers::duration;
+use graticule_node_reader::keys;
 
-settings! {
+keys! {
     /// The configuration of evidence of residency.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct EvidenceConfig {
-        /// How long records are kept, with their certificates and rules.
-        retention: Duration = default(days(400), duration(days(62)..=days(3_660)));
+        /// How long records are kept.
+        pub retention: Duration = duration(days(62)..=days(3_660)).or(days(400)).public();
     }
-}
-
-const fn days(count: u64) -> Duration {
-    Duration::from_hours(24 * count)
 }

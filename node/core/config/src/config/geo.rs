@@ -5,26 +5,28 @@ use std::path::PathBuf;
 
 use graticule_geo::Country;
 use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::keys;
 use graticule_node_reader::network_readers::{parse_network, report_invalid_network};
-use graticule_node_reader::settings::{default, settings};
 use graticule_node_reader::table_reader::{at_most, entries};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, country, values};
+use graticule_node_reader::value_readers::country;
 use ipnet::IpNet;
 
 use super::path;
 
-settings! {
+keys! {
     /// The sources for geolocation: `overrides`, then `databases` in their order, then the embedded
     /// database.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct GeoConfig {
-        /// Files in the `MaxMind` format.
-        databases: Vec<PathBuf> = default(Vec::new(), values(16, path));
-        /// Whether to use the embedded database as the last source.
-        embedded: bool = default(true, boolean);
-        /// Countries of networks that take precedence over the databases; `None` for an unknown country.
-        overrides: BTreeMap<IpNet, Option<Country>> = default(BTreeMap::new(), overrides);
+        /// Files in MaxMind's format, which are searched in order.
+        pub databases: Vec<PathBuf> = values(16, string(path)).or_default().public();
+        /// Uses the embedded database last.
+        pub embedded: bool = boolean().or(true).public();
+        /// A country or `unknown`, by network.
+        // They take precedence over the databases.
+        pub overrides: BTreeMap<IpNet, Option<Country>> =
+            custom(overrides, || map(OVERRIDES_MAX, text())).or_default();
     }
 }
 

@@ -6,48 +6,51 @@ use std::time::Duration;
 use graticule_node_http::frame_meter::FrameLimits;
 use graticule_node_http::http2_windows::{ConnectionWindows, WindowSizes};
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
-use graticule_node_reader::settings::{combined, default, optional, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, size};
 
-settings! {
+keys! {
     /// The limits of one HTTP/2 connection. None of them is left to the defaults of the HTTP library.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct Http2Limits {
-        /// Maximum number of concurrent streams.
-        streams_max: u32 = default(100, count(COUNTS));
-        /// Fixed flow-control window of a stream, in bytes.
-        stream_window_bytes: Option<u32> = optional(size(WINDOW_BYTES));
-        /// Fixed flow-control window of the connection, in bytes.
-        connection_window_bytes: Option<u32> = optional(size(WINDOW_BYTES));
-        /// Maximum size of a frame from the client, in bytes.
-        frame_bytes_max: u32 = default(FRAME_BYTES, size(FRAME_BYTES..=(1 << 24) - 1));
-        /// Maximum size of the decoder's table for header compression (HPACK), in bytes.
-        header_table_bytes_max: u32 = default(4_096, size(0..=64 << 10));
-        /// Maximum size of the send buffer for one response, in bytes.
-        send_buffer_bytes_max: u32 = default(256 << 10, size(FRAME_BYTES..=16 << 20));
-        /// Maximum number of streams that the client has reset before they were processed.
-        pending_resets_max: u32 = default(20, count(COUNTS));
-        /// Maximum number of streams that were reset because of the client's errors, while the
-        /// connection exists.
-        error_resets_max: u32 = default(100, count(COUNTS));
-        /// Interval between keep-alive pings.
-        ping_interval: Duration = default(Duration::from_secs(30), duration(PING_TIMES));
-        /// Timeout for the answer to a ping.
-        ping_timeout: Duration = default(Duration::from_secs(20), duration(PING_TIMES));
+        /// Streams that are open at once.
+        pub streams_max: u32 = integer(COUNTS).or(100).public();
+        /// Unread data of one stream.
+        pub stream_window_bytes: Option<u32> = size(WINDOW_BYTES).otherwise("grows from 256 KiB").public();
+        /// Unread data of all streams.
+        pub connection_window_bytes: Option<u32> = size(WINDOW_BYTES).otherwise("grows from 1 MiB").public();
+        /// The largest frame.
+        pub frame_bytes_max: u32 = size(FRAME_BYTES..=(1 << 24) - 1).or(FRAME_BYTES).public();
+        /// The table for header compression.
+        pub header_table_bytes_max: u32 = size(0..=64 << 10).or(4_096).public();
+        /// Unsent data of each response.
+        pub send_buffer_bytes_max: u32 = size(FRAME_BYTES..=16 << 20).or(256 << 10).public();
+        /// Streams that are reset before they are processed.
+        pub pending_resets_max: u32 = integer(COUNTS).or(20).public();
+        /// Streams that are reset for the client's errors.
+        // Maximum number of streams that were reset because of the client's errors, while the connection exists.
+        pub error_resets_max: u32 = integer(COUNTS).or(100).public();
+        /// The time between keep-alive pings.
+        pub ping_interval: Duration = duration(PING_TIMES).or(seconds(30)).public();
+        /// The wait for the answer to a ping.
+        pub ping_timeout: Duration = duration(PING_TIMES).or(seconds(20)).public();
+        /// SETTINGS, PRIORITY, PING and unknown frames.
+        fn control_frames_per_second_max: u32 = integer(COUNTS).or(200).public();
+        /// RST_STREAM frames.
+        fn resets_per_second_max: u32 = integer(COUNTS).or(200).public();
+        /// Empty frames that end nothing.
+        fn empty_frames_per_second_max: u32 = integer(COUNTS).or(200).public();
         /// Rate limits for frames that are cheap to send but expensive to process.
-        frames: FrameLimits = combined(frame_limits)
-            => "control_frames_per_second_max resets_per_second_max empty_frames_per_second_max";
+        let frames: FrameLimits = frame_limits;
     }
 }
 
 fn frame_limits(table: &Table<'_>) -> FrameLimits {
-    let limit = |key| table.or(key, 200, count(COUNTS));
     FrameLimits {
-        control_frames_per_second_max: limit("control_frames_per_second_max"),
-        resets_per_second_max: limit("resets_per_second_max"),
-        empty_frames_per_second_max: limit("empty_frames_per_second_max"),
+        control_frames_per_second_max: Http2Limits::control_frames_per_second_max(table),
+        resets_per_second_max: Http2Limits::resets_per_second_max(table),
+        empty_frames_per_second_max: Http2Limits::empty_frames_per_second_max(table),
     }
 }
 

@@ -11,12 +11,12 @@ use graticule_node_http::path as request_paths;
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_policy::policy::ListenerName;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::keys;
 use graticule_node_reader::network_readers::ListenAddress;
 use graticule_node_reader::network_readers::network;
-use graticule_node_reader::settings::{combined, default, optional, section, settings};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count, duration, expecting, list, size, text, values};
+use graticule_node_reader::value_readers::{expecting, list, text, values};
 use http::HeaderName;
 use http::uri::PathAndQuery;
 use ipnet::IpNet;
@@ -24,76 +24,98 @@ use ipnet::IpNet;
 use super::http2::Http2Limits;
 use super::{address, path};
 
-settings! {
+keys! {
     /// The listeners for clients.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct IngressConfig {
-        /// The address of the HTTP listener.
-        http: SocketAddr = default(HTTP_DEFAULT, address);
+        /// The address and port for cleartext HTTP.
+        pub http: SocketAddr = string(address).or_text(HTTP_DEFAULT).public();
+        /// The address and port for HTTPS, such as `:443`.
+        fn https: Option<SocketAddr> = string(address).optional().public();
+        /// The directory of server certificates. Needs `https`.
+        fn certificates: Option<PathBuf> = string(path).optional();
         /// The address of the HTTPS listener, and the directory of its certificates if it has one.
-        https: Option<(SocketAddr, Option<PathBuf>)> = combined(https) => "https certificates";
-        /// Whether server names without a certificate get the pair `default`, or else a self-signed certificate.
-        default_certificate: bool = default(false, boolean);
+        let https: Option<(SocketAddr, Option<PathBuf>)> = https;
+        /// Completes TLS handshakes for names without a certificate.
+        pub default_certificate: bool = boolean().or(false).public();
+        /// Also serves HTTP/3 at the address of `https`.
+        fn http3: bool = boolean().or(false).public();
         /// Whether the node serves HTTP/3, at the address of `https` over UDP.
-        http3: bool = combined(http3) => "http3";
+        let http3: bool = http3;
+        /// The addresses and ports of TCP services.
+        fn tcp: Vec<Located<SocketAddr>> = list(TCP_LISTENERS_MAX, string(address)).or_default().public();
         /// The addresses of the listeners for tenants with `mode = "tcp"`.
-        tcp: Vec<SocketAddr> = combined(tcp) => "tcp";
+        let tcp: Vec<SocketAddr> = tcp;
+        /// The addresses and ports at which the node is a name server.
+        fn dns: Vec<Located<SocketAddr>> = list(16, string(dns_address)).or_default().public();
         /// The addresses at which the node answers DNS queries for the fleet's zone, over UDP and TCP.
-        dns: Vec<SocketAddr> = combined(dns) => "dns";
+        let dns: Vec<SocketAddr> = dns;
+        /// Further listeners by name, each only for the tenants that name it.
+        key listeners = map(NAMED_LISTENERS_MAX, table(ListenerKeys::KEYS)).optional().public();
         /// The further listeners, each of which serves only the tenants that name it.
-        listeners: Vec<NamedListener> = combined(listeners) => "listeners";
-        /// The addresses at which clients on the internet reach this node.
-        public: Vec<IpAddr> = default(Vec::new(), values(16, expecting("an IP address without a port")));
-        /// The port in redirects from HTTP to HTTPS; `None` for the port of `https`, or 443 without it.
-        redirect_port: Option<u16> = optional(count(1..=u16::MAX));
-        /// The path of the readiness endpoint that the client listeners serve to load balancers; `None`
-        /// disables it.
-        ready_path: Option<String> = optional(ready_path);
-        /// Networks whose connections begin with a PROXY protocol header, which contains the client's
-        /// address.
-        proxy_protocol: Vec<IpNet> = default(Vec::new(), networks(CHOSEN_ADDRESS));
-        /// The trusted proxies, the header in which they send the client's address, and what else they may report.
-        client_address: ClientAddressRule = combined(client_address) => "trusted client_address trusted_headers";
-        /// Limits for clients.
-        limits: IngressLimits = section(IngressLimits::read);
-        /// Limits for HTTP/2 connections.
-        http2: Http2Limits = section(Http2Limits::read);
+        let listeners: Vec<NamedListener> = listeners;
+        /// The IP addresses at which clients reach the node.
+        pub public: Vec<IpAddr> = values(16, expecting("an IP address without a port")).or_default().public();
+        /// The public HTTPS port.
+        pub redirect_port: Option<u16> =
+            integer(1..=u16::MAX).otherwise("the port of `https`, or 443").public();
+        /// The path of a readiness endpoint, such as `/.graticule/ready`.
+        pub ready_path: Option<String> = string(ready_path).optional();
+        /// The networks that must send a PROXY header.
+        pub proxy_protocol: Vec<IpNet> =
+            custom(proxy_networks, || strings(NETWORKS_MAX)).or_default().public();
+        /// The networks of proxies that may report the client's address.
+        fn trusted: Vec<IpNet> = custom(trusted_networks, || strings(NETWORKS_MAX)).or_default().public();
+        /// The header in which trusted proxies report it, or `none`.
+        fn client_address: ClientAddressHeader =
+            string(address_header).or(ClientAddressHeader::XForwardedFor).implied("x-forwarded-for").public();
+        /// Further headers that trusted proxies may send, such as `x-forwarded-host`.
+        fn trusted_headers: Vec<HeaderName> = values(16, string(trusted_header)).or_default().public();
+        /// The trusted proxies, the header in which they send the client's address, and what else they may
+        /// report.
+        let client_address: ClientAddressRule = client_address;
+        /// Protection from slow clients and oversized requests.
+        pub limits: IngressLimits = IngressLimits::form().section().public();
+        /// The limits of each HTTP/2 connection. Most also apply to HTTP/3.
+        pub http2: Http2Limits = Http2Limits::form().section().public();
     }
 }
 
-settings! {
+keys! {
     /// Limits for clients.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct IngressLimits {
-        /// Maximum size of a request head, in bytes.
-        header_bytes_max: u32 = default(32 << 10, size(1..=1 << 20));
-        /// Maximum number of headers in a request.
-        headers_max: u32 = default(100, count(1..=1_000));
-        /// The memory of each worker for request bodies that are read whole, in bytes.
-        buffered_bytes_max: u32 = default(128 << 20, size(1 << 16..=u32::MAX));
-        /// Timeout for the first bytes of a connection, which identify the version of HTTP.
-        sniff_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
-        /// Timeout for a PROXY protocol header.
-        proxy_timeout: Duration = default(Duration::from_secs(5), duration(TIMEOUTS));
-        /// Timeout for a TLS handshake.
-        handshake_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
-        /// Timeout for a request head.
-        header_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
-        /// Timeout for a connection without a request.
-        idle_timeout: Duration = default(Duration::from_mins(1), duration(TIMEOUTS));
-        /// Timeout for a pause of the client while it sends a request body or reads a response. The
-        /// default is that of nginx (`client_body_timeout`, `send_timeout`).
-        body_timeout: Duration = default(Duration::from_mins(1), duration(TIMEOUTS));
-        /// Idle timeout of an upgraded connection. The default is that of Envoy (`stream_idle_timeout`).
-        upgrade_timeout: Duration = default(Duration::from_mins(5), duration(UPGRADE_TIMEOUTS));
-        /// Idle timeout of a connection whose bytes are passed on unread. The default is that of Envoy's TCP proxy.
-        tcp_timeout: Duration = default(Duration::from_hours(1), duration(UPGRADE_TIMEOUTS));
-        /// Maximum number of concurrent connections.
-        connections_max: u32 = default(10_000, count(1..=1_000_000));
-        /// Maximum number of concurrent TCP connections to the name server.
-        dns_connections_max: u32 = default(512, count(1..=10_000));
-        /// Maximum rate of DNS responses over UDP to one /24 or /56; 0 for no limit.
-        dns_responses_per_second_max: u32 = default(1_000, count(0..=100_000_000));
+        /// The size of the request line and all headers.
+        pub header_bytes_max: u32 = size(1..=1 << 20).or(32 << 10).public();
+        /// The number of headers of a request.
+        pub headers_max: u32 = integer(1..=1_000).or(100).public();
+        /// Each worker's memory for buffered bodies.
+        pub buffered_bytes_max: u32 = size(1 << 16..=u32::MAX).or(128 << 20).public();
+        /// The wait for the first bytes of a connection.
+        pub sniff_timeout: Duration = duration(TIMEOUTS).or(seconds(10)).public();
+        /// The wait for a PROXY header.
+        pub proxy_timeout: Duration = duration(TIMEOUTS).or(seconds(5)).public();
+        /// The time for a TLS handshake.
+        pub handshake_timeout: Duration = duration(TIMEOUTS).or(seconds(10)).public();
+        /// The time for a request head.
+        pub header_timeout: Duration = duration(TIMEOUTS).or(seconds(10)).public();
+        /// How long a connection may have no request.
+        pub idle_timeout: Duration = duration(TIMEOUTS).or(minutes(1)).public();
+        /// How long a client may pause in a body.
+        // The default is that of nginx (`client_body_timeout`, `send_timeout`).
+        pub body_timeout: Duration = duration(TIMEOUTS).or(minutes(1)).public();
+        /// How long a WebSocket may be idle.
+        // The default is that of Envoy (`stream_idle_timeout`).
+        pub upgrade_timeout: Duration = duration(UPGRADE_TIMEOUTS).or(minutes(5)).public();
+        /// How long a TCP or TLS service's connection may be idle.
+        // The default is that of Envoy's TCP proxy.
+        pub tcp_timeout: Duration = duration(UPGRADE_TIMEOUTS).or(hours(1)).public();
+        /// The node's open connections of clients.
+        pub connections_max: u32 = integer(1..=1_000_000).or(10_000).public();
+        /// TCP connections to the name server.
+        pub dns_connections_max: u32 = integer(1..=10_000).or(512).public();
+        /// UDP responses to one /24 or /56; 0 lifts the limit.
+        pub dns_responses_per_second_max: u32 = integer(0..=100_000_000).or(1_000).public();
     }
 }
 
@@ -105,6 +127,20 @@ pub struct NamedListener {
     pub https: Option<SocketAddr>,
     pub redirect_port: Option<u16>,
     pub proxy_protocol: Vec<IpNet>,
+}
+
+keys! {
+    /// The keys of a [`NamedListener`].
+    struct ListenerKeys;
+
+    /// The address and port for cleartext HTTP.
+    fn http: Option<Located<SocketAddr>> = string(address).located().required("\"10.0.0.1:8081\"").public();
+    /// The address and port for HTTPS. Needs `ingress.https`.
+    fn https: Option<Located<SocketAddr>> = string(address).located().public();
+    /// The HTTPS port as clients see it.
+    fn redirect_port: Option<u16> = integer(1..=u16::MAX).otherwise("the port of `https`, or 443").public();
+    /// The networks that must send a PROXY header.
+    fn proxy_protocol: Vec<IpNet> = custom(proxy_networks, || strings(NETWORKS_MAX)).or_default().public();
 }
 
 impl IngressConfig {
@@ -119,17 +155,17 @@ fn listeners(ingress: &Table<'_>) -> Vec<NamedListener> {
     let mut addresses = Vec::new();
     let read = |entry: &Entry| {
         let name = name(diagnostics, entry);
-        let table = Table::open(diagnostics, &entry.node, LISTENER_KEYS)?;
-        let http = table.required("http", address);
-        let https = table.optional("https", address);
+        let table = Table::open(diagnostics, &entry.node, ListenerKeys::KEYS)?;
+        let http = ListenerKeys::http(&table);
+        let https = ListenerKeys::https(&table);
         if ingress.entry("https").is_none()
             && let Some(at) = &https
         {
             diagnostics.error_with(at.location, "`https` without `ingress.https`", "set that too");
         }
         addresses.extend(http.iter().chain(&https).cloned());
-        let redirect_port = table.optional("redirect_port", count(1..=u16::MAX)).map(|at| at.value);
-        let proxy_protocol = table.or("proxy_protocol", Vec::new(), networks(CHOSEN_ADDRESS));
+        let redirect_port = ListenerKeys::redirect_port(&table);
+        let proxy_protocol = ListenerKeys::proxy_protocol(&table);
         let https = https.map(|at| at.value);
         Some(NamedListener { name: name?, http: http?.value, https, redirect_port, proxy_protocol })
     };
@@ -150,22 +186,22 @@ fn listed(table: &Table<'_>, key: &str) -> Vec<SocketAddr> {
 }
 
 fn https(table: &Table<'_>) -> Option<(SocketAddr, Option<PathBuf>)> {
-    let listen = table.optional("https", address);
-    let certificates = table.optional("certificates", path);
+    let listen = IngressConfig::https(table);
+    let certificates = IngressConfig::certificates(table);
     if let (None, Some(entry)) = (table.entry("https"), table.entry("certificates")) {
         let help = "add `https = \"0.0.0.0:8443\"`";
         table.diagnostics().error_with(entry.location, "`certificates` without `https`", help);
     }
-    Some((listen?.value, certificates.map(|at| at.value)))
+    Some((listen?, certificates))
 }
 
 /// The key has no effect without `https`, so that the starter configuration can have it.
 fn http3(table: &Table<'_>) -> bool {
-    table.or("http3", false, boolean) && table.entry("https").is_some()
+    IngressConfig::http3(table) && table.entry("https").is_some()
 }
 
 fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {
-    let written = table.or("tcp", Vec::new(), list(TCP_LISTENERS_MAX, address));
+    let written = IngressConfig::tcp(table);
     for at in written.iter().filter(|at| at.value.port() == 0) {
         table.diagnostics().error_with(
             at.location,
@@ -177,11 +213,7 @@ fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {
 }
 
 fn dns(table: &Table<'_>) -> Vec<SocketAddr> {
-    let read = expecting("an address and port such as `198.51.100.4:53`");
-    let listener = |diagnostics: &Diagnostics, node: &Node| {
-        read(diagnostics, node).map(|ListenAddress(address)| address)
-    };
-    let written = table.or("dns", Vec::new(), list(DNS_LISTENERS_MAX, listener));
+    let written = IngressConfig::dns(table);
     for at in written.iter().filter(|at| at.value.port() == 0) {
         table.diagnostics().error_with(
             at.location,
@@ -190,6 +222,11 @@ fn dns(table: &Table<'_>) -> Vec<SocketAddr> {
         );
     }
     distinct_listeners(table, written, listed(table, "tcp"))
+}
+
+fn dns_address(diagnostics: &Diagnostics, node: &Node) -> Option<SocketAddr> {
+    let read = expecting("an address and port such as `198.51.100.4:53`");
+    read(diagnostics, node).map(|ListenAddress(address)| address)
 }
 
 /// Workers share their ports, so the system would not refuse a second listener at one address.
@@ -255,11 +292,10 @@ fn request_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
 }
 
 fn client_address(table: &Table<'_>) -> ClientAddressRule {
-    let trusted = networks("trusts everybody's word for the client's address");
     ClientAddressRule {
-        trusted: table.or("trusted", Vec::new(), trusted),
-        header: table.or("client_address", ClientAddressHeader::XForwardedFor, address_header),
-        trusted_headers: table.or("trusted_headers", Vec::new(), values(16, trusted_header)),
+        trusted: IngressConfig::trusted(table),
+        header: IngressConfig::client_address(table),
+        trusted_headers: IngressConfig::trusted_headers(table),
     }
 }
 
@@ -277,18 +313,24 @@ fn trusted_header(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderName> 
     name
 }
 
+fn proxy_networks(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<IpNet>> {
+    networks(diagnostics, node, "lets every client choose its address")
+}
+
+fn trusted_networks(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<IpNet>> {
+    networks(diagnostics, node, "trusts everybody's word for the client's address")
+}
+
 /// Reads a list of networks, and reports one that contains every address. `effect` says what that
 /// does.
-fn networks(effect: &str) -> impl Fn(&Diagnostics, &Node) -> Option<Vec<IpNet>> {
-    move |diagnostics, node| {
-        let networks = list(NETWORKS_MAX, network)(diagnostics, node)?;
-        for Located { value, location } in networks.iter().filter(|at| at.value.prefix_len() == 0) {
-            let help = "name the networks of your own load balancers; if nobody else can connect, you can list both \
-                        halves, such as `0.0.0.0/1` and `128.0.0.0/1`";
-            diagnostics.hazard(*location, format!("`{value}` {effect}"), help);
-        }
-        Some(networks.into_iter().map(|at| at.value).collect())
+fn networks(diagnostics: &Diagnostics, node: &Node, effect: &str) -> Option<Vec<IpNet>> {
+    let networks = list(NETWORKS_MAX, network)(diagnostics, node)?;
+    for Located { value, location } in networks.iter().filter(|at| at.value.prefix_len() == 0) {
+        let help = "name the networks of your own load balancers; if nobody else can connect, you can list both \
+                    halves, such as `0.0.0.0/1` and `128.0.0.0/1`";
+        diagnostics.hazard(*location, format!("`{value}` {effect}"), help);
     }
+    Some(networks.into_iter().map(|at| at.value).collect())
 }
 
 fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddressHeader> {
@@ -308,11 +350,8 @@ fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddres
 }
 
 const HTTP_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8080);
-const LISTENER_KEYS: &[Key] = &[key("http", "\"10.0.0.1:8081\""), keys("https redirect_port proxy_protocol")];
-const CHOSEN_ADDRESS: &str = "lets every client choose its address";
 const NAMED_LISTENERS_MAX: usize = 32;
 const TCP_LISTENERS_MAX: usize = 256;
-const DNS_LISTENERS_MAX: usize = 16;
 const NETWORKS_MAX: usize = 256;
 const READY_PATH_BYTES_MAX: usize = 512;
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -12,37 +11,41 @@ use graticule_gossip_core::NodeName;
 use graticule_node_mesh::congestion::Algorithm;
 use graticule_node_policy::policy::HostPattern;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, required, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{count, duration, one_of, parsed, values};
 
 use super::{NodeConfig, address, path};
 
-settings! {
+keys! {
     /// The configuration of the connections to other nodes.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct MeshConfig {
-        /// Address and UDP port of the control endpoint. Worker `i` uses this port plus 1 plus `i`.
-        listen: SocketAddr = default(([0, 0, 0, 0], 7400).into(), mesh_address);
+        /// The UDP address and port. Each worker uses one of the following ports.
+        // Worker `i` uses this port plus 1 plus `i`.
+        pub listen: SocketAddr = string(mesh_address).or_text(([0, 0, 0, 0], 7400).into()).public();
+        /// Where peers reach this node. Required if `listen` is a wildcard.
+        fn advertise: Option<SocketAddr> = string(reachable_address).otherwise("`listen`").public();
         /// The address that the node announces to other nodes; by default, the same.
-        advertise: SocketAddr = advertise(listen);
-        /// Nodes to contact first when the node starts: any nodes of the mesh.
-        seeds: Vec<HostAndPort> = default(Vec::new(), values(64, parsed));
-        /// The file with the node's certificate chain (PEM).
-        certificate: PathBuf = required("\"node.pem\"", path);
-        /// The file with the node's private key (PEM).
-        key: PathBuf = required("\"node.key\"", path);
-        /// The file with the certificate authorities that other nodes are verified against (PEM).
-        authorities: PathBuf = required("\"ca.pem\"", path);
-        /// Addresses of nodes that cannot be reached at the address that they announce.
-        dial: BTreeMap<NodeName, SocketAddr> = default(BTreeMap::new(), dial);
-        /// Maximum number of nodes in one region to keep tunnels to.
-        tunnels_per_region_max: u32 = default(8, count(1..=64));
-        /// Maximum time that a request waits for a free stream in a tunnel.
-        open_timeout: Duration = default(Duration::from_millis(500), duration(OPEN_TIMEOUTS));
-        /// The congestion control for what this node sends through request tunnels.
-        congestion_control: Algorithm = default(Algorithm::Backbone, one_of(ALGORITHMS));
+        let advertise: SocketAddr = |table| listen.map(|listen| advertise(table, listen));
+        /// The nodes to connect to first, as `HOST:PORT`.
+        pub seeds: Vec<HostAndPort> = values(64, parsed()).or_default().public();
+        /// The file with the node's certificate and intermediates.
+        pub certificate: PathBuf = string(path).required("\"node.pem\"");
+        /// The file with the certificate's private key.
+        pub key: PathBuf = string(path).required("\"node.key\"");
+        /// The file with the CA certificates of the mesh.
+        pub authorities: PathBuf = string(path).required("\"ca.pem\"");
+        /// Addresses that override those that peers advertise, by node.
+        pub dial: BTreeMap<NodeName, SocketAddr> =
+            custom(dial, || map(DIAL_MAX, text())).or_default().public();
+        /// The peers to connect to in each region.
+        pub tunnels_per_region_max: u32 = integer(1..=64).or(8).public();
+        /// How long a request waits for a tunnel.
+        // This is the wait for a free stream.
+        pub open_timeout: Duration = duration(millis(10)..=minutes(1)).or(millis(500)).public();
+        /// The congestion control of tunnels.
+        pub congestion_control: Algorithm = one_of(ALGORITHMS).or(Algorithm::Backbone).public();
     }
 }
 
@@ -58,18 +61,15 @@ pub struct HostAndPort {
 pub struct HostAndPortError;
 
 /// Reads `advertise`. By default, it is `listen`, which must not be a wildcard address then.
-fn advertise(listen: Option<SocketAddr>) -> impl FnOnce(&Table<'_>, &str) -> Option<SocketAddr> {
-    move |table, key| {
-        let listen = listen?;
-        if table.entry(key).is_none() && listen.ip().is_unspecified() {
-            table.diagnostics().error_with(
-                table.entry("listen").map_or(table.location, |entry| entry.node.location),
-                format!("`{listen}` is every address of this machine, and others need one to dial"),
-                "add `advertise = \"192.0.2.7:7400\"` with the address that they reach",
-            );
-        }
-        Some(table.or(key, listen, reachable_address))
+fn advertise(table: &Table<'_>, listen: SocketAddr) -> SocketAddr {
+    if table.entry("advertise").is_none() && listen.ip().is_unspecified() {
+        table.diagnostics().error_with(
+            table.entry("listen").map_or(table.location, |entry| entry.node.location),
+            format!("`{listen}` is every address of this machine, and others need one to dial"),
+            "add `advertise = \"192.0.2.7:7400\"` with the address that they reach",
+        );
     }
+    MeshConfig::advertise(table).unwrap_or(listen)
 }
 
 fn reachable_address(diagnostics: &Diagnostics, node: &Node) -> Option<SocketAddr> {
@@ -151,5 +151,4 @@ impl fmt::Display for HostAndPortError {
 impl std::error::Error for HostAndPortError {}
 
 const ALGORITHMS: &[(&str, Algorithm)] = &[("backbone", Algorithm::Backbone), ("cubic", Algorithm::Cubic)];
-const OPEN_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_mins(1);
 const DIAL_MAX: usize = 10_000;

@@ -8,9 +8,9 @@ use graticule_geo::Country;
 use graticule_gossip_core::RegionName;
 use graticule_node_http::url::BaseUrl;
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
-use graticule_node_reader::settings::{default, optional, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, number, one_of, parsed, text, values};
+use graticule_node_reader::value_readers::text;
 use http::{HeaderMap, Uri};
 
 use super::path;
@@ -86,25 +86,47 @@ pub enum Temporality {
     Delta,
 }
 
-settings! {
+keys! {
     /// The table as it is written.
     pub struct OtlpTable {
-        endpoint: Option<BaseUrl> = optional(endpoint);
-        protocol: Option<OtlpProtocol> = optional(one_of(PROTOCOLS));
-        signals: Option<Vec<Signal>> = optional(values(SIGNALS.len(), one_of(SIGNALS)));
-        country: Option<Country> = optional(parsed);
-        region: Option<RegionName> = optional(parsed);
-        headers_file: Option<PathBuf> = optional(path);
-        ca: Option<PathBuf> = optional(path);
-        certificate: Option<PathBuf> = optional(path);
-        key: Option<PathBuf> = optional(path);
-        is_compressed: Option<bool> = optional(one_of(COMPRESSIONS)) => "compression";
-        timeout: Option<Duration> = optional(duration(TIMEOUTS));
-        traces_share: Option<f64> = optional(share) => "traces_percent";
-        /// The highest value is the capacity of the queue, which is emptied once per second.
-        spans_per_second_max: u32 = default(1_000, count(0..=4_096));
-        metrics_interval: Option<Duration> = optional(duration(METRICS_INTERVALS));
-        metrics_temporality: Option<Temporality> = optional(one_of(TEMPORALITIES));
+        /// The collector's URL.
+        pub endpoint: Option<BaseUrl> = string(endpoint).otherwise("localhost:4318, or 4317 for gRPC");
+        /// The transport.
+        pub protocol: Option<OtlpProtocol> = one_of(PROTOCOLS)
+            .otherwise("`http/json` for an `http://` endpoint, else `http/protobuf`")
+            .public();
+        /// What is exported; `logs` is the access log.
+        pub signals: Option<Vec<Signal>> =
+            values(SIGNALS.len(), one_of(SIGNALS)).optional().implied(r#"["traces", "metrics"]"#).public();
+        /// The country in which the collector keeps its data.
+        pub country: Option<Country> = parsed::<Country>().optional().public();
+        /// The collector's region, instead of `country`.
+        pub region: Option<RegionName> = parsed::<RegionName>().optional().public();
+        /// A file with one `Name: value` on each line.
+        pub headers_file: Option<PathBuf> = string(path).optional();
+        /// The file of CA certificates for `endpoint`.
+        pub ca: Option<PathBuf> = string(path).otherwise("public CAs");
+        /// The file with a client certificate.
+        pub certificate: Option<PathBuf> = string(path).optional();
+        /// The file with the client certificate's private key.
+        pub key: Option<PathBuf> = string(path).optional();
+        /// The compression of exports.
+        pub is_compressed as "compression": Option<bool> =
+            one_of(COMPRESSIONS).optional().implied("none").public();
+        /// The time for connecting, and for each request.
+        pub timeout: Option<Duration> = duration(TIMEOUTS).optional().implied("5s").public();
+        /// The sampling of requests without a `traceparent`.
+        pub traces_share as "traces_percent": Option<f64> =
+            number(0..=100).then(|_, _, percent| Some(percent / 100.0)).optional().implied("1").public();
+        /// The highest rate of spans, and their largest burst.
+        // The highest value is the capacity of the queue, which is emptied once per second.
+        pub spans_per_second_max: u32 = integer(0..=4_096).or(1_000).public();
+        /// The time between exports of metrics.
+        pub metrics_interval: Option<Duration> =
+            duration(METRICS_INTERVALS).optional().implied("15s").public();
+        /// Whether counters and histograms are totals, or increases since the last export.
+        pub metrics_temporality: Option<Temporality> =
+            one_of(TEMPORALITIES).optional().implied("cumulative").public();
     }
 }
 
@@ -270,11 +292,6 @@ impl Signal {
     fn name(self) -> &'static str {
         SIGNALS[self as usize].0
     }
-}
-
-/// Reads a percentage as a share from 0 to 1.
-fn share(diagnostics: &Diagnostics, node: &Node) -> Option<f64> {
-    Some(number(0.0..=100.0)(diagnostics, node)? / 100.0)
 }
 
 /// Errors do not quote the URL, because it may have a password.

@@ -1,7 +1,6 @@
 //! Applies settings from the environment and from flags over those from the file.
 
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
-use graticule_node_reader::table_reader::Key;
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
 
 use super::NodeConfig;
@@ -65,9 +64,9 @@ fn is_kubernetes_service_variable(name: &str, value: &str) -> bool {
 /// from its key.
 fn with_double_underscore(name: &str) -> Option<String> {
     let variable = name.strip_prefix(PREFIX).filter(|variable| !variable.contains("__"))?;
-    let mut tables = NodeConfig::KEYS.iter().flat_map(Key::names).filter(|key| !NOT_IN_TABLES.contains(key));
+    let mut tables = NodeConfig::KEYS.iter().filter(|key| (key.shape)().is_table());
     tables.find_map(|table| {
-        let table = table.to_ascii_uppercase();
+        let table = table.name.to_ascii_uppercase();
         let key = variable.strip_prefix(&table)?.strip_prefix('_')?;
         Some(format!("{PREFIX}{table}__{key}"))
     })
@@ -96,9 +95,6 @@ fn set(node: &mut Node, path: &[&str], value: Node, diagnostics: &Diagnostics) {
 }
 
 const PREFIX: &str = "GRATICULE_";
-
-/// The settings that are in no table.
-const NOT_IN_TABLES: [&str; 4] = ["name", "data", "documents", "workers"];
 
 /// Maximum number of parts in the name of a setting.
 const DEPTH_MAX: usize = 3;

@@ -117,7 +117,7 @@ fn missing_settings_have_defaults() {
     assert!(config.geo.embedded && config.geo.databases.is_empty());
     assert_eq!(config.requests_in_flight_max, 10_000);
     assert_eq!((config.drain.delay.as_secs(), config.drain.deadline.as_secs()), (5, 25));
-    assert_eq!((config.log_level, config.log_format), (LogLevel::Info, LogFormat::Text));
+    assert_eq!((config.log.level, config.log.format), (LogLevel::Info, LogFormat::Text));
 }
 
 #[test]
@@ -205,7 +205,7 @@ format = "json"
     assert_eq!(config.geo.overrides[&"203.0.113.0/24".parse().unwrap()], Some("DE".parse().unwrap()));
     assert_eq!(config.geo.overrides[&"2001:db8::/32".parse().unwrap()], None);
     assert_eq!((config.drain.delay.as_secs(), config.drain.deadline.as_secs()), (0, 300));
-    assert_eq!((config.log_level, config.log_format), (LogLevel::Debug, LogFormat::Json));
+    assert_eq!((config.log.level, config.log.format), (LogLevel::Debug, LogFormat::Json));
 }
 
 #[test]

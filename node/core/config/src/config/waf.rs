@@ -5,22 +5,27 @@ use std::net::SocketAddr;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, optional, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, expecting, parsed, values};
 
-settings! {
+keys! {
     /// The configuration of the web application firewall.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct WafConfig {
-        /// They receive requests in cleartext, so the tenants' rules must permit their place.
-        engines: BTreeSet<SocketAddr> = default(BTreeSet::new(), engines);
-        /// Where the engines are. Without this, they may be anywhere, unless they are on loopback.
-        region: Option<RegionName> = optional(parsed);
-        /// Maximum number of inspections in flight at each engine; `None` for the number of workers.
-        requests_max: Option<u16> = optional(count(1..=1_024));
-        /// Maximum number of requests of one tenant that wait for an engine.
-        queue_max: u16 = default(256, count(1..=10_000));
+        /// The addresses and ports of engines.
+        // They receive requests in cleartext, so the tenants' rules must permit their place.
+        pub engines: BTreeSet<SocketAddr> =
+            values(16, expecting::<SocketAddr>("an address and port such as `127.0.0.1:8480`"))
+                .then(|_, _, engines| Some(BTreeSet::from_iter(engines)))
+                .or_default()
+                .public();
+        /// The region of the engines, unless they are on loopback.
+        // Without this, they may be anywhere.
+        pub region: Option<RegionName> = parsed::<RegionName>().optional().public();
+        /// Concurrent inspections per engine.
+        pub requests_max: Option<u16> = integer(1..=1_024).otherwise("the number of workers").public();
+        /// Waiting requests of each tenant.
+        pub queue_max: u16 = integer(1..=10_000).or(256).public();
     }
 }
 
@@ -31,9 +36,8 @@ impl WafConfig {
     }
 }
 
-/// Reads the table, and reports an engine on another machine whose region is not written. The node still starts.
-pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<WafConfig> {
-    let config = WafConfig::read(diagnostics, node)?;
+/// Reports an engine on another machine whose region is not written. The node still starts.
+pub(super) fn check(diagnostics: &Diagnostics, node: &Node, config: &WafConfig) {
     if config.region.is_none()
         && let Some(engine) = config.remote_engine()
     {
@@ -45,12 +49,4 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<WafConfig> 
             "add `region = \"eu-central\"` to `[waf]`, for where the engines run",
         );
     }
-    Some(config)
 }
-
-fn engines(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<SocketAddr>> {
-    let address = expecting::<SocketAddr>("an address and port such as `127.0.0.1:8480`");
-    values(ENGINES_MAX, address)(diagnostics, node).map(BTreeSet::from_iter)
-}
-
-const ENGINES_MAX: usize = 16;

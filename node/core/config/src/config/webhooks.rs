@@ -6,38 +6,46 @@ use std::time::Duration;
 
 use graticule_node_http::url::HttpUrl;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, optional, required, settings};
+use graticule_node_reader::keys;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{duration, list, one_of, text, values};
+use graticule_node_reader::value_readers::{list, text};
 
 use super::path;
 
-settings! {
+keys! {
     /// The configuration of webhooks.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct WebhooksConfig {
-        /// The receivers, with distinct names. Without any, nothing is watched.
-        destinations: Vec<WebhookDestination> = default(Vec::new(), destinations);
-        /// How long before its expiry a key is reported.
-        key_notice: Duration =
-            default(Duration::from_hours(7 * 24), duration(Duration::from_secs(1)..=Duration::from_hours(365 * 24)));
-        /// How long one attempt may take.
-        timeout: Duration = default(Duration::from_secs(15), duration(Duration::from_secs(1)..=Duration::from_secs(30)));
+        /// The receivers of events.
+        // Without any, nothing is watched.
+        pub destinations: Vec<WebhookDestination> =
+            custom(destinations, || tables(DESTINATIONS_MAX, WebhookDestination::KEYS)).or_default().public();
+        /// How long before its expiry an API key is reported.
+        pub key_notice: Duration = duration(seconds(1)..=days(365)).or(days(7)).public();
+        /// The time for one attempt.
+        pub timeout: Duration = duration(seconds(1)..=seconds(30)).or(seconds(15)).public();
     }
 }
 
-settings! {
+keys! {
     /// One receiver of events.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct WebhookDestination {
-        /// Nodes with the same name for a destination send each event only once between them.
-        name: String = required("\"billing\"", name);
-        url: HttpUrl = required("\"https://app.example/webhooks\"", url);
-        /// The file with one secret on each line.
-        secret_file: PathBuf = required("\"webhook.secret\"", path);
-        /// The trusted certificates; `None` for those that browsers trust.
-        ca: Option<PathBuf> = optional(path);
-        events: Vec<EventType> = default(EventType::defaults(), values(EVENT_TYPES.len(), one_of(EVENT_TYPES)));
+        /// A unique name for the receiver.
+        // Nodes with the same name for a destination send each event only once between them.
+        pub name: String = string(name).required("\"billing\"").public();
+        /// Where events are posted.
+        pub url: HttpUrl = string(url).required("\"https://app.example/webhooks\"");
+        /// The file with the `whsec_` secrets that sign events.
+        // It has one on each line.
+        pub secret_file: PathBuf = string(path).required("\"webhook.secret\"");
+        /// The file of CA certificates for `url`.
+        pub ca: Option<PathBuf> = string(path).otherwise("public CAs");
+        /// The types of events to send.
+        pub events: Vec<EventType> = values(EVENT_TYPES.len(), one_of(EVENT_TYPES))
+            .or(EventType::defaults())
+            .otherwise("all but `evidence.checkpoint`")
+            .public();
     }
 }
 

@@ -4,21 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_geo::{Country, CountrySet, CountrySets, Label, Place, SetName};
-use graticule_gossip_core::{NodeName, RegionName};
+use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
+use graticule_node_reader::shape::Shape;
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::Entry;
-use graticule_node_reader::value_readers::{country, distinct, integer, list, parsed};
+use graticule_node_reader::value_readers::{country, distinct, list};
+use graticule_node_reader::{forms, keys};
 
 use super::Documents;
 use super::tenant::{AuthorityFile, ByRegion, pool};
 use crate::digest::Canonical;
 use crate::document::spellings::parse;
 use crate::policy::{
-    DetourRules, Digest, DocumentVersion, FeedName, Fleet, NamedPools, Pool, PoolName, ProviderName, Region,
+    DetourRules, Digest, DnsZone, DocumentVersion, FeedName, Fleet, NamedPools, Pool, PoolName, ProviderName,
+    Region,
 };
 
 mod accepts;
@@ -73,29 +76,60 @@ pub(super) struct FleetNames {
     pub(super) feeds: BTreeSet<FeedName>,
 }
 
+keys! {
+    /// The keys of a fleet document.
+    struct FleetKeys;
+
+    /// Raise it with each change.
+    fn version: Option<Located<u64>> = integer(1..=u64::MAX).located().required("1");
+    /// The name of the mesh, as in each node's certificate.
+    fn mesh: Option<MeshName> = parsed().required("\"example\"");
+    /// The regions, by name.
+    key regions = map(RegionSet::REGIONS_MAX, table(region::RegionKeys::KEYS))
+        .required("{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }");
+    /// Groups of countries, which rules name as `set:EU`.
+    key sets = map(FleetDocument::SETS_MAX, strings(COUNTRIES_MAX));
+    /// The nodes whose certificates are refused.
+    fn revoked: Vec<Located<NodeName>> = list(FleetDocument::REVOKED_MAX, parsed()).or_default();
+    /// The keys that may sign documents, by name.
+    key signers = map(signers::SIGNERS_MAX, table(signers::SignerKeys::KEYS));
+    /// How many tenants `apply` may remove without `--prune`.
+    fn removals_max: Option<u32> = integer(0..=Documents::TENANTS_MAX as u32).otherwise("2");
+    /// Shared pools, by name and region.
+    key pools = map(pool::SHARED_POOLS_MAX, pool::by_region_shape());
+    /// The zone of the fleet's own name servers.
+    fn dns: Option<DnsZone> = custom(dns::read, || table(dns::ZoneKeys::KEYS)).optional();
+    /// The providers of language models, by name.
+    key providers = map(providers::PROVIDERS_MAX, table(providers::ProviderKeys::KEYS));
+    /// How nodes forward traffic for peers whose direct link has failed.
+    key detours = table(detours::DetourKeys::KEYS);
+    /// Lists of networks that nodes fetch, by name.
+    key feeds = map(feeds::FEEDS_MAX, table(feeds::FeedKeys::KEYS));
+}
+
+/// Describes fleet.toml.
+pub fn fleet_shape() -> Shape {
+    forms::table(FleetKeys::KEYS)
+}
+
 pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
-    let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
-    let table = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, KEYS));
-    let parsed = table.map_or_else(FleetParseResult::default, |table| read_table(&table));
-    #[cfg(test)]
-    super::formats::assert_listed(tree.as_ref(), diagnostics);
-    parsed
+    let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, FleetKeys::KEYS, diagnostics));
+    let table = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, FleetKeys::KEYS));
+    table.map_or_else(FleetParseResult::default, |table| read_table(&table))
 }
 
 fn read_table(table: &Table<'_>) -> FleetParseResult {
     let diagnostics = table.diagnostics();
-    let version = table.required("version", integer(1..=i64::MAX));
-    let mesh = table.required("mesh", parsed);
+    let version = FleetKeys::version(table);
+    let mesh = FleetKeys::mesh(table);
     let regions = region::read(table);
     let sets = sets(table);
-    let revoked = table.or("revoked", Vec::new(), list(FleetDocument::REVOKED_MAX, parsed));
-    let revoked = distinct(diagnostics, revoked, NodeName::as_str);
+    let revoked = distinct(diagnostics, FleetKeys::revoked(table), NodeName::as_str);
     let signers = signers::read(table);
-    let removals_max = table.optional("removals_max", integer(0..=(Documents::TENANTS_MAX as u32).into()));
-    let removals_max = removals_max.map(|removals_max| removals_max.value.unsigned_abs() as u32);
+    let removals_max = FleetKeys::removals_max(table);
     let pools = pool::read_shared(table);
     let providers = providers::read(table, &sets);
-    let dns = table.optional("dns", dns::read).map(|zone| zone.value);
+    let dns = FleetKeys::dns(table);
     let feeds = feeds::read(table);
     let region_names: Vec<_> = regions.iter().map(|region| &region.name).collect();
     let detours = table.or("detours", DetourRules::DEFAULT, |diagnostics, node| {
@@ -126,10 +160,10 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let complete = regions.into_iter().map(region::PartialRegion::complete).collect::<Option<Vec<Region>>>();
     let version_location = version.as_ref().map(|version| version.location);
     let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
-        let version = DocumentVersion(version.value.unsigned_abs());
+        let version = DocumentVersion(version.value);
         let mut fleet = Fleet {
             version,
-            mesh: mesh.value,
+            mesh,
             regions,
             sets: sets.clone(),
             revoked,
@@ -342,13 +376,6 @@ fn canonical(fleet: &Fleet, sets: &CountrySets) -> Canonical {
     }
     canonical.set(fleet.signers.iter().map(signers::canonical))
 }
-
-const KEYS: &[Key] = &[
-    key("version", "1"),
-    key("mesh", "\"example\""),
-    key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
-    keys("sets revoked signers removals_max pools dns providers detours feeds"),
-];
 
 /// Number of possible codes.
 const COUNTRIES_MAX: usize = 676;

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location, shortened};
+use graticule_node_reader::forms::{self, Form};
+use graticule_node_reader::keys;
+use graticule_node_reader::shape::Shape;
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
@@ -20,6 +23,8 @@ use super::tenant::reading::{self, Origin};
 use super::tenant::shared_credentials;
 use crate::digest::Canonical;
 use crate::document::spellings::parse;
+use crate::document::tenant::adjustable::AdjustableKeys;
+use crate::document::tenant::residency_rules::ResidencyKeys;
 use crate::policy::{Digest, DocumentVersion, HostPattern, PlanName, ProofDemand, Tenant, TenantId};
 use crate::rules::shared::canonical_text;
 use crate::rules::shared::files::{Files, UsedFiles};
@@ -224,7 +229,7 @@ fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
     let name = name_of(&source.name)
         .map_err(|problem| diagnostics.error_with(Location::Document, problem, "rename the file"))
         .ok();
-    let mut tree = parse(&Text::of(source, diagnostics)?, diagnostics)?;
+    let mut tree = parse(&Text::of(source, diagnostics)?, &reading::KEYS, diagnostics)?;
     let version = tree.get("version").map_or(Some(1), |node| integer(1..=i64::MAX)(diagnostics, node));
     inherit(&mut tree);
     let Value::Table(entries) = &mut tree.value else { return None };
@@ -241,8 +246,7 @@ fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
         };
         diagnostics.error_with(entry.location, format!("a plan cannot have `{}`", entry.key), help);
     }
-    entries.retain(|entry| !matches!(entry.key.as_str(), "id" | "plan" | "version" | "domains" | "proofs"));
-    entries.retain(|entry| !TENANT_KEYS.contains(&entry.key.as_str()));
+    entries.retain(|entry| is_inherited(&entry.key));
     let version = DocumentVersion(version?.unsigned_abs());
     let mut entries = entries.clone();
     let binding = take_binding(&mut entries, diagnostics);
@@ -270,6 +274,17 @@ fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
         digest: Canonical::of("plan/1").number(version.0).list([canonical_text(&tree)]).digest(),
         source_digest: Canonical::of(&source.name).bytes(&source.text).digest(),
     })
+}
+
+/// Returns whether a plan can have a key for its tenants.
+fn is_inherited(key: &str) -> bool {
+    !matches!(key, "id" | "plan" | "version" | "domains" | "proofs") && !TENANT_KEYS.contains(&key)
+}
+
+/// Describes the document of a plan.
+pub fn plan_shape() -> Shape {
+    let inherited: Vec<_> = reading::KEYS.iter().copied().filter(|key| is_inherited(key.name)).collect();
+    forms::table(&inherited).also(forms::table(PlanKeys::KEYS))
 }
 
 /// Removes and reads `residency.binding`, which belongs to the plan and not to its tenants.
@@ -326,6 +341,31 @@ fn check_placeholders(node: &Node, decides: bool, diagnostics: &Diagnostics) {
         _ => {}
     }
 }
+
+keys! {
+    /// The keys in which a plan differs from a tenant. [`read_text`] takes them out of the document.
+    struct PlanKeys;
+
+    /// Raise it with each change.
+    key version = integer(1..=i64::MAX).or(1);
+    /// Where requests may be served.
+    key residency = table(ResidencyKeys::KEYS).also(table(BindingKeys::KEYS));
+    /// Demands a proof of ownership for new hosts.
+    key prove_domains = boolean().otherwise("on, except for the hosts of the ingress controller");
+    /// Refuses new tenants.
+    key closed = boolean().optional().implied("false");
+    /// The bounds of the tenants' `values` and top-ups.
+    key adjustable = table(AdjustableKeys::KEYS);
+}
+
+keys! {
+    /// The key that only the `residency` of a plan has.
+    struct BindingKeys;
+
+    /// Lets tenants only narrow this residency.
+    key binding = boolean().optional().implied("true");
+}
+
 const TENANT_KEYS: [&str; 7] =
     ["portal_epoch", "owner", "metadata", "within_plan", "values", "top_ups", "billing_change"];
 /// With a literal `{id}` below one of these keys, an authorizer cannot tell tenants apart, or a rule misses its target.

@@ -4,18 +4,18 @@
 //! rewritten before they are read, and `"7d"` has the digest of `"168h"`.
 
 use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::forms::table;
+use graticule_node_reader::shape::{Key, Shape};
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{self, Entry, Node, Value};
 use graticule_node_reader::value_readers::{parse_duration, parse_size, shown_duration};
 
-use super::formats::{DocumentFormat, kind_of};
-
-/// Parses a document of any kind, and rewrites its values.
-pub(super) fn parse(text: &Text<'_>, diagnostics: &Diagnostics) -> Option<Node> {
+/// Parses a document that may have these keys, and rewrites its values.
+pub(super) fn parse(text: &Text<'_>, keys: &[Key], diagnostics: &Diagnostics) -> Option<Node> {
     let mut tree = toml_tree::parse(text, diagnostics)?;
-    // Looking up the kinds of tables is slow, and most documents have nothing to rewrite.
+    // Looking up declarations is slow, and most documents have nothing to rewrite.
     if has_candidate(&tree) {
-        rewrite(kind_of(&tree), &mut tree);
+        rewrite(&mut tree, &table(keys));
     }
     Some(tree)
 }
@@ -23,50 +23,64 @@ pub(super) fn parse(text: &Text<'_>, diagnostics: &Diagnostics) -> Option<Node> 
 fn has_candidate(node: &Node) -> bool {
     match &node.value {
         Value::List(items) => items.iter().any(has_candidate),
-        Value::Table(entries) => {
-            entries.iter().any(|entry| plain_spelling(entry).is_some() || has_candidate(&entry.node))
-        }
+        Value::Table(entries) => entries.iter().any(is_or_has_candidate),
         _ => false,
     }
 }
 
-/// Rewrites all values in a table of this kind.
-fn rewrite(table: &str, node: &mut Node) {
+fn is_or_has_candidate(entry: &Entry) -> bool {
+    plain_spelling(entry).is_some() || has_candidate(&entry.node)
+}
+
+fn rewrite(node: &mut Node, shape: &Shape) {
     match &mut node.value {
-        Value::List(items) => items.iter_mut().for_each(|item| rewrite(table, item)),
-        Value::Table(entries) => entries.iter_mut().for_each(|entry| rewrite_entry(table, entry)),
+        Value::List(items) => {
+            for item in items {
+                rewrite(item, shape.item.as_deref().unwrap_or(shape));
+            }
+        }
+        Value::Table(entries) => {
+            for entry in entries.iter_mut().filter(|entry| is_or_has_candidate(entry)) {
+                rewrite_entry(entry, shape);
+            }
+        }
         _ => {}
     }
 }
 
-fn rewrite_entry(table: &str, entry: &mut Entry) {
-    // A header or a claim may be called `timeout` too, but is no plain value of its table.
-    let Some(inner) = DocumentFormat::CURRENT.table_of(table, &entry.key) else { return };
-    if !inner.is_empty() {
-        rewrite(inner, &mut entry.node);
-    } else if let Some(value) = plain_spelling(entry) {
-        entry.node.value = value;
+fn rewrite_entry(entry: &mut Entry, table: &Shape) {
+    match (table.of_key(&entry.key), plain_spelling(entry)) {
+        (Some(shape), Some(value)) if permits(&shape, &entry.key, &value) => entry.node.value = value,
+        (Some(shape), _) => rewrite(&mut entry.node, &shape),
+        // A header or a claim may look like a duration too, but its name is no declared key.
+        (None, _) => table.member.iter().for_each(|member| rewrite(&mut entry.node, member)),
     }
 }
 
-/// Returns the plain spelling of a value that is written in another way.
+/// Returns whether a key with this shape means the same by the plain spelling of its value.
+fn permits(shape: &Shape, key: &str, plain: &Value) -> bool {
+    match plain {
+        _ if shape.notes.keeps_spelling => false,
+        Value::Integer(_) => shape.is_size,
+        _ => shape.durations.is_some() || key == RATE || PRICES.contains(&key),
+    }
+}
+
+/// Returns the plain spelling of a value that looks like one that is written in another way.
 fn plain_spelling(Entry { key, node, .. }: &Entry) -> Option<Value> {
     match &node.value {
-        Value::Text(text)
-            if DURATIONS.contains(&key.as_str()) && (text.ends_with('d') || has_several_units(text)) =>
-        {
-            Some(Value::Text(shown_duration(parse_duration(text)?)))
+        Value::Integer(_) | Value::Float(_) if PRICES.contains(&key.as_str()) => {
+            Some(Value::Text(node.as_number()?.to_string()))
         }
-        Value::Text(text) if key.ends_with("_bytes_max") || key.ends_with("_bytes_min") => {
-            Some(Value::Integer(Some(parse_size(text)?)))
-        }
-        Value::Text(text) if key == "rate" => {
+        Value::Text(text) if key == RATE => {
             let (amount, period) =
                 text.split_once('/').filter(|(_, period)| has_several_units(period.trim()))?;
             Some(Value::Text(format!("{amount}/{}", shown_duration(parse_duration(period.trim())?))))
         }
-        Value::Integer(_) | Value::Float(_) if PRICES.contains(&key.as_str()) => {
-            Some(Value::Text(node.as_number()?.to_string()))
+        Value::Text(text) if text.ends_with('B') => Some(Value::Integer(Some(parse_size(text)?))),
+        Value::Text(text) if PRICES.contains(&key.as_str()) || !text.ends_with(['d', 'h', 'm', 's']) => None,
+        Value::Text(text) if text.ends_with('d') || has_several_units(text) => {
+            Some(Value::Text(shown_duration(parse_duration(text)?)))
         }
         _ => None,
     }
@@ -77,30 +91,7 @@ fn has_several_units(duration: &str) -> bool {
     duration.trim_start_matches(is_digit).contains(is_digit)
 }
 
-/// The keys whose values are durations.
-const DURATIONS: &[&str] = &[
-    "backoff",
-    "base",
-    "connect_timeout",
-    "default_ttl",
-    "idle_timeout",
-    "interval",
-    "max",
-    "max_age",
-    "request_timeout",
-    "response_timeout",
-    "retry_after",
-    "slow_start",
-    "stale_if_error",
-    "stale_while_revalidate",
-    "timeout",
-    "ttl_max",
-    "unconfirmed_max",
-    "upgrade_timeout",
-    "wait_for_backends",
-    "wait_for_fetch",
-];
-
+const RATE: &str = "rate";
 const PRICES: &[&str] = &["input", "cached_input", "cache_write", "output"];
 
 #[cfg(test)]
@@ -139,6 +130,18 @@ mod tests {
         ] {
             assert_eq!(digest(other, ""), digest(plain, ""), "{other}");
             assert_ne!(digest(other, ""), digest("", ""), "{other}");
+        }
+    }
+
+    #[test]
+    fn durations_that_released_digests_have_as_written_keep_their_spelling() {
+        for keys in ["portal = { host = 'portal.example', calls = 'DAYS' }", "cache.status_ttl.200 = 'DAYS'"]
+        {
+            assert_ne!(
+                digest(&keys.replace("DAYS", "1d"), ""),
+                digest(&keys.replace("DAYS", "24h"), ""),
+                "{keys}"
+            );
         }
     }
 

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_reader::keys;
 use http::HeaderName;
 
 use super::ClientCertificateId;
@@ -48,12 +49,8 @@ pub struct Pool {
     pub response_timeout: Option<Duration>,
     /// How the names of headers are spelled between HTTP/1 clients and backends.
     pub header_case: HeaderCase,
-    /// The length up to which a request body of unknown length is collected, so that its length can be declared.
-    pub buffer_body_bytes_max: u32,
     /// How long a connection is kept for further requests; zero to keep none.
     pub idle_timeout: Duration,
-    /// Whether connections begin with a header of the PROXY protocol, version 2.
-    pub proxy_protocol: bool,
     /// How long requests wait while the pool has no backends; `None` if it is unusable then.
     pub wait_for_backends: Option<Duration>,
     /// The headers that the pool sets, if there are any.
@@ -62,14 +59,33 @@ pub struct Pool {
     pub affinity_cookie: Option<Arc<AffinityCookie>>,
     /// The header whose value keeps a request with the backend that has sent it.
     pub session_header: Option<Arc<SessionHeader>>,
-    /// Idle timeout of upgraded connections; `None` for that of the edge.
-    pub upgrade_timeout: Option<Duration>,
+    pub options: PoolOptions,
+}
+
+keys! {
+    /// The plain keys of a pool. Digests, `graticule plan` and rehearsals take them from this declaration.
+    ///
+    /// Digests have them in this order. Add a new one at the end, with `since` and the current document format.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct PoolOptions: Plain {
+        /// How long a WebSocket may be idle.
+        pub upgrade_timeout: Option<Duration> =
+            duration(seconds(1)..=Pool::UPGRADE_TIMEOUT_MAX).otherwise("that of the edge node");
+        /// Sends a PROXY header to the backends of a TCP or TLS service.
+        pub proxy_protocol: bool = boolean().or(false);
+        /// Request bodies up to this size get a `Content-Length`.
+        // Each request in flight can take this much of a node's memory.
+        pub buffer_body_bytes_max: u32 = size(0..=1 << 20).or(0);
+    }
 }
 
 impl Pool {
     /// Maximum number of backends in a pool. A name counts as one here, and again with each of its
     /// addresses.
     pub const BACKENDS_MAX: usize = 1_024;
+
+    /// The default of `connect_timeout`.
+    pub(crate) const CONNECT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
     /// The default of `idle_timeout`.
     pub const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_mins(1);
@@ -90,16 +106,14 @@ impl Pool {
             limits: PoolLimits::default(),
             retry: RetryRule::default(),
             idle_timeout: Self::IDLE_TIMEOUT_DEFAULT,
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: Self::CONNECT_TIMEOUT_DEFAULT,
             response_timeout: None,
             header_case: HeaderCase::Lower,
-            buffer_body_bytes_max: 0,
-            proxy_protocol: false,
             wait_for_backends: None,
             headers: None,
             affinity_cookie: None,
             session_header: None,
-            upgrade_timeout: None,
+            options: PoolOptions::default(),
         }
     }
 
@@ -267,33 +281,32 @@ impl BackendAuthorities {
     }
 }
 
-/// The conditions under which failed requests eject a backend temporarily.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EjectionRule {
-    /// Number of consecutive failures at one node that eject a backend.
-    pub failures: u32,
-    /// The first duration of an ejection; doubled each time that another follows soon.
-    pub base: Duration,
-    /// The longest duration of an ejection.
-    pub max: Duration,
-    /// If a lower percentage of the pool's backends is left, ejections are ignored.
-    pub panic_percent: u32,
-}
-
-impl Default for EjectionRule {
-    fn default() -> Self {
-        Self { failures: 5, base: Duration::from_secs(30), max: Duration::from_mins(5), panic_percent: 50 }
+keys! {
+    /// The conditions under which failed requests eject a backend temporarily.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct EjectionRule: Default {
+        /// Consecutive failures that eject a backend.
+        pub failures: u32 = integer(1..=1_000).or(5);
+        /// The length of the first ejection.
+        // It is doubled each time that another follows soon.
+        pub base: Duration = duration(seconds(1)..=hours(1)).or(seconds(30));
+        /// The length of the longest ejection.
+        pub max: Duration = duration(seconds(1)..=hours(1)).or(minutes(5));
+        /// Ejected backends are used if less than this share of the pool is left.
+        pub panic_percent: u32 = integer(0..=100).or(50);
     }
 }
 
-/// The limits on the load that one node puts on a pool. Requests over a limit are refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PoolLimits {
-    /// Maximum number of requests in flight, from the choice of a backend to the end of the response; `None` if only
-    /// the node's request slots bound them.
-    pub requests_max: Option<u32>,
-    /// Maximum number of requests that wait for a new connection.
-    pub connecting_max: u32,
+keys! {
+    /// The limits on the load that one node puts on a pool. Requests over a limit are refused.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct PoolLimits: Default {
+        /// Requests in flight.
+        // They count from the choice of a backend to the end of the response.
+        pub requests_max: Option<u32> = integer(1..=Self::REQUESTS_MAX).otherwise("no limit");
+        /// Requests that wait for a new connection.
+        pub connecting_max: u32 = integer(1..=1_000_000).or(256);
+    }
 }
 
 impl PoolLimits {
@@ -307,22 +320,14 @@ impl PoolLimits {
     }
 }
 
-impl Default for PoolLimits {
-    fn default() -> Self {
-        Self { requests_max: None, connecting_max: 256 }
-    }
-}
-
-/// The conditions under which a request is sent to another backend of the pool.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RetryRule {
-    pub retries_max: u32,
-    /// Maximum delay before the first retry; doubled for each further retry, up to ten times this value.
-    pub backoff: Duration,
-}
-
-impl Default for RetryRule {
-    fn default() -> Self {
-        Self { retries_max: 2, backoff: Duration::from_millis(25) }
+keys! {
+    /// The conditions under which a request is sent to another backend of the pool.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct RetryRule: Default {
+        /// The retries of one request.
+        pub retries_max: u32 = integer(0..=5).or(2);
+        /// The longest random delay before the first retry.
+        // It is doubled for each further retry, up to ten times this value.
+        pub backoff: Duration = duration(millis(1)..=minutes(1)).or(millis(25));
     }
 }

@@ -4,16 +4,19 @@ use std::fmt;
 
 use graticule_node_base::Reason;
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, at_most, keys};
+use graticule_node_reader::forms::{self, Form};
+use graticule_node_reader::shape::{Key, Shape};
+use graticule_node_reader::table_reader::{Table, at_most};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{mismatch, non_empty, one_of, parsed, values};
+use graticule_node_reader::{key, keys};
 use http::Method;
 use serde_json::Value;
 
 use super::consumers::grants::{claims, scopes};
 use super::consumers::{ClaimCondition, ClaimName, Consumer, Consumers};
 use super::explanation::{Explanation, Hypothesis, Phase, verdict};
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, MatchedRoutes};
 use crate::effect::Effect;
 use crate::names::ConsumerName;
@@ -54,14 +57,12 @@ pub struct Grant<'a> {
 }
 
 impl RoutePolicy for Access {
-    const KEY: &'static str = "access";
+    const DECLARED: Key = key!(
+        "access",
+        "Who may send requests; also by method.",
+        shape().otherwise("as above the route, or anyone")
+    );
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[
-        // The other keys of `access` are methods.
-        (7, "access rule", "consumers scopes claims:free"),
-        (7, "access", "*:rule"),
-    ];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         if let Some(access) =
@@ -221,6 +222,12 @@ pub fn explain_access(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<
     (!gate.passes_access(routes, request.method, |rule| rule.passes(request))).then_some(reason)
 }
 
+/// Describes `access`: one rule, or one for each method.
+pub(crate) fn shape() -> Shape {
+    let rule = forms::one_of(KEYWORDS).also(forms::table(AccessKeys::KEYS));
+    forms::map(METHODS_MAX, rule.clone()).with_names("^([A-Z-]+|[*])$").also(rule)
+}
+
 fn read(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<Access> {
     let is_method =
         |entry: &Entry| entry.key == "*" || entry.key.starts_with(|first: char| first.is_ascii_uppercase());
@@ -251,7 +258,7 @@ fn method(diagnostics: &Diagnostics, entry: &Entry) -> Option<Method> {
 
 fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<AccessRule> {
     let rule = match node.as_table() {
-        Some(_) => conditions(&Table::open(diagnostics, node, KEYS)?, consumers),
+        Some(_) => conditions(&Table::open(diagnostics, node, AccessKeys::KEYS)?, consumers),
         None => keyword(diagnostics, node)?,
     };
     // A plan may refer to consumers that a tenant does not have yet. An error would keep the last valid version of the
@@ -272,8 +279,8 @@ fn conditions(table: &Table<'_>, consumers: &Consumers) -> AccessRule {
     let names = non_empty(values(NAMES_MAX, |diagnostics, node| name(diagnostics, node, consumers)));
     AccessRule::Consumers {
         names: table.or("consumers", Vec::new(), names),
-        scopes: table.or("scopes", Vec::new(), scopes),
-        claims: table.or("claims", Vec::new(), claims),
+        scopes: AccessKeys::scopes(table),
+        claims: AccessKeys::claims(table),
     }
 }
 
@@ -324,7 +331,18 @@ pub(crate) fn claim_names<'g>(routes: impl Iterator<Item = &'g GateRoute>) -> Ve
     names
 }
 
-const KEYS: &[Key] = &[keys("consumers scopes claims")];
+keys! {
+    /// The keys of a rule that is written as a table.
+    struct AccessKeys;
+
+    /// The consumers that are admitted.
+    key consumers = strings(NAMES_MAX).otherwise("all");
+    /// The scopes that a consumer needs.
+    fn scopes: Vec<Box<str>> = scopes().or_default();
+    /// The claims that a token needs; a list accepts any of its values.
+    fn claims: Vec<ClaimCondition> = claims().or_default();
+}
+
 const KEYWORDS: &[(&str, AccessRule)] = &[
     ("anyone", AccessRule::Anyone),
     ("consumers", AccessRule::Consumers { names: Vec::new(), scopes: Vec::new(), claims: Vec::new() }),

@@ -4,16 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_http::headers::{self, Headers, X_FORWARDED_PROTO};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, listed, shortened};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{parsed, text, values};
+use graticule_node_reader::value_readers::text;
+use graticule_node_reader::{key, keys};
 use http::Method;
 use http::uri::{Authority, PathAndQuery};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
-use super::shared::{GateReader, TenantParts, canonical_text, header_name, read_redirect};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
+use super::shared::{
+    GateReader, TenantParts, canonical_text, header_name, read_redirect, written_header_name,
+};
 use crate::digest::Digest;
 use crate::effect::Effect;
 use crate::names::{PoolIndex, PoolName};
@@ -44,10 +48,8 @@ pub struct Ask {
 }
 
 impl RoutePolicy for Ask {
-    const KEY: &'static str = "ask";
+    const DECLARED: Key = key!("ask", "Forward authentication.", table(AskKeys::KEYS).or_false());
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "ask", "pool path headers sign_in renamed:free")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.ask, Self::KEY, |node| read(section.reader, node));
@@ -124,24 +126,11 @@ fn describe(ask: &Ask) -> String {
 }
 
 fn read(reader: &GateReader<'_>, node: &Node) -> Option<Ask> {
-    let table = Table::open(reader.diagnostics, node, KEYS)?;
-    let name: Option<Located<PoolName>> = table.required("pool", parsed);
-    let target = table.required("path", target);
-    let header = |diagnostics: &Diagnostics, node: &Node| {
-        header_name(diagnostics, &text(diagnostics, node)?, node.location)
-    };
-    let mut headers = table.or("headers", Vec::new(), values(HEADERS_MAX, header));
-    let renamed = table.or("renamed", BTreeMap::new(), |diagnostics, node| {
-        let names = |entry: &Entry| {
-            header_name(diagnostics, &entry.key, entry.location).zip(header(diagnostics, &entry.node))
-        };
-        Some(
-            at_most(diagnostics, entries(diagnostics, node)?, HEADERS_MAX, "headers")
-                .iter()
-                .filter_map(names)
-                .collect(),
-        )
-    });
+    let table = Table::open(reader.diagnostics, node, AskKeys::KEYS)?;
+    let name = AskKeys::pool(&table);
+    let target = AskKeys::path(&table);
+    let mut headers = AskKeys::headers(&table);
+    let renamed = AskKeys::renamed(&table);
     headers.extend(renamed.keys().cloned());
     let sign_in = table.optional("sign_in", |_, node| read_redirect(reader, node));
     let name = name?;
@@ -149,12 +138,21 @@ fn read(reader: &GateReader<'_>, node: &Node) -> Option<Ask> {
     Some(Ask {
         pool_name: name.value,
         pool,
-        target: target?.value,
+        target: target?,
         headers,
         renamed,
         sign_in: sign_in.map(|url| url.value),
         digest: canonical_text(node).digest(),
     })
+}
+
+fn renamed(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, Box<str>>> {
+    let names = |entry: &Entry| {
+        header_name(diagnostics, &entry.key, entry.location)
+            .zip(written_header_name(diagnostics, &entry.node))
+    };
+    let written = at_most(diagnostics, entries(diagnostics, node)?, HEADERS_MAX, "headers");
+    Some(written.iter().filter_map(names).collect())
 }
 
 /// Returns the index of the authorizer's pools. Each region that serves the tenant must have one, because
@@ -196,7 +194,22 @@ fn target(diagnostics: &Diagnostics, node: &Node) -> Option<PathAndQuery> {
     target
 }
 
-const KEYS: &[Key] = &[key("pool", "\"auth\""), key("path", "\"/verify\""), keys("headers renamed sign_in")];
+keys! {
+    /// The keys of `ask`.
+    pub(crate) struct AskKeys;
+
+    /// The named pool of the authentication service.
+    fn pool: Option<Located<PoolName>> = parsed().located().required("\"auth\"");
+    /// The path to ask, such as `/verify`.
+    fn path: Option<PathAndQuery> = string(target).required("\"/verify\"");
+    /// The headers of its answer that backends get.
+    fn headers: Vec<Box<str>> = values(HEADERS_MAX, string(written_header_name)).or_default();
+    /// Further headers for backends, each with its name in the answer.
+    fn renamed: BTreeMap<Box<str>, Box<str>> = custom(renamed, || map(HEADERS_MAX, text())).or_default();
+    /// Where browsers without a session are redirected.
+    key sign_in = text();
+}
+
 const HEADERS_MAX: usize = 32;
 
 /// Headers about the body or the connection, and those that authorizers read in place of `x-forwarded-uri` and

@@ -4,14 +4,15 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, optional, settings};
+use graticule_node_reader::shape::Key;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, duration, mismatch, one_of, shown_duration, size};
+use graticule_node_reader::value_readers::{mismatch, shown_duration};
+use graticule_node_reader::{key, keys};
 use http::Method;
 
 use super::explanation::{Explanation, Phase};
 use super::headers::Privacy;
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 use crate::effect::Effect;
 
@@ -19,47 +20,58 @@ mod names;
 mod statuses;
 
 pub use names::NamePatterns;
+use names::PATTERNS_MAX;
 pub use statuses::StatusLifetimes;
 
-settings! {
+keys! {
     /// How the responses of a route are cached.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Cache {
-        /// The freshness lifetime of responses that state none.
-        default_ttl: Option<Duration> = optional(duration(Duration::ZERO..=TTL_MAX));
-        /// The same by status, which comes first. Zero keeps such responses out.
-        status_ttl: StatusLifetimes = default(StatusLifetimes::default(), status_lifetimes);
-        stale_while_revalidate: Duration = default(Duration::ZERO, duration(Duration::ZERO..=TTL_MAX));
-        stale_if_error: Duration = default(Duration::ZERO, duration(Duration::ZERO..=TTL_MAX));
-        /// How long a response is used after a backend has sent or confirmed it, including stale use.
-        ttl_max: Duration = default(Self::DEFAULT_TTL_MAX, duration(Duration::from_secs(1)..=TTL_MAX));
-        /// Without it, only bodies that cannot be stored in slices have a limit.
-        body_bytes_max: Option<u32> = optional(size(1..=1 << 30));
-        /// The names of the query parameters that neither the key nor the backend gets.
-        ignore_query: NamePatterns = default(NamePatterns::default(), NamePatterns::read_parameters);
-        /// The same for cookies.
-        ignore_cookies: NamePatterns = default(NamePatterns::default(), NamePatterns::read_cookies);
-        /// A request that has one of these cookies bypasses the cache, and a response that sets one is not stored.
-        bypass_cookies: NamePatterns = default(NamePatterns::default(), NamePatterns::read_cookies);
-        /// The cookies that a response may set and still be stored, without them.
-        remove_set_cookie: NamePatterns = default(NamePatterns::default(), NamePatterns::read_cookies_or_all);
-        /// How long a request waits for the fetch of another.
-        wait_for_fetch: Duration = default(Duration::from_secs(5), duration(Duration::ZERO..=WAIT_MAX));
-        /// Whether an edge may respond from its cache to requests that the firewall has not seen.
-        before_waf: bool = default(false, boolean);
-        is_per_caller: bool = default(false, one_of(&[("tenant", false), ("caller", true)])) => "per";
+        /// The lifetime of responses that state none.
+        pub default_ttl: Option<Duration> = duration(Duration::ZERO..=TTL_MAX).optional();
+        /// Overrides `default_ttl`, by status or class.
+        // Zero keeps such responses out.
+        pub status_ttl: StatusLifetimes = custom(status_lifetimes, || {
+            map(None, duration(Duration::ZERO..=TTL_MAX)).with_names("^[2-5](xx|[0-9]{2})$")
+        })
+        .or_default();
+        /// How long a stale response is served while it is renewed.
+        pub stale_while_revalidate: Duration = duration(Duration::ZERO..=TTL_MAX).or(Duration::ZERO);
+        /// How long a stale response replaces a server error.
+        pub stale_if_error: Duration = duration(Duration::ZERO..=TTL_MAX).or(Duration::ZERO);
+        /// Caps every lifetime, including stale use.
+        // It counts from when a backend has sent or confirmed the response.
+        pub ttl_max: Duration = duration(seconds(1)..=TTL_MAX).or(Self::DEFAULT_TTL_MAX);
+        /// The longest stored body.
+        // Without it, only bodies that cannot be stored in slices have a limit.
+        pub body_bytes_max: Option<u32> = size(1..=1 << 30).otherwise("8 MiB, unless the body can be sliced");
+        /// Parameters to remove from GET and HEAD, such as `utm_*`.
+        pub ignore_query: NamePatterns =
+            custom(NamePatterns::read_parameters, || strings(PATTERNS_MAX)).or_default();
+        /// Cookies to remove from GET and HEAD.
+        pub ignore_cookies: NamePatterns =
+            custom(NamePatterns::read_cookies, || strings(PATTERNS_MAX)).or_default();
+        /// Cookies that make a request bypass the cache.
+        // A response that sets one is not stored.
+        pub bypass_cookies: NamePatterns =
+            custom(NamePatterns::read_cookies, || strings(PATTERNS_MAX)).or_default();
+        /// Cookies to strip so that a response can be stored.
+        pub remove_set_cookie: NamePatterns =
+            custom(NamePatterns::read_cookies_or_all, || boolean().also(strings(PATTERNS_MAX)))
+                .or_default()
+                .implied("false");
+        /// How long concurrent misses wait for the first one.
+        pub wait_for_fetch: Duration = duration(Duration::ZERO..=minutes(5)).or(seconds(5));
+        /// Serves hits without inspection by the WAF.
+        pub before_waf: bool = boolean().or(false);
+        /// Who shares stored responses.
+        pub is_per_caller as "per": bool = one_of(&[("tenant", false), ("caller", true)]).or(false);
     }
 }
 
 impl RoutePolicy for Cache {
-    const KEY: &'static str = "cache";
+    const DECLARED: Key = key!("cache", "The response cache.", table(Self::KEYS).also(words([true, false])));
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[
-        (7, "cache", "default_ttl stale_while_revalidate stale_if_error ttl_max body_bytes_max"),
-        (7, "cache", "ignore_query per status_ttl:free ignore_cookies bypass_cookies remove_set_cookie"),
-        (7, "cache", "wait_for_fetch before_waf"),
-    ];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         let diagnostics = section.diagnostics();
@@ -237,7 +249,6 @@ fn status_lifetimes(diagnostics: &Diagnostics, node: &Node) -> Option<StatusLife
 }
 
 const TTL_MAX: Duration = Duration::from_hours(365 * 24);
-const WAIT_MAX: Duration = Duration::from_mins(5);
 
 #[cfg(test)]
 mod tests;

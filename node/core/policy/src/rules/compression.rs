@@ -5,14 +5,15 @@ use std::str::FromStr;
 
 use graticule_node_http::headers::{Headers, add_to_vary};
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::shape::Key;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{mismatch, non_empty, one_of, parsed, size, values};
+use graticule_node_reader::value_readers::{mismatch, parsed};
+use graticule_node_reader::{key, keys};
 use http::StatusCode;
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use crate::effect::Effect;
 
 mod accept_encoding;
@@ -21,22 +22,29 @@ mod entity_tag;
 pub use accept_encoding::accepted_encodings;
 pub use entity_tag::restore_entity_tags;
 
-/// Which responses are compressed, and how.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Compression {
-    /// The encodings, at least one. The first one is used if a client has no preference.
-    pub encodings: Vec<Encoding>,
-    /// The media types that are compressed.
-    pub content_types: Vec<MediaTypePattern>,
-    /// Responses that are known to be shorter are not compressed. At least 1.
-    pub body_bytes_min: u32,
+keys! {
+    /// Which responses are compressed, and how.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Compression: Default {
+        /// The encodings, in order of preference.
+        // The first one is used if a client has no preference.
+        pub encodings: Vec<Encoding> = values(Encoding::NAMES.len(), one_of(Encoding::NAMES))
+            .non_empty()
+            .or(Encoding::NAMES.iter().map(|(_, encoding)| *encoding).collect());
+        /// The media types to compress.
+        pub content_types: Vec<MediaTypePattern> = values(64, string(content_type))
+            .non_empty()
+            .or(CONTENT_TYPES.iter().filter_map(|text| text.parse().ok()).collect())
+            .otherwise("text, JSON, XML and similar types");
+        /// The shortest body to compress.
+        pub body_bytes_min: u32 = size(1..=1 << 30).or(1_024);
+    }
 }
 
 impl RoutePolicy for Compression {
-    const KEY: &'static str = "compression";
+    const DECLARED: Key =
+        key!("compression", "Compresses responses.", table(Self::KEYS).also(words([true, false])));
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "compression", "encodings content_types body_bytes_min")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.compression, Self::KEY, |node| read(section.diagnostics(), node));
@@ -59,14 +67,6 @@ impl RoutePolicy for Compression {
                 compression.encodings.iter().map(|encoding| encoding.name()).collect::<Vec<_>>().join(", ")
             },
         );
-    }
-}
-
-impl Default for Compression {
-    fn default() -> Self {
-        let content_types = CONTENT_TYPES.iter().filter_map(|text| text.parse().ok()).collect();
-        let encodings = Encoding::NAMES.iter().map(|(_, encoding)| *encoding).collect();
-        Self { encodings, content_types, body_bytes_min: 1_024 }
     }
 }
 
@@ -275,22 +275,14 @@ fn describe_encoded(encoding: Encoding, response: &mut Headers) {
 
 /// Reads `true` or a table.
 fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Compression> {
-    let default = Compression::default();
     if node.as_boolean() == Some(true) {
-        return Some(default);
+        return Some(Compression::default());
     }
     if node.as_table().is_none() {
         mismatch(diagnostics, node, "true, false or a table");
         return None;
     }
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let encodings = non_empty(values(Encoding::NAMES.len(), one_of(Encoding::NAMES)));
-    let content_types = non_empty(values(CONTENT_TYPES_MAX, content_type));
-    Some(Compression {
-        encodings: table.or("encodings", default.encodings, encodings),
-        content_types: table.or("content_types", default.content_types, content_types),
-        body_bytes_min: table.or("body_bytes_min", default.body_bytes_min, size(1..=1 << 30)),
-    })
+    Compression::read(diagnostics, node)
 }
 
 fn content_type(diagnostics: &Diagnostics, node: &Node) -> Option<MediaTypePattern> {
@@ -303,9 +295,6 @@ fn content_type(diagnostics: &Diagnostics, node: &Node) -> Option<MediaTypePatte
     }
     parsed(diagnostics, node)
 }
-
-const KEYS: &[Key] = &[keys("encodings content_types body_bytes_min")];
-const CONTENT_TYPES_MAX: usize = 64;
 
 const NAME_BYTES_MAX: usize = 127;
 

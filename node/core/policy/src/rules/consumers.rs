@@ -35,7 +35,7 @@ pub use issuer_name::IssuerName;
 pub use key_set::{KeyFault, KeyId, KeySet, KeySetError, SignatureFault, SkippedKey};
 pub use password_hash::{PasswordError, PasswordHash};
 pub use passwords::{PasswordIndex, PasswordUser, Passwords};
-pub(crate) use reading::read;
+pub(crate) use reading::{read, shape};
 pub use subject::encode_subject;
 
 /// All consumers of a tenant.

@@ -8,14 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, Headers, KnownName, add_to_vary};
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, duration, expecting, list, parsed};
+use graticule_node_reader::{key, keys};
 use http::{HeaderName, Method, StatusCode};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use super::shared::OwnResponse;
 use crate::effect::Effect;
 use crate::names::HostPattern;
@@ -57,11 +58,9 @@ pub enum OriginPattern {
 }
 
 impl RoutePolicy for Cors {
-    const KEY: &'static str = "cors";
+    const DECLARED: Key =
+        key!("cors", "Which other origins may call from a browser.", table(CorsKeys::KEYS).or_false());
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] =
-        &[(7, "cors", "origins credentials expose max_age methods headers expose_own")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.cors, Self::KEY, |node| read(section.diagnostics(), node));
@@ -257,16 +256,15 @@ fn host_and_port(scheme: &str, authority: &str) -> Result<(HostPattern, String),
 }
 
 fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Cors> {
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let origins = table.required("origins", list(ORIGINS_MAX, parsed::<OriginPattern>));
-    let credentials = table.or("credentials", false, boolean);
-    let expose: Vec<Located<HeaderName>> =
-        table.or("expose", Vec::new(), list(EXPOSED_MAX, expecting("the name of a header")));
-    let max_age = table.or("max_age", MAX_AGE_DEFAULT, duration(Duration::ZERO..=Duration::from_hours(24)));
-    let exposes_own = table.or("expose_own", true, boolean);
-    let methods = permitted::<Method>(&table, "methods", "a method");
-    let headers = permitted::<HeaderName>(&table, "headers", "the name of a header");
-    let origins = origins?.value;
+    let table = Table::open(diagnostics, node, CorsKeys::KEYS)?;
+    let origins = CorsKeys::origins(&table);
+    let credentials = CorsKeys::credentials(&table);
+    let expose = CorsKeys::expose(&table);
+    let max_age = CorsKeys::max_age(&table);
+    let exposes_own = CorsKeys::expose_own(&table);
+    let methods = CorsKeys::methods(&table).as_deref().and_then(permitted);
+    let headers = CorsKeys::headers(&table).as_deref().and_then(permitted);
+    let origins = origins?;
     if let Some(any) = origins.iter().find(|origin| credentials && origin.value == OriginPattern::Any) {
         let message = "`*` with `credentials` would let every page act for the tenant's users";
         diagnostics.error_with(any.location, message, "list the origins, or remove `credentials`");
@@ -288,21 +286,36 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Cors> {
     })
 }
 
-/// Reads a list of methods or headers as the value of a header. Returns `None` if all are permitted.
-fn permitted<T: FromStr + AsRef<str>>(table: &Table<'_>, key: &str, expected: &str) -> Option<Box<str>> {
-    let listed = table.optional(key, list(PERMITTED_MAX, expecting::<T>(expected)))?.value;
-    let names: Vec<&str> = listed.iter().map(|name| name.value.as_ref()).collect();
+/// Returns a list of methods or headers as the value of a header; `None` if all are permitted.
+fn permitted<T: AsRef<str>>(listed: &[T]) -> Option<Box<str>> {
+    let names: Vec<&str> = listed.iter().map(AsRef::as_ref).collect();
     (!names.contains(&"*")).then(|| names.join(", ").into())
 }
 
-const KEYS: &[Key] = &[
-    key("origins", "[\"https://app.example\"]"),
-    keys("credentials methods headers expose expose_own max_age"),
-];
-const ORIGINS_MAX: usize = 256;
+keys! {
+    /// The keys of `cors`.
+    pub(crate) struct CorsKeys;
+
+    /// The permitted origins, or `*`.
+    fn origins: Option<Vec<Located<OriginPattern>>> =
+        list(256, parsed()).required("[\"https://app.example\"]");
+    /// Lets pages send cookies; not with the origin `*`.
+    fn credentials: bool = boolean().or(false);
+    /// The methods that pages may use.
+    fn methods: Option<Vec<Method>> =
+        values(PERMITTED_MAX, expecting("a method")).optional().implied(r#"["*"]"#);
+    /// The request headers that pages may send.
+    fn headers: Option<Vec<HeaderName>> =
+        values(PERMITTED_MAX, expecting("the name of a header")).optional().implied(r#"["*"]"#);
+    /// The response headers that pages may read.
+    fn expose: Vec<Located<HeaderName>> = list(64, expecting("the name of a header")).or_default();
+    /// Also exposes the gateway's own headers.
+    fn expose_own: bool = boolean().or(true);
+    /// How long browsers cache a preflight response.
+    fn max_age: Duration = duration(Duration::ZERO..=hours(24)).or(minutes(10));
+}
+
 const PERMITTED_MAX: usize = 64;
-const EXPOSED_MAX: usize = 64;
-const MAX_AGE_DEFAULT: Duration = Duration::from_mins(10);
 
 const ALLOW_ORIGIN: KnownName = KnownName::new("access-control-allow-origin: ");
 

@@ -3,14 +3,16 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_http::headers::Headers;
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{mismatch, text, unix_time};
+use graticule_node_reader::{key, keys};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use crate::effect::Effect;
 
 /// The announcement that a route is going away.
@@ -25,10 +27,9 @@ pub struct Deprecation {
 }
 
 impl RoutePolicy for Deprecation {
-    const KEY: &'static str = "deprecated";
+    const DECLARED: Key =
+        key!("deprecated", "Announces the end of an API.", table(DeprecationKeys::KEYS).or_false());
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "deprecated", "since sunset link")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.deprecated, Self::KEY, |node| read(section.diagnostics(), node));
@@ -77,10 +78,10 @@ impl Deprecation {
 }
 
 fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Deprecation> {
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let sunset = table.optional("sunset", unix_time);
-    let link = table.optional("link", link);
-    let since = table.required("since", unix_time)?.value;
+    let table = Table::open(diagnostics, node, DeprecationKeys::KEYS)?;
+    let sunset = DeprecationKeys::sunset(&table);
+    let link = DeprecationKeys::link(&table);
+    let since = DeprecationKeys::since(&table)?;
     let mut lines = Headers::new();
     lines.append("deprecation", format!("@{since}"));
     if let Some(sunset) = &sunset {
@@ -94,9 +95,9 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Deprecation> {
         lines.append("sunset", http_date(sunset.value));
     }
     if let Some(link) = &link {
-        lines.append("link", format!("<{}>; rel=\"deprecation\"", link.value));
+        lines.append("link", format!("<{link}>; rel=\"deprecation\""));
     }
-    Some(Deprecation { sunset: sunset.map(|at| at.value), link: link.map(|at| at.value.into()), lines })
+    Some(Deprecation { sunset: sunset.map(|at| at.value), link: link.map(Into::into), lines })
 }
 
 fn link(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
@@ -113,4 +114,14 @@ fn http_date(unix_time: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(unix_time))
 }
 
-const KEYS: &[Key] = &[key("since", "\"2027-01-31\""), keys("sunset link")];
+keys! {
+    /// The keys of `deprecated`.
+    struct DeprecationKeys;
+
+    /// The date or time of the deprecation, in quotes.
+    fn since: Option<u64> = string(unix_time).required("\"2027-01-31\"");
+    /// The date or time at which the API ends, in quotes.
+    fn sunset: Option<Located<u64>> = string(unix_time).located();
+    /// The URL or path of an explanation.
+    fn link: Option<String> = string(link).optional();
+}

@@ -3,13 +3,15 @@
 use bytes::Bytes;
 use graticule_node_http::headers::{Headers, add_to_vary};
 use graticule_node_reader::diagnostics::shortened;
+use graticule_node_reader::key;
+use graticule_node_reader::shape::Key;
 use graticule_node_reader::table_reader::entries;
 use graticule_node_reader::toml_tree::Node;
 use http::StatusCode;
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use super::shared::{GateReader, Page, accepts_html, read_page, remove_body_headers};
 use crate::effect::Effect;
 
@@ -23,10 +25,12 @@ pub struct ErrorPages {
 }
 
 impl RoutePolicy for ErrorPages {
-    const KEY: &'static str = "error_pages";
+    const DECLARED: Key = key!(
+        "error_pages",
+        "The files of error pages, by status or class.",
+        map(None, text()).with_names("^[45](xx|[0-9]{2})$").or_false()
+    );
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "error_pages", "*:free")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.error_pages, Self::KEY, |node| read(section.reader, node));

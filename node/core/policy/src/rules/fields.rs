@@ -6,10 +6,12 @@ use graticule_geo::CountrySets;
 use graticule_node_base::Reason;
 use graticule_node_fields::{Action, EditError, Options, RULES_MAX, Rule, edit};
 use graticule_node_reader::diagnostics::Location;
+use graticule_node_reader::key;
+use graticule_node_reader::shape::Key;
 use smallvec::SmallVec;
 
 use super::explanation::{APPLIES, Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes, MediaTypePattern};
 use crate::digest::{Canonical, Digest};
 use crate::effect::Effect;
@@ -74,15 +76,12 @@ struct Step {
 }
 
 impl RoutePolicy for Fields {
-    const KEY: &'static str = "fields";
+    const DECLARED: Key = key!(
+        "fields",
+        "Removes, masks and changes fields of JSON bodies.",
+        table(reading::FieldKeys::KEYS).or_false()
+    );
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[
-        (7, "fields", "request:field_rule response:field_rule pass_types body_bytes_max"),
-        (7, "field_rule", "at remove mask:field_mask rename set:free keep unless:field_exception"),
-        (7, "field_mask", "keep_last"),
-        (7, "field_exception", "from scopes consumers"),
-    ];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         if let Some(entry) = section.table.entry(Self::KEY) {

@@ -1,16 +1,19 @@
 //! `headers.request` and `headers.response`: headers that are set, appended or removed.
 
 use graticule_node_http::headers::{Headers, join_cookies};
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::forms::{self, Form};
+use graticule_node_reader::shape::{Key, Shape};
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{mismatch_with, text};
+use graticule_node_reader::{key, keys};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
 use super::header_template::{HeaderTemplate, warn_about_variable};
 use super::lifts::is_lifted;
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{has_name, header_name};
 use crate::effect::Effect;
 
@@ -41,18 +44,17 @@ pub enum Privacy {
 }
 
 impl RoutePolicy for HeaderRules {
-    const KEY: &'static str = "headers";
+    const DECLARED: Key = key!("headers", "Sets and removes headers.", table(HeaderKeys::KEYS).or_false());
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "headers", "request:free response:free")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         // Each direction is inherited separately. `headers = false` removes both.
         if section.table.entry(Self::KEY).is_some_and(|entry| entry.node.as_boolean() == Some(false)) {
             route.request_headers = None;
             route.response_headers = None;
-        } else if let Some(table) =
-            section.table.optional(Self::KEY, |diagnostics, node| Table::open(diagnostics, node, KEYS))
+        } else if let Some(table) = section
+            .table
+            .optional(Self::KEY, |diagnostics, node| Table::open(diagnostics, node, HeaderKeys::KEYS))
         {
             let directions = Section { table: &table.value, ..section };
             let read = |node: &Node| read(section.diagnostics(), node);
@@ -218,6 +220,12 @@ fn describe(rules: &HeaderRules) -> String {
     rules.names.iter().map(|name| change(name)).chain(appended).collect::<Vec<_>>().join(", ")
 }
 
+/// Describes the rules for one direction.
+fn direction_shape() -> Shape {
+    let tables = forms::table(AppendKeys::KEYS).also(forms::table(TemplateKeys::KEYS));
+    forms::map(RULES_MAX, forms::text().also(tables).or_false())
+}
+
 /// Reads the rules for one direction.
 fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
     let mut rules = HeaderRules::default();
@@ -228,16 +236,16 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
                 .error(entry.location, format!("`{name}` is written twice; letter case does not count"));
         }
         if entry.node.get("append").is_some() {
-            let table = Table::open(diagnostics, &entry.node, APPEND_KEYS);
-            if let Some(value) = table.and_then(|table| table.required("append", literal)) {
-                rules.lines.append(&name, value.value);
+            let table = Table::open(diagnostics, &entry.node, AppendKeys::KEYS);
+            if let Some(value) = table.and_then(|table| AppendKeys::append(&table)) {
+                rules.lines.append(&name, value);
             }
             rules.appended.push(name);
             continue;
         }
         if entry.node.get("template").is_some() {
-            let table = Table::open(diagnostics, &entry.node, TEMPLATE_KEYS);
-            if let Some(written) = table.and_then(|table| table.required("template", value)) {
+            let table = Table::open(diagnostics, &entry.node, TemplateKeys::KEYS);
+            if let Some(written) = table.and_then(|table| TemplateKeys::template(&table)) {
                 rules.templates.push(HeaderTemplate::parse(
                     diagnostics,
                     written.location,
@@ -279,9 +287,42 @@ fn value(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     None
 }
 
-const KEYS: &[Key] = &[keys("request response")];
-const APPEND_KEYS: &[Key] = &[key("append", "\"1\"")];
-const TEMPLATE_KEYS: &[Key] = &[key("template", "\"{uri}\"")];
+keys! {
+    /// The keys of `headers`.
+    struct HeaderKeys;
+
+    /// Request headers; `false` removes one.
+    key request = direction_shape().or_false();
+    /// Response headers; `false` removes one.
+    key response = direction_shape().or_false();
+}
+
+keys! {
+    /// The keys of `headers` in a content rule, which turns nothing off.
+    pub(crate) struct RuleHeaderKeys;
+
+    /// Request headers; `false` removes one.
+    key request = direction_shape();
+    /// Response headers; `false` removes one.
+    key response = direction_shape();
+}
+
+keys! {
+    /// The key of a value that is appended.
+    struct AppendKeys;
+
+    /// A value to add to those that the header has.
+    fn append: Option<String> = string(literal).optional();
+}
+
+keys! {
+    /// The key of a value with a template.
+    struct TemplateKeys;
+
+    /// Instead, a value with facts of the request, such as `{scheme}://{host}{uri}`.
+    fn template: Option<Located<String>> = string(value).located();
+}
+
 const SECURITY_HEADERS: [&str; 9] = [
     "content-security-policy",
     "cross-origin-embedder-policy",

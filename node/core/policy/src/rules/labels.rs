@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::text;
 
@@ -37,10 +38,13 @@ impl Labels {
 
 impl RuleLabels {
     pub(crate) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
-        let table = Table::open(diagnostics, node, KEYS)?;
-        let [namespace, ingress, route, service] =
-            ["namespace", "ingress", "route", "service"].map(|key| table.or(key, Box::default(), value));
-        let general = Labels { namespace, ingress, route, service };
+        let table = Table::open(diagnostics, node, LabelKeys::KEYS)?;
+        let general = Labels {
+            namespace: LabelKeys::namespace(&table),
+            ingress: LabelKeys::ingress(&table),
+            route: LabelKeys::route(&table),
+            service: LabelKeys::service(&table),
+        };
         let services = table.entry("services").and_then(|entry| entries(diagnostics, &entry.node));
         let mut by_pool = Vec::new();
         for entry in at_most(diagnostics, services.unwrap_or_default(), POOLS_MAX, "pools") {
@@ -70,7 +74,22 @@ fn value(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     None
 }
 
-const KEYS: &[Key] = &[keys("namespace ingress route service services")];
+keys! {
+    /// The keys of `labels`.
+    pub(crate) struct LabelKeys;
+
+    /// The namespace of the Ingress or route.
+    fn namespace: Box<str> = string(value).or_default();
+    /// The name of the Ingress.
+    fn ingress: Box<str> = string(value).or_default();
+    /// The name of the route.
+    fn route: Box<str> = string(value).or_default();
+    /// The name of the Service.
+    fn service: Box<str> = string(value).or_default();
+    /// Replaces `service` for some pools of a `split`.
+    key services = map(POOLS_MAX, text());
+}
+
 const POOLS_MAX: usize = 16;
 /// The longest name of a Kubernetes resource.
 const VALUE_BYTES_MAX: usize = 253;

@@ -1,12 +1,17 @@
 //! `lifts`: the protections that a tenant, route or content rule is meant to lack.
 
+use std::collections::BTreeSet;
+
 use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::forms::{self, Form};
+use graticule_node_reader::key;
+use graticule_node_reader::shape::{Key, Shape};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{text, values};
 
 use super::explanation::Explanation;
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use super::{GateRoute, POLICIES};
 use crate::effect::Effect;
 
@@ -14,10 +19,12 @@ use crate::effect::Effect;
 pub(super) struct Lifts;
 
 impl RoutePolicy for Lifts {
-    const KEY: &'static str = "lifts";
+    const DECLARED: Key = key!(
+        "lifts",
+        "The protections that are meant to be lacking here. Other losses are refused.",
+        shape()
+    );
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[];
 
     fn read(section: Section<'_>, _: &mut GateRoute) {
         section.table.optional(Self::KEY, values(NAMES_MAX, name));
@@ -48,9 +55,18 @@ pub(crate) fn protecting_keys() -> impl Iterator<Item = &'static str> + Clone {
     protecting.map(|policy| policy.key.name)
 }
 
+/// Describes the key.
+pub(crate) fn shape() -> Shape {
+    forms::values(NAMES_MAX, forms::words(names().collect::<BTreeSet<_>>())).describe()
+}
+
+fn names() -> impl Iterator<Item = &'static str> + Clone {
+    protecting_keys().chain(["budgets", "residency", UNCHECKED])
+}
+
 fn name(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     let written = text(diagnostics, node)?;
-    let known = protecting_keys().chain(["budgets", "residency", UNCHECKED]);
+    let known = names();
     if !known.clone().any(|key| key == written) {
         diagnostics.unknown(node.location, "protection", &written, known);
     }

@@ -2,31 +2,31 @@
 
 use std::time::Duration;
 
-use graticule_node_reader::settings::{optional, settings};
-use graticule_node_reader::value_readers::{duration, size};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::{key, keys};
 
 use super::GateRoute;
 use super::explanation::Explanation;
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use crate::digest::Canonical;
 use crate::effect::Effect;
 
-/// The limits for every request of a tenant, in addition to those of nodes and pools.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct RequestLimits {
-    /// Maximum size of a request body, in bytes; `None` for no limit.
-    pub body_bytes_max: Option<u64>,
-    /// Maximum time from a request's head to the head of its response, including retries; `None` for no
-    /// limit.
-    pub request_timeout: Option<Duration>,
+keys! {
+    /// The limits for every request of a tenant, in addition to those of nodes and pools.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct RequestLimits: Default {
+        /// A longer request body gets 413.
+        pub body_bytes_max: Option<u64> = size(0..=1 << 40).optional();
+        /// The time until the response begins, including retries.
+        pub request_timeout: Option<Duration> = duration(millis(1)..=hours(24)).optional();
+    }
 }
 
 // The tenant's own `limits` is not part of its gate, so this covers routes only.
 impl RoutePolicy for RequestLimits {
-    const KEY: &'static str = "limits";
+    const DECLARED: Key =
+        key!("limits", "The upload limit and the timeout of requests.", table(Self::KEYS).or_false());
     const SCOPE: Scope = Scope::Routes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "limits", "body_bytes_max request_timeout")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.limits, Self::KEY, |node| Self::read(section.diagnostics(), node));
@@ -50,13 +50,6 @@ fn losses(protected: &GateRoute, other: &GateRoute) -> Vec<Loss> {
         route.limits.as_ref().and_then(|limits| limits.table.body_bytes_max).unwrap_or(u64::MAX)
     };
     if bytes_max(other) > bytes_max(protected) { vec![Loss::of("limits.body_bytes_max")] } else { Vec::new() }
-}
-
-settings! {
-    RequestLimits {
-        body_bytes_max = optional(size(0..=1_u64 << 40));
-        request_timeout = optional(duration(Duration::from_millis(1)..=Duration::from_hours(24)));
-    }
 }
 
 pub(crate) fn canonical(limits: RequestLimits) -> Canonical {

@@ -2,12 +2,13 @@
 
 use graticule_node_base::template::Template;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{optional, required, settings};
+use graticule_node_reader::shape::Key;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, text};
+use graticule_node_reader::{key, keys};
 
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute};
 use crate::effect::Effect;
 
@@ -18,22 +19,26 @@ pub enum ModelRoute {
     Prompt(Prompt),
 }
 
-settings! {
+keys! {
     /// The messages that a model gets for the variables of a request.
     #[derive(Debug)]
     pub struct Prompt {
-        /// An alias of the tenant.
-        model: String = required("\"chat\"", text);
-        system: Option<Template> = optional(template);
-        user: Template = required("\"{{text}}\"", template);
+        /// One of the tenant's `models`.
+        pub model: String = text().required("\"chat\"");
+        /// The template of the system message.
+        pub system: Option<Template> = string(template).optional();
+        /// The template of the user's message, with variables as `{{name}}`.
+        pub user: Template = string(template).required("\"{{text}}\"");
     }
 }
 
 impl RoutePolicy for ModelRoute {
-    const KEY: &'static str = "model_api";
+    const DECLARED: Key = key!(
+        "model_api",
+        "Serves the endpoints of language models.",
+        boolean().otherwise("as on the route above, or off")
+    );
     const SCOPE: Scope = Scope::Routes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.model, Self::KEY, |node| {
@@ -59,10 +64,8 @@ impl RoutePolicy for ModelRoute {
 }
 
 impl RoutePolicy for Prompt {
-    const KEY: &'static str = "prompt";
+    const DECLARED: Key = key!("prompt", "Serves a prompt template.", table(Self::KEYS).or_false());
     const SCOPE: Scope = Scope::Routes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "prompt", "model system user")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         let diagnostics = section.diagnostics();

@@ -4,13 +4,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{list, text};
+use graticule_node_reader::{key, keys};
 use ipnet::{IpNet, Ipv4Net};
 
 use super::explanation::{Explanation, Hypothesis, Phase, verdict};
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{FeedLists, FeedName, GateReader, NetworkList, is_feed, is_file};
 use super::{Gate, GateRoute, Inherited};
 use crate::effect::Effect;
@@ -46,10 +48,9 @@ pub enum NetworkDenial<'n> {
 }
 
 impl RoutePolicy for Networks {
-    const KEY: &'static str = "networks";
+    const DECLARED: Key =
+        key!("networks", "IP allow and deny lists. Those above a route apply too.", table(NetworkKeys::KEYS));
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[(7, "networks", "allow deny")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         // A route adds to the networks above it, and cannot turn them off.
@@ -215,7 +216,7 @@ fn describe(checked: Result<(), NetworkDenial<'_>>, client: Option<IpAddr>) -> S
 }
 
 fn read(reader: &GateReader<'_>, node: &Node) -> Option<Networks> {
-    let table = Table::open(reader.diagnostics, node, KEYS)?;
+    let table = Table::open(reader.diagnostics, node, NetworkKeys::KEYS)?;
     let read = |key, purpose| {
         table.optional(key, |_, node| sources(reader, node, purpose)).map(|sources| sources.value)
     };
@@ -332,8 +333,17 @@ fn network(written: &str) -> Result<IpNet, String> {
     })
 }
 
-const KEYS: &[Key] = &[keys("allow deny")];
-const ITEMS_MAX: usize = 4_096;
+keys! {
+    /// The keys of `networks`.
+    pub(crate) struct NetworkKeys;
+
+    /// The admitted networks, `file:PATH` and `feed:NAME`.
+    key allow = strings(ITEMS_MAX).otherwise("all");
+    /// The refused networks, `file:PATH` and `feed:NAME`.
+    key deny = strings(ITEMS_MAX);
+}
+
+pub(super) const ITEMS_MAX: usize = 4_096;
 /// Each file or feed costs one search for every request.
 const FILES_MAX: usize = 16;
 

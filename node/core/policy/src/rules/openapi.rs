@@ -4,14 +4,16 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{mismatch, one_of, parsed, size};
+use graticule_node_reader::value_readers::mismatch;
+use graticule_node_reader::{key, keys};
 use graticule_node_validation::Formats;
 
 use super::consumers::grants::scope;
 use super::explanation::{APPLIES, Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{CompiledApi, DescriptionUse, GateReader};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 use crate::digest::Digest;
@@ -60,11 +62,9 @@ pub enum ApiState {
 }
 
 impl RoutePolicy for OpenApi {
-    const KEY: &'static str = "openapi";
+    const DECLARED: Key =
+        key!("openapi", "The description of the route's API.", table(OpenApiKeys::KEYS).or_false());
     const SCOPE: Scope = Scope::Routes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] =
-        &[(7, "openapi", "file name validate body_bytes_max state scope formats")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.openapi, Self::KEY, |node| read(section.reader, node));
@@ -234,14 +234,13 @@ fn read(reader: &GateReader<'_>, node: &Node) -> Option<OpenApi> {
         mismatch(diagnostics, node, "false, or a table such as { file = \"apis/orders.json\" }");
         return None;
     }
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let name = table.optional("name", parsed::<ConsumerName>);
-    let validation = table.or("validate", Validation::Off, one_of(VALIDATIONS));
-    let body_bytes_max =
-        table.or("body_bytes_max", OpenApi::BODY_BYTES_DEFAULT, size(1..=OpenApi::BODY_BYTES_MAX));
-    let formats = table.or("formats", Formats::Lenient, one_of(FORMATS));
-    let state = table.or("state", ApiState::Published, one_of(STATES));
-    let scope = table.optional("scope", scope).map(|scope| scope.value);
+    let table = Table::open(diagnostics, node, OpenApiKeys::KEYS)?;
+    let name = OpenApiKeys::name(&table);
+    let validation = OpenApiKeys::validate(&table);
+    let body_bytes_max = OpenApiKeys::body_bytes_max(&table);
+    let formats = OpenApiKeys::formats(&table);
+    let state = OpenApiKeys::state(&table);
+    let scope = OpenApiKeys::scope(&table);
     let (file, described) = table.required("file", |_, node| reader.description(node))?.value;
     let (digest, api) = described.map_or((None, None), |described| (Some(described.digest), described.api));
     if let Some(api) = &api
@@ -250,7 +249,7 @@ fn read(reader: &GateReader<'_>, node: &Node) -> Option<OpenApi> {
     {
         compile_validator(diagnostics, node, &file, api, formats);
     }
-    let name = name.as_ref().map_or_else(|| OpenApi::name_of_file(&file), |name| name.value.as_str()).into();
+    let name = name.as_ref().map_or_else(|| OpenApi::name_of_file(&file), ConsumerName::as_str).into();
     Some(OpenApi { name, file, validation, formats, body_bytes_max, state, scope, api, digest })
 }
 
@@ -278,8 +277,26 @@ fn compile_validator(
     }
 }
 
-const KEYS: &[Key] =
-    &[key("file", "\"apis/orders.json\""), keys("name validate formats body_bytes_max state scope")];
+keys! {
+    /// The keys of `openapi`.
+    struct OpenApiKeys;
+
+    /// The description, from `graticule openapi import`.
+    key file = text().required("\"apis/orders.json\"");
+    /// The API's name.
+    fn name: Option<ConsumerName> = parsed().otherwise("that of the file");
+    /// What happens to requests that break the description.
+    fn validate: Validation = one_of(VALIDATIONS).or(Validation::Off);
+    /// Whether times and other formats must be spelled as their RFCs say.
+    fn formats: Formats = one_of(FORMATS).or(Formats::Lenient);
+    /// The largest body that is validated.
+    fn body_bytes_max: u32 = size(1..=OpenApi::BODY_BYTES_MAX).or(OpenApi::BODY_BYTES_DEFAULT);
+    /// A draft needs the scope `preview`.
+    fn state: ApiState = one_of(STATES).or(ApiState::Published);
+    /// The scope that callers need.
+    fn scope: Option<Box<str>> = string(scope).optional();
+}
+
 const VALIDATIONS: &[(&str, Validation)] =
     &[("off", Validation::Off), ("detect", Validation::Detect), ("block", Validation::Block)];
 const FORMATS: &[(&str, Formats)] = &[("lenient", Formats::Lenient), ("strict", Formats::Strict)];

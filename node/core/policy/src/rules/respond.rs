@@ -1,22 +1,25 @@
 //! `respond`: a redirect or a fixed response in place of a backend's.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, mismatch, text};
+use graticule_node_reader::value_readers::{count, mismatch};
+use graticule_node_reader::{key, keys};
 use http::StatusCode;
 
 use super::explanation::{Explanation, Hypothesis, Phase, verdict};
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use super::shared::{
     GateReader, NetworkList, OwnResponse, PLAIN_TEXT, Page, RequestUrl, read_page, read_redirect,
     redirect_target,
 };
-use super::url_rewrite::{Relocation, read_relocation};
+use super::url_rewrite::{Relocation, RelocationKeys, read_relocation};
 use super::{Gate, GateRoute, GateRouteIndex, GateRule, MatchedRoutes, RuleIndex, Written, networks};
 use crate::effect::Effect;
 
@@ -43,13 +46,9 @@ pub enum FixedResponse {
 }
 
 impl RoutePolicy for Respond {
-    const KEY: &'static str = "respond";
+    const DECLARED: Key =
+        key!("respond", "A redirect or a fixed response.", table(RespondKeys::KEYS).or_false());
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[
-        (7, "respond", "redirect:relocation status file body retry_after except"),
-        (7, "relocation", "scheme host port prefix path trailing_slash"),
-    ];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.respond, Self::KEY, |node| read(section.reader, node));
@@ -179,17 +178,16 @@ fn describe(written: &Written<Respond>, request: &Hypothesis<'_>) -> (&'static s
 
 fn read(reader: &GateReader<'_>, node: &Node) -> Option<Respond> {
     let diagnostics = reader.diagnostics;
-    let table = Table::open(diagnostics, node, KEYS)?;
+    let table = Table::open(diagnostics, node, RespondKeys::KEYS)?;
     if let Some(second) = ["redirect", "file", "body"].into_iter().filter_map(|key| table.entry(key)).nth(1) {
         diagnostics.error(second.location, "expected only one of `redirect`, `file` and `body`");
     }
-    let retry_after =
-        table.optional("retry_after", duration(Duration::from_secs(1)..=Duration::from_hours(24 * 7)));
+    let retry_after = RespondKeys::retry_after(&table);
     let except = table.or("except", Vec::new(), |_, node| networks::lists(reader, node));
     let is_redirect = table.entry("redirect").is_some();
     let (status, response) =
         if is_redirect { redirect_response(reader, &table)? } else { page_response(reader, &table)? };
-    Some(Respond { status, response, retry_after: retry_after.map(|wait| wait.value), except })
+    Some(Respond { status, response, retry_after, except })
 }
 
 fn redirect_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
@@ -203,8 +201,7 @@ fn redirect_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(Stat
 
 /// Reads a response with `file`, with `body`, or without a body.
 fn page_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
-    let inline =
-        table.optional("body", text).map(|body| Page { content_type: PLAIN_TEXT, body: body.value.into() });
+    let inline = RespondKeys::body(table).map(|body| Page { content_type: PLAIN_TEXT, body: body.into() });
     let page = table.optional("file", |_, node| read_page(reader, node)).map(|page| page.value).or(inline);
     let status = table.required("status", |diagnostics, node| page_status(diagnostics, node, page.is_some()));
     Some((status?.value, page.map_or(FixedResponse::Empty, FixedResponse::Page)))
@@ -219,7 +216,7 @@ fn redirect_status(diagnostics: &Diagnostics, node: &Node) -> Option<StatusCode>
 }
 
 fn page_status(diagnostics: &Diagnostics, node: &Node, has_body: bool) -> Option<StatusCode> {
-    match count(200..=599_u16)(diagnostics, node)? {
+    match count(STATUSES)(diagnostics, node)? {
         300..=399 => {
             diagnostics.error_with(node.location, "a redirect needs a target", "add `redirect = \"/new\"`");
         }
@@ -229,7 +226,25 @@ fn page_status(diagnostics: &Diagnostics, node: &Node, has_body: bool) -> Option
     None
 }
 
-const KEYS: &[Key] = &[key("status", "503"), keys("redirect file body retry_after except")];
+keys! {
+    /// The keys of `respond`.
+    pub(crate) struct RespondKeys;
+
+    /// The status. Required without `redirect`.
+    key status = integer(STATUSES).otherwise("307").example("503");
+    /// A path or URL that replaces the prefix, or new parts of the URL.
+    key redirect = text().also(table(RelocationKeys::KEYS));
+    /// An HTML, text, JSON or XML file of up to 64 KiB instead.
+    key file = text();
+    /// Plain text instead.
+    fn body: Option<String> = text().optional();
+    /// The value of `Retry-After`.
+    fn retry_after: Option<Duration> = duration(seconds(1)..=days(7)).optional();
+    /// The networks whose clients are served as usual.
+    key except = strings(networks::ITEMS_MAX);
+}
+
+const STATUSES: RangeInclusive<u16> = 200..=599;
 
 #[cfg(test)]
 mod tests {

@@ -4,12 +4,14 @@ use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostics, shortened};
+use graticule_node_reader::key;
+use graticule_node_reader::shape::Key;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::text;
 use http::uri::PathAndQuery;
 
 use super::explanation::{Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use super::shared::replace_prefix;
 use super::{Gate, GateRoute};
 use crate::effect::Effect;
@@ -18,10 +20,9 @@ use crate::effect::Effect;
 pub(super) struct Rewrite;
 
 impl RoutePolicy for Rewrite {
-    const KEY: &'static str = "rewrite";
+    const DECLARED: Key =
+        key!("rewrite", "Replaces the route's prefix in the path that backends get.", text().or_false());
     const SCOPE: Scope = Scope::Routes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.rewrite, Self::KEY, |node| read(section.diagnostics(), node));

@@ -1,23 +1,27 @@
 //! `rewrite_responses`: maps the paths in a backend's response back to those that clients use.
 
 use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, Headers};
+use graticule_node_reader::key;
+use graticule_node_reader::shape::Key;
 use graticule_node_reader::value_readers::boolean;
 use http::uri::Authority;
 
 use super::GateRoute;
 use super::explanation::Explanation;
 use super::rewrite::Rewrite;
-use super::route_policy::{Comparison, FormatRow, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Protection, RoutePolicy, Scope, Section};
 use crate::effect::Effect;
 
 /// The policy `rewrite_responses`. Its value is a boolean.
 pub(super) struct RewriteResponses;
 
 impl RoutePolicy for RewriteResponses {
-    const KEY: &'static str = "rewrite_responses";
+    const DECLARED: Key = key!(
+        "rewrite_responses",
+        "Reverses `rewrite` in redirects and cookies.",
+        boolean().otherwise("as on the route above, or off")
+    );
     const SCOPE: Scope = Scope::Routes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         let Some(written) = section.table.optional(Self::KEY, boolean) else { return };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostics, shortened};
+use graticule_node_reader::shape::Key;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
@@ -15,14 +16,12 @@ use super::shared::GateReader;
 use super::{Depths, Gate, GateRoute, Inherited, Written};
 use crate::effect::Effect;
 
-/// A key that routes can have. No item has a default, so that a new policy must answer every question.
+/// A key that routes can have. No answer has a default, so that a new policy must answer every question.
 pub(super) trait RoutePolicy {
-    const KEY: &'static str;
+    /// The declaration of its key, made with [`key!`](graticule_node_reader::key!).
+    const DECLARED: Key;
+    const KEY: &'static str = Self::DECLARED.name;
     const SCOPE: Scope;
-    /// The [document format](crate::document::DocumentFormat) that has added the key; 7 for all keys of release 0.5.0.
-    const FORMAT: u32;
-    /// The keys within its table, whose kind is [`KEY`](Self::KEY). Empty if its value is not a table.
-    const INNER_KEYS: &'static [FormatRow];
 
     /// Reads the key, if `section` has it, into `route`, which has inherited the tables above it. Most policies
     /// call [`Section::replace`].
@@ -46,10 +45,6 @@ pub(crate) enum Scope {
     TenantAndRoutes,
     Routes,
 }
-
-/// The format that has added keys, the kinds of tables that have them, and the keys. `KEY:KIND` leads to a table or
-/// a list of tables, `*` stands for any name, and the kind `free` has any keys. Rows of released formats never change.
-pub(crate) type FormatRow = (u32, &'static str, &'static str);
 
 /// How a policy takes part in the analysis of lost protections.
 #[derive(Clone, Copy)]
@@ -148,8 +143,7 @@ impl<'s> Section<'s> {
 pub(crate) struct Declaration {
     pub(crate) key: PolicyKey,
     pub(crate) scope: Scope,
-    pub(crate) format: u32,
-    pub(crate) inner_keys: &'static [FormatRow],
+    pub(crate) declared: Key,
     pub(crate) read: fn(Section<'_>, &mut GateRoute),
     pub(crate) protection: fn() -> Protection,
     pub(super) explain: fn(&mut Explanation<'_>),
@@ -160,8 +154,7 @@ impl Declaration {
         Self {
             key: PolicyKey { name: P::KEY, effect: P::effect },
             scope: P::SCOPE,
-            format: P::FORMAT,
-            inner_keys: P::INNER_KEYS,
+            declared: P::DECLARED,
             read: P::read,
             protection: P::protection,
             explain: P::explain,

@@ -20,7 +20,7 @@ pub use feed::{Feed, FeedLists, FeedName, FeedStage};
 pub use feed_text::{FeedError, parse_feed};
 pub use file_reader::DescriptionUse;
 pub use header_names::is_managed_header;
-pub(crate) use header_names::{has_name, header_name, is_interpreted_header};
+pub(crate) use header_names::{has_name, header_name, is_interpreted_header, written_header_name};
 pub(crate) use list_file::without_comment;
 pub use network_list::NetworkList;
 pub use own_response::{OwnResponse, Page, RequestUrl};

@@ -5,10 +5,12 @@ use std::fmt;
 use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, Headers};
 use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
-use graticule_node_reader::diagnostics::{Diagnostics, shortened};
-use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::keys;
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, count, one_of, text};
+use graticule_node_reader::value_readers::text;
 use http::uri::{Authority, PathAndQuery};
 
 use super::path_template::{PathTemplate, fullest_form};
@@ -39,7 +41,7 @@ pub struct Relocation {
 }
 
 #[derive(Debug, Clone)]
-enum NewPath {
+pub(crate) enum NewPath {
     /// It replaces the prefix of the route or rule, and has no trailing `/`.
     Prefix(Box<str>),
     Whole(Box<str>),
@@ -164,8 +166,8 @@ pub(crate) fn read(diagnostics: &Diagnostics, node: &Node, path_regex: Option<&R
     if node.as_table().is_none() {
         return Some(UrlRewrite { host: None, path: Some(new_prefix(diagnostics, node)?), template: None });
     }
-    let table = open(diagnostics, node, REWRITE_KEYS)?;
-    let host = table.optional("host", host).map(|host| host.value);
+    let table = open(diagnostics, node, RewriteKeys::KEYS)?;
+    let host = RewriteKeys::host(&table).map(|host| host.value);
     if let (Some(entry), None) = (table.entry("path"), table.entry("prefix"))
         && PathTemplate::is_in(&entry.node)
     {
@@ -177,17 +179,17 @@ pub(crate) fn read(diagnostics: &Diagnostics, node: &Node, path_regex: Option<&R
 
 /// Reads a `redirect` that is a table.
 pub(super) fn read_relocation(diagnostics: &Diagnostics, node: &Node) -> Option<Relocation> {
-    let table = open(diagnostics, node, RELOCATION_KEYS)?;
-    let host = table.optional("host", host);
+    let table = open(diagnostics, node, RelocationKeys::KEYS)?;
+    let host = RewriteKeys::host(&table);
     if let Some(host) = host.as_ref().filter(|host| host.value.port().is_some()) {
         diagnostics.error_with(host.location, "expected a host without a port", "write the port in `port`");
     }
     Some(Relocation {
-        scheme: table.optional("scheme", one_of(Scheme::KEYWORDS)).map(|scheme| scheme.value),
+        scheme: RelocationKeys::scheme(&table),
         host: host.map(|host| host.value),
-        port: table.optional("port", count(1..=u16::MAX)).map(|port| port.value),
+        port: RelocationKeys::port(&table),
         path: new_path(&table),
-        trailing_slash: table.optional("trailing_slash", boolean).map(|has_slash| has_slash.value),
+        trailing_slash: RelocationKeys::trailing_slash(&table),
     })
 }
 
@@ -204,12 +206,12 @@ fn open<'d>(diagnostics: &'d Diagnostics, node: &'d Node, keys: &'d [Key]) -> Op
 }
 
 fn new_path(table: &Table<'_>) -> Option<NewPath> {
-    let prefix = table.optional("prefix", new_prefix);
-    let whole = table.optional("path", read_path);
+    let prefix = RewriteKeys::prefix(table);
+    let whole = RewriteKeys::path(table);
     if let (Some(_), Some(whole)) = (&prefix, &whole) {
         table.diagnostics().error(whole.location, "expected only one of `prefix` and `path`");
     }
-    prefix.map(|prefix| prefix.value).or(whole.map(|path| NewPath::Whole(path.value.into())))
+    prefix.or(whole.map(|path| NewPath::Whole(path.value.into())))
 }
 
 fn new_prefix(diagnostics: &Diagnostics, node: &Node) -> Option<NewPath> {
@@ -230,5 +232,28 @@ fn host(diagnostics: &Diagnostics, node: &Node) -> Option<Authority> {
     host
 }
 
-const REWRITE_KEYS: &[Key] = &[keys("prefix path host")];
-const RELOCATION_KEYS: &[Key] = &[keys("scheme host port prefix path trailing_slash")];
+keys! {
+    /// The keys of a content rule's `rewrite`.
+    pub(crate) struct RewriteKeys;
+
+    /// Replaces the matched prefix of the path.
+    fn prefix: Option<NewPath> = string(new_prefix).optional();
+    /// Replaces the whole path. `$1` is a group of `path_regex`.
+    fn path: Option<Located<String>> = string(read_path).located();
+    /// The new host.
+    fn host: Option<Located<Authority>> = string(host).located();
+}
+
+keys! {
+    /// The keys of a `redirect`.
+    pub(super) struct RelocationKeys;
+
+    /// The new scheme.
+    fn scheme: Option<Scheme> = one_of(Scheme::KEYWORDS).optional();
+    use RewriteKeys::{host};
+    /// The new port.
+    fn port: Option<u16> = integer(1..=u16::MAX).optional();
+    use RewriteKeys::{prefix, path};
+    /// Adds or removes a `/` at the end of the path.
+    fn trailing_slash: Option<bool> = boolean().otherwise("neither");
+}

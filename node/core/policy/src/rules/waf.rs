@@ -4,15 +4,12 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, optional, settings};
-use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{
-    boolean, count, duration, mismatch, one_of, parsed, size, values,
-};
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::value_readers::mismatch;
+use graticule_node_reader::{key, keys};
 
 use super::explanation::{APPLIES, Explanation, Phase};
-use super::route_policy::{Comparison, FormatRow, Loss, Protection, RoutePolicy, Scope, Section};
+use super::route_policy::{Comparison, Loss, Protection, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 use crate::digest::{Canonical, Digest};
 use crate::effect::Effect;
@@ -23,36 +20,41 @@ mod rule_range;
 pub use field::{FieldKind, WafField};
 pub use rule_range::RuleRange;
 
-settings! {
+keys! {
     /// The firewall of a route.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Waf {
-        /// `false` in detection mode, which refuses nothing.
-        blocks: bool = default(Self::DEFAULT.blocks, one_of(&[("block", true), ("detect", false)])) => "mode";
-        paranoia: u8 = default(Self::DEFAULT.paranoia, count(1..=4));
-        /// The lowest score that is refused.
-        threshold: u32 = default(Self::DEFAULT.threshold, count(1..=10_000));
-        skip_rules: BTreeSet<RuleRange> = default(BTreeSet::new(), rule_range::read);
-        skip_fields: BTreeSet<WafField> = default(BTreeSet::new(), fields);
-        inspects_body: bool = default(Self::DEFAULT.inspects_body, boolean) => "body";
-        /// Limits whole bodies. Without it, only what is inspected has a limit, and files have none.
-        body_bytes_max: Option<u32> = optional(size(1..=1 << 20));
-        /// How long a request waits for its turn, and again for its verdict.
-        timeout: Duration = default(Self::DEFAULT.timeout, duration(Duration::from_millis(10)..=Self::TIMEOUT_MAX));
-        /// Whether requests pass while all engines are down.
-        fails_open: bool =
-            default(Self::DEFAULT.fails_open, one_of(&[("refuse", false), ("allow", true)])) => "on_failure";
+        /// `detect` records results, but refuses nothing.
+        // `false` in detection mode, which refuses nothing.
+        pub blocks as "mode": bool = one_of(&[("block", true), ("detect", false)]).or(Self::DEFAULT.blocks);
+        /// Higher levels add rules, and cause more false positives.
+        pub paranoia: u8 = integer(1..=4).or(Self::DEFAULT.paranoia);
+        /// The lowest score that is blocked.
+        pub threshold: u32 = integer(1..=10_000).or(Self::DEFAULT.threshold);
+        /// Rule ids to ignore, or ranges such as `942000-942999`.
+        pub skip_rules: BTreeSet<RuleRange> = rule_range::form().or_default();
+        /// The fields whose values are not inspected.
+        pub skip_fields: BTreeSet<WafField> = values(64, parsed::<WafField>())
+            .then(|_, _, fields| Some(BTreeSet::from_iter(fields)))
+            .or_default();
+        /// Inspects the body too.
+        pub inspects_body as "body": bool = boolean().or(Self::DEFAULT.inspects_body);
+        /// The largest body or gRPC message.
+        // Limits whole bodies. Without it, only what is inspected has a limit, and files have none.
+        pub body_bytes_max: Option<u32> = size(1..=1 << 20).otherwise("128 KiB, plus files of any size");
+        /// The wait in the queue, and again at the engine.
+        pub timeout: Duration = duration(millis(10)..=Self::TIMEOUT_MAX).or(Self::DEFAULT.timeout);
+        /// What happens to requests while all engines are down.
+        // `true` lets them pass.
+        pub fails_open as "on_failure": bool =
+            one_of(&[("refuse", false), ("allow", true)]).or(Self::DEFAULT.fails_open);
     }
 }
 
 impl RoutePolicy for Waf {
-    const KEY: &'static str = "waf";
+    const DECLARED: Key =
+        key!("waf", "The web application firewall.", table(Self::KEYS).also(words([true, false])));
     const SCOPE: Scope = Scope::TenantAndRoutes;
-    const FORMAT: u32 = 7;
-    const INNER_KEYS: &'static [FormatRow] = &[
-        (7, "waf", "mode paranoia threshold skip_rules skip_fields body body_bytes_max timeout"),
-        (7, "waf", "on_failure"),
-    ];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.waf, Self::KEY, |node| {
@@ -248,12 +250,6 @@ impl Gate {
 fn blocking(route: &GateRoute) -> Option<&Waf> {
     route.waf.as_ref().map(|written| &written.table).filter(|waf| waf.blocks)
 }
-
-fn fields(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<WafField>> {
-    values(SKIPPED_FIELDS_MAX, parsed::<WafField>)(diagnostics, node).map(BTreeSet::from_iter)
-}
-
-const SKIPPED_FIELDS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {

@@ -76,7 +76,7 @@ impl Connections {
         let connecting = async {
             let (stream, close_mode) = self.world.net.connect_resettable(address).await?;
             let socket = Socket::new(stream, close_mode);
-            if target.pool.proxy_protocol {
+            if target.pool.options.proxy_protocol {
                 socket.write(proxy_protocol::encode(Some(addresses)).into()).await?;
             }
             Ok(socket)

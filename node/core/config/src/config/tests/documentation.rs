@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_reader::table_reader::Key;
+use graticule_node_reader::forms;
 
 use super::*;
 
@@ -29,21 +29,9 @@ fn documented_settings() -> Vec<(&'static str, &'static str, &'static str)> {
 
 /// Returns the keys that a table may have.
 fn known_keys(table: &str) -> BTreeSet<String> {
-    let names = |keys: &[Key]| keys.iter().flat_map(Key::names).map(str::to_owned).collect();
-    match table {
-        "" => names(NodeConfig::KEYS),
-        "ingress" => names(IngressConfig::KEYS),
-        "ingress.limits" => names(IngressLimits::KEYS),
-        "ingress.http2" => names(Http2Limits::KEYS),
-        "archive" => names(ArchiveConfig::KEYS),
-        "otlp" => names(OtlpTable::KEYS),
-        // The error for an unknown key lists the others, unless there are too many.
-        _ => {
-            let (_, found) = parse_with(MINIMAL, &[(&format!("{table}.?"), "")]);
-            let (_, list) = found.split_once("there is ").unwrap();
-            list.lines().next().unwrap().split('`').skip(1).step_by(2).map(str::to_owned).collect()
-        }
-    }
+    let names = table.split('.').filter(|name| !name.is_empty());
+    let shape = names.fold(forms::table(NodeConfig::KEYS), |outer, name| outer.of_key(name).unwrap());
+    shape.keys.iter().map(|key| key.name.to_owned()).collect()
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::mem::discriminant;
 
+use graticule_node_reader::plain_value::{PlainKey, PlainValue};
+
 use super::part::{Part, duration, value};
 use crate::policy::{
     Backend, BackendAuthorities, BackendTls, Balance, CheckKind, Digest, EjectionRule, HashKey, HeaderCase,
@@ -23,17 +25,16 @@ pub(super) fn description(pool: &Pool) -> Part {
         connect_timeout,
         response_timeout: _,
         header_case,
-        buffer_body_bytes_max,
-        proxy_protocol,
         wait_for_backends,
         headers,
         affinity_cookie,
         session_header,
-        upgrade_timeout,
+        options,
     } = pool;
     let secrets = headers.iter().flat_map(|headers| &headers.secrets);
     Part::default()
         .with_all(backends.iter().map(backend))
+        .with_all(options.plain_keys().filter_map(option))
         .with("balance", value(method(balance)))
         .with("hash", balance.hash_key().map(hash))
         .with("protocol", value(if *protocol == Protocol::Http2 { "http2" } else { "http1" }))
@@ -41,8 +42,6 @@ pub(super) fn description(pool: &Pool) -> Part {
         .with("connect_timeout", duration(*connect_timeout))
         .with("response_timeout", duration(pool.response_timeout()))
         .with("header_case", (*header_case == HeaderCase::Preserve).then(|| value("preserve")))
-        .with("buffer_body_bytes_max", (*buffer_body_bytes_max > 0).then(|| value(buffer_body_bytes_max)))
-        .with("proxy_protocol", proxy_protocol.then(|| value("true")))
         .with("wait_for_backends", wait_for_backends.map(duration))
         .with("host", headers.as_ref().and_then(|headers| headers.host.as_ref()).map(value))
         .with_all(secrets.map(|(header, secret)| (format!("secret header {header}"), value(secret.name()))))
@@ -55,13 +54,26 @@ pub(super) fn description(pool: &Pool) -> Part {
             affinity_cookie.as_ref().map(|cookie| value(&cookie.line(&cookie.name, false))),
         )
         .with("session_header", session_header.as_ref().map(|header| value(&header.name)))
-        .with("upgrade_timeout", upgrade_timeout.map(duration))
         .with("idle_timeout", duration(*idle_timeout))
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
         .with("ejection", ejection.map(self::ejection))
         .with("slow_start", (!slow_start.is_zero()).then(|| duration(*slow_start)))
         .with("limits", self::limits(*limits))
         .with("retry", self::retry(*retry))
+}
+
+/// An option that is off by default is added or removed. Others have one value instead of another.
+fn option(key: PlainKey) -> Option<(String, Part)> {
+    let is_default = !key.is_set();
+    let part = match key.value {
+        PlainValue::Unset => return None,
+        PlainValue::Flag(false) | PlainValue::Number(0) if is_default => return None,
+        PlainValue::Flag(flag) => value(&flag),
+        PlainValue::Number(number) => value(&number),
+        PlainValue::Duration(time) => duration(time),
+        PlainValue::Text(text) => value(&text),
+    };
+    Some((key.name.to_owned(), part))
 }
 
 fn backend(backend: &Backend) -> (String, Part) {

@@ -1,17 +1,18 @@
 //! `[dns]` in a fleet document.
 
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, key};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{distinct, list, mismatch, non_empty, parsed};
+use graticule_node_reader::value_readers::{distinct, mismatch, parsed};
 
 use crate::digest::Canonical;
 use crate::policy::{DnsZone, HostPattern};
 
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<DnsZone> {
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let zone = table.required("zone", domain_name);
-    let servers = table.required("name_servers", non_empty(list(NAME_SERVERS_MAX, domain_name)))?.value;
+    let table = Table::open(diagnostics, node, ZoneKeys::KEYS)?;
+    let zone = ZoneKeys::zone(&table);
+    let servers = ZoneKeys::name_servers(&table)?;
     let zone = zone?;
     if zone.value.len() > ZONE_BYTES_MAX {
         let help = format!("choose a name of at most {ZONE_BYTES_MAX} bytes");
@@ -47,9 +48,17 @@ pub(super) fn canonical(fleet: Canonical, zone: &DnsZone) -> Canonical {
     fleet.text("dns").text(&zone.name).set(zone.name_servers.iter().map(|name| Canonical::of(name)))
 }
 
-const KEYS: &[Key] =
-    &[key("zone", "\"edge.example.net\""), key("name_servers", "[\"ns1.example.net\", \"ns2.example.net\"]")];
-const NAME_SERVERS_MAX: usize = 8;
+keys! {
+    /// The keys of `[dns]`.
+    pub(super) struct ZoneKeys;
+
+    /// The domain that is delegated to the fleet.
+    fn zone: Option<Located<String>> = string(domain_name).located().required("\"edge.example.net\"");
+    /// The names in the NS records of the parent zone.
+    fn name_servers: Option<Vec<Located<String>>> =
+        list(8, string(domain_name)).non_empty().required("[\"ns1.example.net\", \"ns2.example.net\"]");
+}
+
 /// Leaves room for the challenge label, the longest id, and their dots.
 const ZONE_BYTES_MAX: usize = HostPattern::BYTES_MAX - DnsZone::CHALLENGE_LABEL.len() - 63 - 2;
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::network_readers::network_set;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{duration, file_path, text};
+use graticule_node_reader::value_readers::text;
 
 use crate::digest::Canonical;
 use crate::policy::Feed;
@@ -24,12 +24,12 @@ pub(super) fn read(fleet: &Table<'_>) -> Vec<Feed> {
 
 fn feed(diagnostics: &Diagnostics, entry: &Entry) -> Option<Feed> {
     let name = name(diagnostics, entry);
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let url = table.required("url", url);
-    let ca = table.optional("ca", |_, node| file_path(diagnostics, node.location, &text(diagnostics, node)?));
-    let refresh = table.or("refresh", Duration::from_hours(1), duration(REFRESH_MIN..=REFRESH_MAX));
-    let except = table.or("except", NetworkSet::default(), network_set);
-    Some(Feed { name: name?, url: url?.value, refresh, ca: ca.map(|ca| ca.value), except })
+    let table = Table::open(diagnostics, &entry.node, FeedKeys::KEYS)?;
+    let url = FeedKeys::url(&table);
+    let ca = FeedKeys::ca(&table);
+    let refresh = FeedKeys::refresh(&table);
+    let except = FeedKeys::except(&table);
+    Some(Feed { name: name?, url: url?, refresh, ca, except })
 }
 
 /// The error quotes nothing, because the query can contain a key.
@@ -51,7 +51,18 @@ pub(super) fn canonical(feed: &Feed) -> Canonical {
         .text(&feed.except.to_string())
 }
 
-const KEYS: &[Key] = &[key("url", "\"https://lists.example/drop.txt\""), keys("refresh ca except")];
-const FEEDS_MAX: usize = 32;
-const REFRESH_MIN: Duration = Duration::from_secs(1);
-const REFRESH_MAX: Duration = Duration::from_hours(7 * 24);
+keys! {
+    /// The keys of a feed.
+    pub(super) struct FeedKeys;
+
+    /// The HTTPS URL of the list.
+    fn url: Option<IssuerUrl> = string(url).required("\"https://lists.example/drop.txt\"");
+    /// The time between fetches.
+    fn refresh: Duration = duration(seconds(1)..=days(7)).or(hours(1)).keep_spelling();
+    /// The file of CA certificates for `url`.
+    fn ca: Option<Box<str>> = file().otherwise("public CAs");
+    /// Networks that never count as listed.
+    fn except: NetworkSet = network_set().or_default();
+}
+
+pub(super) const FEEDS_MAX: usize = 32;

@@ -84,5 +84,5 @@ fn json(diagnostics: &Diagnostics, node: &Node) -> Option<serde_json::Value> {
 }
 
 const FIXED: [&str; 4] = ["input", "messages", "model", "stream"];
-const EDITS_MAX: usize = 64;
+pub(super) const EDITS_MAX: usize = 64;
 const DEPTH_MAX: usize = 4;

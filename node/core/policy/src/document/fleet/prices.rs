@@ -2,13 +2,14 @@
 
 use graticule_node_base::cost::{Cost, Prices, TierFactors};
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::parsed;
 
 /// `target` is `PROVIDER/MODEL`.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node, target: &str) -> Option<Prices> {
-    let table = Table::open(diagnostics, node, KEYS)?;
+    let table = Table::open(diagnostics, node, PriceKeys::KEYS)?;
     let input = table.required("input", |_, node| price(diagnostics, node, "input", target))?.value;
     let price_or =
         |key: &str, default: Cost| table.or(key, default, |_, node| price(diagnostics, node, key, target));
@@ -35,8 +36,8 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, target: &str) -> Opti
         audio_output: price_or("audio_output", output),
         image_output: price_or("image_output", output),
         web_search: price_or("web_search", Cost(0)),
-        audio_minute: table.or("audio_minute", Cost(0), decimal),
-        tiers: table.or("tiers", TierFactors::default(), tiers),
+        audio_minute: PriceKeys::audio_minute(&table),
+        tiers: PriceKeys::tiers(&table),
     })
 }
 
@@ -60,7 +61,7 @@ fn price(diagnostics: &Diagnostics, node: &Node, key: &str, target: &str) -> Opt
 }
 
 fn tiers(diagnostics: &Diagnostics, node: &Node) -> Option<TierFactors> {
-    let table = Table::open(diagnostics, node, TIER_KEYS)?;
+    let table = Table::open(diagnostics, node, TierKeys::KEYS)?;
     Some(TierFactors::new(|tier| table.optional(tier.name(), decimal).map(|at| at.value)))
 }
 
@@ -74,12 +75,50 @@ fn decimal(diagnostics: &Diagnostics, node: &Node) -> Option<Cost> {
         .ok()
 }
 
-const KEYS: &[Key] = &[
-    key("input", "\"2.50\""),
-    keys("cached_input cache_write cache_write_long audio_input image_input"),
-    keys("output audio_output image_output web_search audio_minute tiers"),
-];
-const TIER_KEYS: &[Key] = &[keys("flex scale priority ultrafast")];
+keys! {
+    /// The keys of prices.
+    pub(super) struct PriceKeys;
+
+    /// The price of a million prompt tokens.
+    key input = decimal_number().required("\"2.50\"");
+    /// The price of tokens read from the provider's cache.
+    key cached_input = decimal_number().otherwise("`input`");
+    /// The price of tokens written to that cache.
+    key cache_write = decimal_number().otherwise("`input`");
+    /// The price of writes that are kept for an hour.
+    key cache_write_long = decimal_number().otherwise("derived from `cache_write`");
+    /// The price of audio tokens in the prompt.
+    key audio_input = decimal_number().otherwise("`input`");
+    /// The price of image tokens in the prompt.
+    key image_input = decimal_number().otherwise("`input`");
+    /// The price of a million output tokens.
+    key output = decimal_number().optional().implied("0");
+    /// The price of audio tokens in the output.
+    key audio_output = decimal_number().otherwise("`output`");
+    /// The price of image tokens in the output.
+    key image_output = decimal_number().otherwise("`output`");
+    /// The price of a thousand hosted web searches.
+    key web_search = decimal_number().optional().implied("0");
+    /// The price of a minute of a recording.
+    fn audio_minute: Cost = custom(decimal, decimal_number).or(Cost(0)).implied("0");
+    /// Multipliers of all token prices, by service tier.
+    fn tiers: TierFactors = custom(tiers, || table(TierKeys::KEYS)).or_default();
+}
+
+keys! {
+    /// The keys of `tiers`.
+    struct TierKeys;
+
+    /// The multiplier for `flex`.
+    key flex = decimal_number();
+    /// The multiplier for `scale`.
+    key scale = decimal_number();
+    /// The multiplier for `priority` and `fast`.
+    key priority = decimal_number();
+    /// The multiplier for `ultrafast`.
+    key ultrafast = decimal_number();
+}
+
 /// 0.001. In dollars or euros, no model costs so much for one token, or so little for a million.
 const TOKEN_PRICE_MIN: Cost = Cost(1_000_000);
 /// 0.0001, because reading from a cache can cost less than a tenth of other input.

@@ -3,10 +3,11 @@
 use graticule_node_base::envelope::Envelope;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::url::IssuerUrl;
-use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
+use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{one_of, text};
+use graticule_node_reader::value_readers::text;
 
 use crate::policy::{BackendAuthorities, Cloud, CloudAccess};
 
@@ -32,7 +33,7 @@ pub(super) struct WrittenUrl<'u> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Vertex,
     Bedrock,
     Azure,
@@ -46,7 +47,7 @@ pub(super) fn read(
 ) -> Option<Addressing> {
     let kind = match table.entry("cloud") {
         None => None,
-        Some(_) => Some(table.optional("cloud", one_of(KINDS))?.value),
+        Some(_) => Some(CloudKeys::cloud(table)?),
     };
     for (key, applies, needed) in [
         ("region", kind == Some(Kind::Bedrock), "`cloud = \"bedrock\"`"),
@@ -75,7 +76,7 @@ pub(super) fn read(
         Some(Kind::Bedrock) => bedrock(table, api, url, plain)?,
         Some(Kind::Azure) => (Cloud::Azure, azure(table, api, url, plain)),
     };
-    let token_url = table.optional("token_url", token_url).map(|at| at.value);
+    let token_url = CloudKeys::token_url(table);
     Some(Addressing { access: Some(CloudAccess { cloud, token_url, authorities }), ..addressing })
 }
 
@@ -144,7 +145,7 @@ fn azure(table: &Table<'_>, api: ModelApi, url: WrittenUrl<'_>, plain: Addressin
             help,
         );
     }
-    let Some(version) = table.optional("api_version", token) else {
+    let Some(version) = CloudKeys::api_version(table) else {
         return Addressing { base_path: versioned(url.path, "/openai"), key_header: "api-key", ..plain };
     };
     if url.path.ends_with("/v1") {
@@ -191,6 +192,20 @@ fn token_url(diagnostics: &Diagnostics, node: &Node) -> Option<IssuerUrl> {
         diagnostics.error_with(node.location, message, "`http://` is only for this machine");
     }
     url
+}
+
+keys! {
+    /// The keys of a provider that concern its cloud.
+    pub(super) struct CloudKeys;
+
+    /// The cloud whose addressing and credentials it uses.
+    fn cloud: Option<Kind> = one_of(KINDS).optional();
+    /// The AWS region in Bedrock's signatures.
+    key region = text().otherwise("from the host");
+    /// A dated version of Azure's API, such as `2024-10-21`.
+    fn api_version: Option<Located<Box<str>>> = string(token).located();
+    /// The cloud's token service.
+    fn token_url: Option<IssuerUrl> = string(token_url).otherwise("the public one");
 }
 
 const KINDS: &[(&str, Kind)] =

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use graticule_geo::{Country, CountrySets, KnownPlace, Label, Place};
 use graticule_node_base::cost::Prices;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{non_empty, values};
 
@@ -140,7 +141,7 @@ impl Site<'_> {
             );
             return None;
         }
-        let table = Table::open(diagnostics, &entry.node, KEYS)?;
+        let table = Table::open(diagnostics, &entry.node, ListedModelKeys::KEYS)?;
         let target = format!("{}/{name}", self.name);
         let mut places = self.places.to_vec();
         places.extend(KnownPlace::for_models(self.is_azure).filter(|place| place.is_named_by(name)));
@@ -217,5 +218,20 @@ fn named_countries(diagnostics: &Diagnostics, node: &Node, sets: &CountrySets) -
     )
 }
 
-const KEYS: &[Key] = &[keys("countries prices drop set accepts")];
-const MODELS_MAX: usize = 1_024;
+keys! {
+    /// The keys of one of a provider's models.
+    pub(super) struct ListedModelKeys;
+
+    /// Where this model processes prompts.
+    key countries = strings(TenantDocument::PLACES_MAX).otherwise("the provider's");
+    /// The model's prices.
+    key prices = table(prices::PriceKeys::KEYS);
+    /// Parameters to remove from requests; `a.b` is a nested one.
+    key drop = strings(parameter_edits::EDITS_MAX);
+    /// Parameters to set in requests.
+    key set = map(parameter_edits::EDITS_MAX, any_json());
+    /// What requests to this model may contain.
+    key accepts = table(accepts::AcceptsKeys::KEYS);
+}
+
+pub(super) const MODELS_MAX: usize = 1_024;

@@ -8,23 +8,23 @@ use graticule_node_base::cost::Prices;
 use graticule_node_base::model::{ModelApi, ModelFormat, ModelFormats};
 use graticule_node_http::url::BaseUrl;
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{
-    boolean, distinct, duration, file_path, list, non_empty, one_of, parsed, text, values,
-};
+use graticule_node_reader::value_readers::{distinct, text};
 use http::uri::Authority;
 
 use super::FleetDocument;
-use super::provider_cloud::{self, WrittenUrl};
-use super::provider_models::{Site, countries};
+use super::provider_cloud::{self, CloudKeys, WrittenUrl};
+use super::provider_models::{ListedModelKeys, MODELS_MAX, Site, countries};
 use crate::digest::Canonical;
+use crate::document::tenant::TenantDocument;
 use crate::policy::{
     Accepts, Backend, BackendAuthorities, BackendHost, BackendTls, Cloud, CloudAccess, Digest, HostPattern,
     Pool, PoolLimits, Provider, ProviderName, SecretId, TenantId,
 };
 use crate::rules::shared::canonical_text;
-use crate::rules::shared::header_name;
+use crate::rules::shared::written_header_name;
 
 /// A provider with the pool that every region has for it.
 #[derive(Debug, Clone)]
@@ -43,23 +43,22 @@ pub(super) fn read(fleet: &Table<'_>, sets: &CountrySets) -> Vec<ProviderDocumen
 
 fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Option<ProviderDocument> {
     let name = name::<ProviderName>(diagnostics, entry);
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let api = table.required("api", one_of(APIS));
-    let formats = table.optional("formats", non_empty(values(FORMATS.len(), one_of(FORMATS))));
-    let url = table.required("url", Url::read);
+    let table = Table::open(diagnostics, &entry.node, ProviderKeys::KEYS)?;
+    let api = ProviderKeys::api(&table);
+    let formats = ProviderKeys::formats(&table);
+    let url = ProviderKeys::url(&table);
     let countries = table.required("countries", |_, node| countries(diagnostics, node, sets));
-    let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
-    let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
-    let key = table.optional("key", key_file).map(|at| at.value);
-    let key_header = table
-        .optional("key_header", |_, node| header_name(diagnostics, &text(diagnostics, node)?, node.location));
-    let legacy_chat = table.optional("legacy_chat", boolean).map(|at| at.value);
+    let labels = ProviderKeys::labels(&table);
+    let tenants = ProviderKeys::tenants(&table);
+    let key = ProviderKeys::key(&table);
+    let key_header = ProviderKeys::key_header(&table);
+    let legacy_chat = ProviderKeys::legacy_chat(&table);
     let mut prices = table.or("prices", BTreeMap::new(), |_, node| prices(diagnostics, node, &entry.key));
 
     let Located { value: url, location } = url?;
     let pool = Located { value: Box::new(url.pool(&table)), location: entry.location };
     let name = name?;
-    let api = api?.value;
+    let api = api?;
     let written = WrittenUrl { host: url.authority.host(), path: &url.path, location };
     let authorities =
         pool.value.tls.as_ref().map_or(BackendAuthorities::Public, |tls| tls.authorities.clone());
@@ -96,7 +95,7 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
         key_tag: key_tag(key.as_deref(), addressing.access.as_ref()),
         name,
         api,
-        formats: formats.map_or(usual_formats, |at| at.value.into_iter().collect()),
+        formats: formats.map_or(usual_formats, ModelFormats::from_iter),
         url: url.written,
         authority: url.authority,
         base_path: addressing.base_path,
@@ -106,9 +105,9 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
         countries: countries.0,
         further_places,
         labels,
-        tenants: tenants.map(|at| distinct(diagnostics, at.value, TenantId::as_str)),
+        tenants: tenants.map(|tenants| distinct(diagnostics, tenants, TenantId::as_str)),
         key,
-        key_header: key_header.map_or_else(|| addressing.key_header.into(), |at| at.value),
+        key_header: key_header.unwrap_or_else(|| addressing.key_header.into()),
         legacy_chat,
         accepts,
         prices,
@@ -128,7 +127,7 @@ fn key_tag(key: Option<&str>, access: Option<&CloudAccess>) -> u64 {
     Canonical::of("provider-key/1").maybe(key.map(Canonical::of)).maybe(access).digest().prefix()
 }
 
-struct Url {
+pub(super) struct Url {
     written: Box<str>,
     authority: Authority,
     path: Box<str>,
@@ -178,8 +177,7 @@ impl Url {
 
     fn pool(&self, table: &Table<'_>) -> Pool {
         let diagnostics = table.diagnostics();
-        let ca =
-            table.optional("ca", |_, node| file_path(diagnostics, node.location, &text(diagnostics, node)?));
+        let ca = ProviderKeys::ca(table);
         if self.server_name.is_none()
             && let Some(ca) = &ca
         {
@@ -191,12 +189,11 @@ impl Url {
         }
         let authorities = ca.map_or(BackendAuthorities::Public, |at| BackendAuthorities::File(at.value));
         let tls = |name| BackendTls { name, authorities, client_certificate: None };
-        let timeouts = Duration::from_millis(1)..=Duration::from_hours(1);
         Pool {
             backends: vec![self.backend.clone()],
             tls: self.server_name.clone().map(tls),
             connect_timeout: CONNECT_TIMEOUT,
-            response_timeout: Some(table.or("response_timeout", Duration::from_mins(10), duration(timeouts))),
+            response_timeout: Some(ProviderKeys::response_timeout(table)),
             limits: LIMITS,
             ..Pool::of([])
         }
@@ -238,14 +235,42 @@ fn prices(diagnostics: &Diagnostics, node: &Node, provider: &str) -> Option<BTre
     )
 }
 
-const KEYS: &[Key] = &[
-    key("api", "\"openai\""),
-    keys("formats accepts"),
-    key("url", "\"https://models.example/v1\""),
-    key("countries", "[\"set:EU\"]"),
-    keys("cloud region api_version token_url models"),
-    keys("key key_header legacy_chat labels tenants prices ca response_timeout"),
-];
+keys! {
+    /// The keys of a provider.
+    pub(super) struct ProviderKeys;
+
+    /// The provider's API.
+    fn api: Option<ModelApi> = one_of(APIS).required("\"openai\"");
+    /// The formats that it accepts; others are translated.
+    fn formats: Option<Vec<ModelFormat>> =
+        values(FORMATS.len(), one_of(FORMATS)).non_empty().otherwise("those of `api`");
+    /// What requests to its models may contain.
+    key accepts = table(super::accepts::AcceptsKeys::KEYS);
+    /// The base URL, before `/chat/completions` or `/messages`.
+    fn url: Option<Located<Url>> = string(Url::read).located().required("\"https://models.example/v1\"");
+    /// Where it processes prompts: `country:DE`, `set:EU` or `any`.
+    key countries = strings(TenantDocument::PLACES_MAX).required("[\"set:EU\"]");
+    use CloudKeys::{cloud, region, api_version, token_url};
+    /// Its models, by name.
+    key models = map(MODELS_MAX, table(ListedModelKeys::KEYS)).otherwise("any name");
+    /// The name of the key's file in `backends.secrets` of the nodes.
+    fn key: Option<Box<str>> = string(key_file).optional();
+    /// The header that carries the key.
+    fn key_header: Option<Box<str>> = string(written_header_name).otherwise("that of the API or cloud");
+    /// Whether it lacks `store` or `max_completion_tokens`.
+    fn legacy_chat: Option<bool> = boolean().otherwise("by the model's name");
+    /// Labels for residency rules, as on a region.
+    fn labels: Vec<Located<Label>> = list(FleetDocument::LABELS_MAX, parsed()).or_default();
+    /// The tenants that may use it.
+    fn tenants: Option<Vec<Located<TenantId>>> = list(10_000, parsed()).otherwise("all");
+    /// Prices, by model.
+    key prices = map(PRICES_MAX, table(super::prices::PriceKeys::KEYS));
+    /// The file of CA certificates for `url`.
+    fn ca: Option<Located<Box<str>>> = file().located().otherwise("public CAs");
+    /// The wait for a response, and between events of a stream.
+    fn response_timeout: Duration = duration(millis(1)..=hours(1)).or(minutes(10));
+}
+
 const APIS: &[(&str, ModelApi)] = &[("openai", ModelApi::OpenAi), ("anthropic", ModelApi::Anthropic)];
 const FORMATS: &[(&str, ModelFormat)] = &[
     ("chat", ModelFormat::Chat),
@@ -257,6 +282,5 @@ const ENDPOINTS: &[&str] = &["/chat/completions", "/embeddings", "/responses", "
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams last for minutes, and the slots of workers already keep tenants apart.
 const LIMITS: PoolLimits = PoolLimits { requests_max: Some(16_384), connecting_max: 4_096 };
-const PROVIDERS_MAX: usize = 128;
+pub(super) const PROVIDERS_MAX: usize = 128;
 const PRICES_MAX: usize = 1_024;
-const TENANTS_MAX: usize = 10_000;

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use graticule_geo::{Coordinates, Country, Label};
 use graticule_gossip_core::RegionName;
 use graticule_node_base::RegionSet;
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::Entry;
-use graticule_node_reader::value_readers::{country, distinct, list, number, parsed};
+use graticule_node_reader::value_readers::{country, distinct, parsed};
 
 use super::FleetDocument;
 use crate::digest::Canonical;
@@ -40,7 +41,7 @@ pub(super) fn read(table: &Table<'_>) -> Vec<PartialRegion> {
 
 fn region(diagnostics: &Diagnostics, entry: &Entry, is_only_region: bool) -> Option<PartialRegion> {
     let name = name(diagnostics, entry);
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let table = Table::open(diagnostics, &entry.node, RegionKeys::KEYS)?;
     // `ZZ` stands for an unknown country, which matters once there are regions to choose from.
     let is_unknown = table.entry("country").is_some_and(|entry| entry.node.as_text() == Some("ZZ"));
     let country = if is_only_region && is_unknown {
@@ -48,13 +49,11 @@ fn region(diagnostics: &Diagnostics, entry: &Entry, is_only_region: bool) -> Opt
     } else {
         table.required("country", country)
     };
-    let latitude = table.required("latitude", number(-90.0..=90.0));
-    let longitude = table.required("longitude", number(-180.0..=180.0));
-    let coordinates = latitude
-        .zip(longitude)
-        .and_then(|(latitude, longitude)| Coordinates::new(latitude.value, longitude.value).ok());
-    let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
-    let labels = distinct(diagnostics, labels, Label::as_str);
+    let latitude = RegionKeys::latitude(&table);
+    let longitude = RegionKeys::longitude(&table);
+    let coordinates =
+        latitude.zip(longitude).and_then(|(latitude, longitude)| Coordinates::new(latitude, longitude).ok());
+    let labels = distinct(diagnostics, RegionKeys::labels(&table), Label::as_str);
     Some(PartialRegion { name: name?, country: country.map(|at| at.value), coordinates, labels })
 }
 
@@ -76,5 +75,16 @@ pub(super) fn canonical(region: &Region) -> Canonical {
         .set(region.labels.iter().map(|label| Canonical::default().text(label.as_str())))
 }
 
-const KEYS: &[Key] =
-    &[key("country", "\"DE\""), key("latitude", "50.1"), key("longitude", "8.7"), keys("labels")];
+keys! {
+    /// The keys of a region.
+    pub(super) struct RegionKeys;
+
+    /// The country whose law applies, such as `DE`.
+    key country = text().required("\"DE\"");
+    /// Degrees north.
+    fn latitude: Option<f64> = number(-90..=90).required("50.1");
+    /// Degrees east.
+    fn longitude: Option<f64> = number(-180..=180).required("8.7");
+    /// Labels that rules select as `label:NAME`.
+    fn labels: Vec<Located<Label>> = list(FleetDocument::LABELS_MAX, parsed()).or_default();
+}

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::network_readers::network_set;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_base::network_set::NetworkSet;
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{
-    boolean, distinct, file_path, list, one_of, parsed, text, values,
-};
+use graticule_node_reader::value_readers::{distinct, file_path, text};
 
 use crate::digest::Canonical;
 use crate::document::Documents;
 use crate::document::tenant::pool::backend_pattern;
-use crate::policy::{BroadClaim, PlanName, Signer, TenantId};
+use crate::policy::{BackendPattern, BroadClaim, PlanName, Signer, TenantId};
 
 /// Reads the table of signers, ordered by name.
 pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
@@ -23,27 +23,23 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
     let mut keys = BTreeSet::new();
     let mut signer = |entry: &Entry| {
         let name = name(diagnostics, entry);
-        let table = Table::open(diagnostics, &entry.node, KEYS)?;
-        let key = table.required("key", parsed)?;
-        let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
-        let tenants = tenants.map(|tenants| distinct(diagnostics, tenants.value, TenantId::as_str));
-        let plans = table.optional("plans", list(Documents::PLANS_MAX, parsed));
-        let plans = plans.map(|plans| distinct(diagnostics, plans.value, PlanName::as_str));
-        let backend_networks = table.optional("backend_networks", network_set).map(|networks| networks.value);
-        let backends = table.optional("backends", values(BACKENDS_MAX, backend_pattern));
-        let backends = backends.map(|patterns| patterns.value.into_iter().collect());
-        let files = table.or("files", Vec::new(), list(FILES_MAX, file_or_directory));
-        let files = distinct(diagnostics, files, |path| &**path);
-        let may_claim = table.or("may_claim", Vec::new(), list(BROAD_CLAIMS.len(), one_of(&BROAD_CLAIMS)));
-        let may_claim = distinct(diagnostics, may_claim, |kind| kind.name());
-        let may_route = table.optional("may_route", boolean).filter(|flag| flag.value);
+        let table = Table::open(diagnostics, &entry.node, SignerKeys::KEYS)?;
+        let key = SignerKeys::key(&table)?;
+        let tenants =
+            SignerKeys::tenants(&table).map(|tenants| distinct(diagnostics, tenants, TenantId::as_str));
+        let plans = SignerKeys::plans(&table).map(|plans| distinct(diagnostics, plans, PlanName::as_str));
+        let backend_networks = SignerKeys::backend_networks(&table);
+        let backends = SignerKeys::backends(&table).map(BTreeSet::from_iter);
+        let files = distinct(diagnostics, SignerKeys::files(&table), |path| &**path);
+        let may_claim = distinct(diagnostics, SignerKeys::may_claim(&table), |kind| kind.name());
+        let may_route = SignerKeys::may_route(&table).filter(|flag| flag.value);
         if let Some(flag) = &may_route
             && (table.entry("plans").is_none() || table.entry("backends").is_none())
         {
             let help = "add them, such as `plans = [\"default\"]` and `backends = [\"kubernetes:*\"]`";
             diagnostics.error_with(flag.location, "`may_route` needs `plans` and `backends`", help);
         }
-        let retired = table.or("retired", false, boolean);
+        let retired = SignerKeys::retired(&table);
         if !keys.insert(key.value) {
             diagnostics.error(key.location, "another signer has the same key");
         }
@@ -103,20 +99,37 @@ pub(super) fn canonical(signer: &Signer) -> Canonical {
     }
 }
 
-const KEYS: &[Key] = &[
-    key("key", "\"ed25519:..\""),
-    keys("tenants plans backend_networks backends files may_claim may_route retired"),
-];
+keys! {
+    /// The keys of a signer.
+    pub(super) struct SignerKeys;
+
+    /// The public key: `ed25519:` and 64 hexadecimal digits.
+    fn key: Option<Located<SignerKey>> = parsed().located().required("\"ed25519:..\"");
+    /// The tenants whose documents it may sign.
+    fn tenants: Option<Vec<Located<TenantId>>> = list(10_000, parsed()).otherwise("all");
+    /// The plans to which its tenants are limited.
+    fn plans: Option<Vec<Located<PlanName>>> = list(Documents::PLANS_MAX, parsed()).otherwise("no limit");
+    /// The networks that its documents may make nodes connect to.
+    fn backend_networks: Option<NetworkSet> = network_set().otherwise("all");
+    /// The namespaces, services and hosts that its documents may name.
+    fn backends: Option<Vec<BackendPattern>> = values(256, string(backend_pattern)).otherwise("all");
+    /// Files and directories outside the tenant's own that its documents may name.
+    fn files: Vec<Located<Box<str>>> = list(256, string(file_or_directory)).or_default();
+    /// Permits matches that can block sign-ups.
+    fn may_claim: Vec<Located<BroadClaim>> = list(BROAD_CLAIMS.len(), one_of(&BROAD_CLAIMS)).or_default();
+    /// Lets a signer with `plans` and `backends` write rules and pools.
+    fn may_route: Option<Located<bool>> = boolean().located().implied("false");
+    /// Refuses new signatures; published documents stay valid.
+    fn retired: bool = boolean().or(false);
+}
+
 const BROAD_CLAIMS: [(&str, BroadClaim); 4] = [
     (BroadClaim::OtherIds.name(), BroadClaim::OtherIds),
     (BroadClaim::PublicSuffixes.name(), BroadClaim::PublicSuffixes),
     (BroadClaim::AnyHost.name(), BroadClaim::AnyHost),
     (BroadClaim::Ports.name(), BroadClaim::Ports),
 ];
-const FILES_MAX: usize = 256;
-const BACKENDS_MAX: usize = 256;
-const SIGNERS_MAX: usize = 1_000;
-const TENANTS_MAX: usize = 10_000;
+pub(super) const SIGNERS_MAX: usize = 1_000;
 
 #[cfg(test)]
 mod tests {

@@ -68,7 +68,8 @@ impl TenantReader<'_> {
     pub(in crate::document) fn read(self, source: &Source) -> TenantReading {
         let diagnostics = Diagnostics::new(&source.name);
         let text = Text::of(source, &diagnostics);
-        let Some((text, tree)) = text.and_then(|text| parse(&text, &diagnostics).map(|tree| (text, tree)))
+        let Some((text, tree)) =
+            text.and_then(|text| parse(&text, &reading::KEYS, &diagnostics).map(|tree| (text, tree)))
         else {
             return finished(TenantParseResult::default(), None, diagnostics);
         };

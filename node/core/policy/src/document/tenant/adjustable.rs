@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count};
 
 use super::amount::{Amount, ONE};
 use crate::policy::Budget;
@@ -38,14 +38,14 @@ impl Adjustable {
     pub(super) const NETWORKS_MAX: u32 = 1_000;
 
     pub(in crate::document) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
-        let table = Table::open(diagnostics, node, KEYS)?;
+        let table = Table::open(diagnostics, node, AdjustableKeys::KEYS)?;
         let budgets =
             at_most(diagnostics, table.or("budgets", &[][..], entries), Self::BUDGETS_MAX, "budgets");
         let named = |entry: &Entry| Some((entry.key.clone(), Bounds::read(diagnostics, entry)?));
         Some(Self {
-            billing_day: table.or("billing_day", false, boolean),
-            cors_origins_max: table.or("cors_origins_max", 0, count(0..=Self::ORIGINS_MAX)),
-            networks_max: table.or("networks_max", 0, count(0..=Self::NETWORKS_MAX)),
+            billing_day: AdjustableKeys::billing_day(&table),
+            cors_origins_max: AdjustableKeys::cors_origins_max(&table),
+            networks_max: AdjustableKeys::networks_max(&table),
             budgets: budgets.iter().filter_map(named).collect(),
         })
     }
@@ -93,7 +93,7 @@ impl Adjustable {
 
 impl Bounds {
     fn read(diagnostics: &Diagnostics, entry: &Entry) -> Option<Self> {
-        let table = Table::open(diagnostics, &entry.node, BUDGET_KEYS)?;
+        let table = Table::open(diagnostics, &entry.node, BoundKeys::KEYS)?;
         let [min, max, top_up_max] =
             ["min", "max", "top_up_max"].map(|key| table.optional(key, Amount::read));
         let size = match (min, max) {
@@ -111,5 +111,28 @@ impl Bounds {
     }
 }
 
-const KEYS: &[Key] = &[keys("billing_day cors_origins_max networks_max budgets")];
-const BUDGET_KEYS: &[Key] = &[keys("min max top_up_max")];
+keys! {
+    /// The keys of `[adjustable]`.
+    pub(in crate::document) struct AdjustableKeys;
+
+    /// Lets each tenant have its own billing day.
+    fn billing_day: bool = boolean().or(false);
+    /// How many CORS origins a tenant may add.
+    fn cors_origins_max: u32 = integer(0..=Adjustable::ORIGINS_MAX).or(0);
+    /// How many networks a tenant may list.
+    fn networks_max: u32 = integer(0..=Adjustable::NETWORKS_MAX).or(0);
+    /// The bounds of the plan's budgets, by name.
+    key budgets = map(Adjustable::BUDGETS_MAX, table(BoundKeys::KEYS));
+}
+
+keys! {
+    /// The keys of the bounds of one budget.
+    struct BoundKeys;
+
+    /// The least size. Needs `max`.
+    key min = decimal_number().otherwise("1, or `max` if that is less");
+    /// The greatest size.
+    key max = decimal_number();
+    /// The greatest sum of top-ups in a period.
+    key top_up_max = decimal_number();
+}

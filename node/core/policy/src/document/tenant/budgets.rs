@@ -3,16 +3,16 @@
 use graticule_node_atomics::{Quota, Rate};
 use graticule_node_base::calendar::Period;
 use graticule_node_base::cost::Cost;
+use graticule_node_base::network_set::NetworkSet;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
-use graticule_node_reader::network_readers::network_set;
+use graticule_node_reader::keys;
 use graticule_node_reader::suggestions::nearest;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{
-    boolean, count, distinct, list, mismatch, mismatch_with, one_of, parsed,
-};
+use graticule_node_reader::value_readers::{count, distinct, mismatch, mismatch_with, one_of};
 
 use super::amount::IN_FLIGHT_MAX;
+use super::content::RuleKeys;
 use super::{RawContentRule, TenantDocument, content, values};
 use crate::digest::Canonical;
 use crate::gate::may_remove_credential;
@@ -116,7 +116,7 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -
         diagnostics.error_with(entry.location, message, "give the budget a name: `[budgets.all]`");
         return None;
     }
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let table = Table::open(diagnostics, &entry.node, BudgetKeys::KEYS)?;
     let name = name(diagnostics, entry);
     let condition = content::condition(&table, regexes);
     let unit = unit(&table)?;
@@ -134,9 +134,9 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -
     };
     let limit = written.as_ref().map(|written| written.limit);
     let local = is_local(&table, limit);
-    let shadow = table.or("shadow", false, boolean);
-    let consumer = table.optional("consumer", parsed).map(|consumer| consumer.value);
-    let except = table.or("except", BudgetExceptions::default(), exceptions);
+    let shadow = BudgetKeys::shadow(&table);
+    let consumer = BudgetKeys::consumer(&table);
+    let except = BudgetKeys::except(&table);
     if let Some(consumer) = consumer.as_ref().filter(|consumer| except.consumers.contains(*consumer)) {
         let message =
             format!("this budget counts no request: it is for `{}`, which it leaves out", consumer.as_str());
@@ -147,8 +147,8 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry, regexes: &RegexReader<'_>) -
         );
     }
     let count = counted(&table, limit);
-    let expose = table.or("expose", false, boolean);
-    let rule = table.optional("rule", content::rule_name).map(|rule| rule.value);
+    let expose = BudgetKeys::expose(&table);
+    let rule = BudgetKeys::rule(&table);
     let WrittenLimit { limit, value, former_burst } = written?;
     Some(Budget {
         name: name?,
@@ -173,7 +173,7 @@ fn unit(table: &Table<'_>) -> Option<BudgetUnit> {
     if table.entry("unit").is_none() {
         return Some(BudgetUnit::Requests);
     }
-    let Located { value: unit, location } = table.optional("unit", one_of(UNITS))?;
+    let Located { value: unit, location } = BudgetKeys::unit(table)?;
     if unit == BudgetUnit::Cost && table.entry("quota").is_none() {
         let help = "write `quota = \"25.50/month\"`, or limit the rate with `unit = \"tokens\"`";
         table.diagnostics().error_with(location, "only a `quota` can limit cost", help);
@@ -190,7 +190,7 @@ fn unit(table: &Table<'_>) -> Option<BudgetUnit> {
 }
 
 fn is_local(table: &Table<'_>, limit: Option<BudgetLimit>) -> bool {
-    let Some(Located { value: true, location }) = table.optional("local", boolean) else { return false };
+    let Some(Located { value: true, location }) = BudgetKeys::local(table) else { return false };
     let key = match limit {
         Some(BudgetLimit::Fleet { strict: true, .. }) => "strict",
         Some(BudgetLimit::Calendar { .. }) => "quota",
@@ -202,7 +202,7 @@ fn is_local(table: &Table<'_>, limit: Option<BudgetLimit>) -> bool {
 }
 
 fn counted(table: &Table<'_>, limit: Option<BudgetLimit>) -> Counted {
-    let count = table.optional("count", one_of(COUNT)).filter(|count| count.value != Counted::Authorized);
+    let count = BudgetKeys::count(table).filter(|count| count.value != Counted::Authorized);
     let Some(Located { value, location }) = count else { return Counted::Authorized };
     if limit.is_some_and(|limit| !matches!(limit, BudgetLimit::PerAddress(_))) {
         let message =
@@ -221,11 +221,10 @@ fn exceptions(diagnostics: &Diagnostics, node: &Node) -> Option<BudgetExceptions
         mismatch_with(diagnostics, node, "a table", Some(help.to_owned()));
         return None;
     }
-    let table = Table::open(diagnostics, node, EXCEPT_KEYS)?;
-    let consumers = table.or("consumers", Vec::new(), list(EXCEPTED_CONSUMERS_MAX, parsed));
+    let table = Table::open(diagnostics, node, ExceptKeys::KEYS)?;
     Some(BudgetExceptions {
-        consumers: distinct(diagnostics, consumers, ConsumerName::as_str),
-        networks: table.optional("networks", network_set).map(|networks| networks.value).unwrap_or_default(),
+        consumers: distinct(diagnostics, ExceptKeys::consumers(&table), ConsumerName::as_str),
+        networks: ExceptKeys::networks(&table),
     })
 }
 
@@ -314,15 +313,14 @@ fn concurrency_limit(table: &Table<'_>) -> Option<BudgetLimit> {
             "remove it, or move it to a budget of its own with a `rate`",
         );
     }
-    Some(BudgetLimit::InFlight(table.optional("in_flight_max", count(1..=IN_FLIGHT_MAX))?.value))
+    Some(BudgetLimit::InFlight(BudgetKeys::in_flight_max(table)?))
 }
 
 fn rate_limit(table: &Table<'_>, unit: BudgetUnit) -> Option<WrittenLimit> {
     let diagnostics = table.diagnostics();
     let burst = table.optional("burst", count(1..=unit.rate_max())).map(|burst| burst.value);
     let (per_client, value) = table.or("per", (None, None), per);
-    let strict =
-        table.optional("strict", boolean).filter(|strict| strict.value).map(|strict| strict.location);
+    let strict = BudgetKeys::strict(table).filter(|strict| strict.value).map(|strict| strict.location);
     if let Some(location) = strict {
         if unit == BudgetUnit::Tokens {
             let message =
@@ -447,12 +445,54 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
         .number(budget.expose.into())
 }
 
-const KEYS: &[Key] = &[
-    key("rate", "\"1000/s\""),
-    keys("burst per strict local shadow in_flight_max path_prefix methods header query cookie consumer"),
-    keys("except count expose quota first_day unit rule"),
-];
-const EXCEPT_KEYS: &[Key] = &[keys("consumers networks")];
+keys! {
+    /// The keys of a budget.
+    pub(super) struct BudgetKeys;
+
+    /// A rate limit, such as `1000/s` or `20/15m`.
+    key rate = text().optional().example("\"1000/s\"");
+    /// How much may arrive at once.
+    key burst = integer(1..=Rate::TOKENS_MAX)
+        .otherwise("the period's amount up to 1,000, but at least a second's requests or a minute's tokens");
+    /// Who gets the whole amount. A rate can also count by `header:NAME`, `cookie:NAME` or `query:NAME`.
+    key per = text().also(words(PER.iter().map(|(keyword, _)| *keyword))).optional().implied("tenant");
+    /// Never exceeds the rate, at the cost of availability.
+    fn strict: Option<Located<bool>> = boolean().located().implied("false");
+    /// Lets each node count a rate or `in_flight_max` for itself.
+    fn local: Option<Located<bool>> = boolean().located().implied("false").since(8);
+    /// Counts excess requests without rejecting them.
+    fn shadow: bool = boolean().or(false);
+    /// A limit on concurrent requests instead.
+    fn in_flight_max: Option<u32> = integer(1..=IN_FLIGHT_MAX).optional();
+    use RuleKeys::{path_prefix, methods, header, query, cookie};
+    /// Only this consumer.
+    fn consumer: Option<ConsumerName> = parsed().optional();
+    /// Clients that are exempt.
+    fn except: BudgetExceptions = custom(exceptions, || table(ExceptKeys::KEYS)).or_default();
+    /// Whether failed authentication counts.
+    fn count: Option<Located<Counted>> = one_of(COUNT).located().implied("authorized");
+    /// Tells clients how much remains.
+    fn expose: bool = boolean().or(false);
+    /// A quota instead, such as `1000000/month`.
+    key quota = text();
+    /// When a quota's month or week begins.
+    key first_day = integer(1..=31).also(words(Period::WEEKDAYS)).otherwise("1, or `monday`");
+    /// What is counted. Only a quota can count cost.
+    fn unit: Option<Located<BudgetUnit>> = one_of(UNITS).located().implied("requests");
+    /// Only the routing rules with this `name`.
+    fn rule: Option<Box<str>> = string(content::rule_name).optional();
+}
+
+keys! {
+    /// The keys of `except`.
+    struct ExceptKeys;
+
+    /// The names of exempt consumers.
+    fn consumers: Vec<Located<ConsumerName>> = list(1_000, parsed()).or_default();
+    /// The networks of exempt clients.
+    fn networks: NetworkSet = network_set().or_default();
+}
+
 /// Creates the limit for each client.
 type PerClient = fn(Quota) -> BudgetLimit;
 const PER: &[(&str, Option<PerClient>)] = &[
@@ -468,7 +508,6 @@ const COUNT: &[(&str, Counted)] =
     &[("authorized", Counted::Authorized), ("refused", Counted::Refused), ("all", Counted::All)];
 /// Rates over this many seconds or more are meant as an amount, not as a pace.
 const LONG_PERIOD_SECONDS: u32 = 3_600;
-const EXCEPTED_CONSUMERS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 63;
 
 #[cfg(test)]

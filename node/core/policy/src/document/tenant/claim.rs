@@ -8,12 +8,12 @@ use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, address_name};
 use graticule_node_http::path;
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
+use graticule_node_reader::keys;
 use graticule_node_reader::look_alike::in_text;
-use graticule_node_reader::settings::{required, settings};
-use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
+use graticule_node_reader::table_reader::{Table, tables};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, count, header_value, list, text};
-use http::HeaderName;
+use graticule_node_reader::value_readers::{boolean, header_value, list, text};
+use http::{HeaderName, HeaderValue};
 
 use super::TenantDocument;
 use crate::digest::Canonical;
@@ -89,13 +89,13 @@ pub(super) fn check_issuers(diagnostics: &Diagnostics, claims: &[Located<TenantM
 }
 
 fn read_match(diagnostics: &Diagnostics, node: &Node, id: &str) -> Vec<Located<TenantMatch>> {
-    let Some(table) = Table::open(diagnostics, node, KEYS) else {
+    let Some(table) = Table::open(diagnostics, node, MatchKeys::KEYS) else {
         return Vec::new();
     };
-    let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
-    let header = table.optional("header", HeaderMatch::read).map(|at| Box::new(at.value));
+    let path_prefix = MatchKeys::path_prefix(&table);
+    let header = MatchKeys::header(&table).map(Box::new);
     let credential = credential(&table, id).map(Box::new);
-    let port = table.optional("port", count(1..=u16::MAX)).map(|at| at.value);
+    let port = MatchKeys::port(&table);
     let written = |key| table.entry(key).is_some();
     report_if_unconditional(&table);
     // An invalid condition must not result in a claim for all requests.
@@ -140,12 +140,8 @@ fn credential(table: &Table<'_>, id: &str) -> Option<CredentialMatch> {
         }
         return api_key.value.then(|| CredentialMatch::ApiKeys(Arc::default()));
     }
-    let claim = Table::open(diagnostics, &table.entry("claim")?.node, CLAIM_KEYS)?;
-    let [name, value] = ["name", "value"].map(|key| claim.required(key, claim_part));
-    Some(CredentialMatch::Claim {
-        name: name?.value.into(),
-        value: value?.value.replace(ID_PLACEHOLDER, id).into(),
-    })
+    let ClaimTable { name, value } = MatchKeys::claim(table)?;
+    Some(CredentialMatch::Claim { name: name.into(), value: value.replace(ID_PLACEHOLDER, id).into() })
 }
 
 fn claim_part(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
@@ -159,7 +155,7 @@ fn claim_part(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
 }
 
 fn report_if_unconditional(table: &Table<'_>) {
-    if KEYS.iter().flat_map(Key::names).all(|key| table.entry(key).is_none()) {
+    if MatchKeys::KEYS.iter().all(|key| table.entry(key.name).is_none()) {
         let help = "add `host`, `path_prefix` or `header`";
         table.diagnostics().error_with(table.location, "this matches every request", help);
     }
@@ -171,11 +167,11 @@ fn hosts(table: &Table<'_>) -> Option<Vec<Located<HostPattern>>> {
     if let (Some(_), Some(many)) = (table.entry("host"), table.entry("hosts")) {
         diagnostics.error_with(many.location, "`host` and `hosts` in one match", "put every host in `hosts`");
     }
-    let many = table.optional("hosts", list(TenantDocument::CLAIMS_MAX, host));
+    let many = MatchKeys::hosts(table);
     if let Some(Located { location, .. }) = many.as_ref().filter(|at| at.value.is_empty()) {
         diagnostics.error_with(*location, "no host", "add one, or leave `hosts` out to match every host");
     }
-    let one = table.optional("host", host);
+    let one = MatchKeys::host(table);
     let written = table.entry("host").is_some() || table.entry("hosts").is_some();
     written.then(|| one.into_iter().chain(many.into_iter().flat_map(|at| at.value)).collect())
 }
@@ -268,11 +264,8 @@ fn check_star(diagnostics: &Diagnostics, location: Location, written: &str) {
     );
 }
 
-settings! {
-    HeaderMatch {
-        name = required("\"x-tenant\"", header_name);
-        value = required("\"acme\"", header_value);
-    }
+fn header_match(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderMatch> {
+    HeaderTable::read(diagnostics, node).map(|HeaderTable { name, value }| HeaderMatch { name, value })
 }
 
 pub(super) fn header_name(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderName> {
@@ -314,8 +307,47 @@ pub(super) fn canonical(claim: &TenantMatch) -> Canonical {
     }
 }
 
-const KEYS: &[Key] = &[keys("host hosts path_prefix header claim api_key port")];
-const CLAIM_KEYS: &[Key] = &[key("name", "\"tenant_id\""), key("value", "\"{id}\"")];
+keys! {
+    /// The keys of a match.
+    pub(super) struct MatchKeys;
+
+    /// A host, or a wildcard with `*.`.
+    fn host: Option<Located<HostPattern>> = string(host).located().otherwise("any host");
+    /// Several hosts, instead of `host`.
+    fn hosts: Option<Located<Vec<Located<HostPattern>>>> =
+        list(TenantDocument::CLAIMS_MAX, string(host)).located();
+    /// `/a` matches `/a` and `/a/b`, not `/ab`.
+    fn path_prefix: Option<PathPrefix> = string(path_prefix).optional();
+    /// A header that occurs once, with this value.
+    fn header: Option<HeaderMatch> = custom(header_match, HeaderTable::form).optional();
+    /// A claim of the bearer token.
+    fn claim: Option<ClaimTable> = ClaimTable::form().optional();
+    /// Matches any API key of the tenant's consumers.
+    key api_key = words([true]);
+    /// The port of a TCP service.
+    fn port: Option<u16> = integer(1..=u16::MAX).optional();
+}
+
+keys! {
+    /// `header` of a match.
+    struct HeaderTable {
+        /// The name.
+        pub name: HeaderName = string(header_name).required("\"x-tenant\"");
+        /// The exact value.
+        pub value: HeaderValue = string(header_value).required("\"acme\"");
+    }
+}
+
+keys! {
+    /// `claim` of a match.
+    pub(super) struct ClaimTable {
+        /// The name.
+        pub name: String = string(claim_part).required("\"tenant_id\"");
+        /// The exact value.
+        pub value: String = string(claim_part).required("\"{id}\"");
+    }
+}
+
 const CLAIM_PART_BYTES_MAX: usize = 256;
 
 /// Headers that apply to one connection only.

@@ -1,11 +1,12 @@
 //! `[[content]]`: selects pools by the content of requests.
 
+use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
-use graticule_node_reader::settings::{required, settings};
-use graticule_node_reader::table_reader::{Key, Table, entries, key, keys, name, tables};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, entries, name, tables};
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
-use graticule_node_reader::value_readers::{boolean, count, non_empty, one_of, parsed, text, values};
-use http::{Method, StatusCode};
+use graticule_node_reader::value_readers::{count, non_empty, text, values};
+use http::{HeaderName, Method, StatusCode};
 
 use super::claim::{exact_path, header_name};
 use super::pool::UNNAMED;
@@ -15,6 +16,9 @@ use crate::policy::{
     ContentCondition, CookieMatch, FailingShare, HeaderCondition, PoolName, QueryMatch, Scheme, ValueMatch,
 };
 use crate::regex::{Regex, RegexReader};
+use crate::rules::{
+    RequestLimits, access, ask, cors, headers, labels, lifts, networks, respond, url_rewrite,
+};
 
 /// A content rule as written in the document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +62,7 @@ pub(super) fn read<'d>(
             let help = format!("the rule at {before} is about every request: move it to the end");
             diagnostics.error_with(node.location, "no request gets as far as this rule", help);
         }
-        let Some(table) = Table::open(diagnostics, node, KEYS) else { continue };
+        let Some(table) = Table::open(diagnostics, node, RuleKeys::KEYS) else { continue };
         let rule = rule(&ShareReader { table, known, has_unnamed }, regexes);
         all.push(RuleTable {
             condition: rule.as_ref().map(|rule| rule.condition.clone()).unwrap_or_default(),
@@ -76,19 +80,19 @@ pub(super) fn read<'d>(
 
 fn rule(reader: &ShareReader<'_>, regexes: &RegexReader<'_>) -> Option<RawContentRule> {
     let table = &reader.table;
-    let name = table.optional("name", rule_name).map(|name| name.value);
+    let name = RuleKeys::name(table);
     let condition = condition(table, regexes);
-    let path = table.optional("path", exact_path);
+    let path = RuleKeys::path(table);
     let path_regex = table.optional("path_regex", |diagnostics, node| regexes.read(diagnostics, node));
-    let scheme = table.optional("scheme", one_of(Scheme::KEYWORDS)).map(|scheme| scheme.value);
-    let host_labels = table.optional("host_labels", count(1..=127_u8)).map(|labels| labels.value);
+    let scheme = RuleKeys::scheme(table);
+    let host_labels = RuleKeys::host_labels(table);
     if let (Some(path), Some(other)) = (&path, table.entry("path_prefix").or(table.entry("path_regex"))) {
         let message = format!("`path` and `{}` in one rule", other.key);
         table.diagnostics().error_with(path.location, message, "remove one of them");
     }
     let shares = reader.read();
-    let primary = table.optional("primary", boolean).map(|primary| primary.value);
-    let failing = table.optional("fail", failing_share);
+    let primary = RuleKeys::primary(table);
+    let failing = RuleKeys::fail(table);
     if let (Some(failing), None) = (&failing, table.entry("split")) {
         let help = "put the pools in `split`, or write `respond = { status = 500 }` for all requests";
         table.diagnostics().error_with(failing.location, "`fail` is a share of a `split`", help);
@@ -170,10 +174,10 @@ pub(super) fn rule_name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<st
 }
 
 fn failing_share(diagnostics: &Diagnostics, node: &Node) -> Option<FailingShare> {
-    let table = Table::open(diagnostics, node, FAIL_KEYS)?;
-    let weight = table.required("weight", count(0..=WEIGHT_MAX));
-    let status = StatusCode::from_u16(table.or("status", 500, count(400..=599_u16))).ok()?;
-    Some(FailingShare { weight: weight?.value, status })
+    let table = Table::open(diagnostics, node, FailKeys::KEYS)?;
+    let weight = FailKeys::weight(&table);
+    let status = StatusCode::from_u16(FailKeys::status(&table)).ok()?;
+    Some(FailingShare { weight: weight?, status })
 }
 
 /// Reads one table, or a list of them. Returns `None` if any is invalid.
@@ -193,10 +197,10 @@ fn header_condition(
     node: &Node,
     regexes: &RegexReader<'_>,
 ) -> Option<HeaderCondition> {
-    let table = Table::open(diagnostics, node, HEADER_KEYS)?;
-    let name = table.required("name", header_name);
+    let table = Table::open(diagnostics, node, HeaderKeys::KEYS)?;
+    let name = HeaderKeys::name(&table);
     let value = value_match(&table, header_value, regexes);
-    Some(HeaderCondition { name: name?.value, value: value? })
+    Some(HeaderCondition { name: name?, value: value? })
 }
 
 /// Reads either `value`, with `exact`, or `regex`.
@@ -227,13 +231,13 @@ fn header_value(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
 
 /// Reads `path_prefix`, `methods`, `header`, `query` and `cookie`.
 pub(super) fn condition(table: &Table<'_>, regexes: &RegexReader<'_>) -> Option<ContentCondition> {
-    let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
+    let path_prefix = RuleKeys::path_prefix(table);
     let methods = methods(table);
     let header = |diagnostics: &Diagnostics, node: &Node| header_condition(diagnostics, node, regexes);
     let headers = table.or("header", Vec::new(), one_or_more(header));
     let query = |diagnostics: &Diagnostics, node: &Node| query_match(diagnostics, node, regexes);
     let queries = table.or("query", Vec::new(), one_or_more(query));
-    let cookie = table.optional("cookie", CookieMatch::read).map(|at| at.value);
+    let cookie = RuleKeys::cookie(table);
     // An invalid condition must not result in a rule for all requests.
     let wrong = |key, read: bool| table.entry(key).is_some() && !read;
     if wrong("path_prefix", path_prefix.is_some())
@@ -260,7 +264,7 @@ pub(super) fn condition(table: &Table<'_>, regexes: &RegexReader<'_>) -> Option<
 /// Reads `methods`, and reports an empty list.
 fn methods(table: &Table<'_>) -> Vec<Method> {
     let written = table.entry("methods").map(|entry| &entry.node);
-    let methods = table.or("methods", Vec::new(), values(METHODS_MAX, method));
+    let methods = RuleKeys::methods(table);
     if let Some(empty) = written.filter(|node| node.as_list().is_some_and(|items| items.is_empty())) {
         let help = "add methods, or leave `methods` out";
         table.diagnostics().error_with(empty.location, "this rule is about no method", help);
@@ -289,7 +293,7 @@ impl ShareReader<'_> {
             (None, None) if self.has_unnamed && self.table.entry("primary").is_some() => {
                 return Some(vec![(None, 1)]);
             }
-            (Some(_), None) => return Some(vec![self.share(self.table.optional("pool", parsed)?, 1)?]),
+            (Some(_), None) => return Some(vec![self.share(RuleKeys::pool(&self.table)?, 1)?]),
             (None, Some(_)) => return self.split(),
             (Some(_), Some(split)) => {
                 (split.location, "`pool` and `split` in one rule", "put every pool in `split`")
@@ -351,10 +355,10 @@ fn method(diagnostics: &Diagnostics, node: &Node) -> Option<Method> {
 }
 
 fn query_match(diagnostics: &Diagnostics, node: &Node, regexes: &RegexReader<'_>) -> Option<QueryMatch> {
-    let table = Table::open(diagnostics, node, QUERY_KEYS)?;
-    let name = table.required("name", query_part);
+    let table = Table::open(diagnostics, node, QueryKeys::KEYS)?;
+    let name = QueryKeys::name(&table);
     let value = value_match(&table, query_part, regexes);
-    Some(QueryMatch { name: name?.value, value: value? })
+    Some(QueryMatch { name: name?, value: value? })
 }
 
 fn query_part(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
@@ -381,16 +385,16 @@ fn visible_part(
     legal.then(|| written.into())
 }
 
-settings! {
-    CookieMatch {
-        name = required("\"canary\"", cookie_part(b"\",;\\="));
-        value = required("\"1\"", cookie_part(b"\",;\\"));
-    }
+fn cookie_match(diagnostics: &Diagnostics, node: &Node) -> Option<CookieMatch> {
+    CookieTable::read(diagnostics, node).map(|CookieTable { name, value }| CookieMatch { name, value })
 }
 
-/// Reads the name or value of a cookie, which has none of the characters `forbidden`.
-fn cookie_part(forbidden: &'static [u8]) -> impl Fn(&Diagnostics, &Node) -> Option<Box<str>> {
-    move |diagnostics, node| visible_part(diagnostics, node, forbidden, COOKIE_PART_BYTES_MAX)
+fn cookie_name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    visible_part(diagnostics, node, b"\",;\\=", COOKIE_PART_BYTES_MAX)
+}
+
+fn cookie_value(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    visible_part(diagnostics, node, b"\",;\\", COOKIE_PART_BYTES_MAX)
 }
 
 impl RawContentRule {
@@ -458,16 +462,105 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
     cookie.iter().fold(canonical, |all, cookie| all.text("cookie").text(&cookie.name).text(&cookie.value))
 }
 
-const KEYS: &[Key] = &[
-    keys("name path_prefix path path_regex scheme host_labels methods header query cookie"),
-    keys("pool split fail primary labels"),
-    keys("access acme_challenge ask cors headers lifts limits networks respond rewrite"),
-];
-const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];
-const QUERY_KEYS: &[Key] = &[key("name", "\"version\""), key("value", "\"2\""), keys("regex")];
-const HEADER_KEYS: &[Key] = &[key("name", "\"x-tenant\""), key("value", "\"acme\""), keys("regex")];
+keys! {
+    /// The keys of a content rule.
+    pub(super) struct RuleKeys;
 
-const METHODS_MAX: usize = 16;
+    /// A label for `rule` in a budget.
+    fn name: Option<Box<str>> = string(rule_name).optional();
+    /// Only this path and those below it.
+    fn path_prefix: Option<PathPrefix> = string(path_prefix).optional();
+    /// An exact path, instead of `path_prefix`.
+    fn path: Option<Located<Box<str>>> = string(exact_path).located();
+    /// A regular expression that is searched in the normalised path.
+    key path_regex = text();
+    /// Only requests with this scheme.
+    fn scheme: Option<Scheme> = one_of(Scheme::KEYWORDS).optional();
+    /// Only hosts with this number of labels.
+    fn host_labels: Option<u8> = integer(1..=127_u8).optional();
+    /// Only these methods, in capitals.
+    fn methods: Vec<Method> = values(16, string(method)).or_default();
+    /// Only requests with these headers.
+    key header = table(HeaderKeys::KEYS).also(tables(FIELDS_MAX, HeaderKeys::KEYS));
+    /// Only requests with these parameters.
+    key query = table(QueryKeys::KEYS).also(tables(FIELDS_MAX, QueryKeys::KEYS));
+    /// Only requests with this cookie.
+    fn cookie: Option<CookieMatch> = custom(cookie_match, CookieTable::form).optional();
+    /// The pool that gets the requests; `default` stands for `pools`.
+    fn pool: Option<Located<PoolName>> = parsed().located();
+    /// Weights by pool, instead of `pool`.
+    key split = map(None, integer(0..=WEIGHT_MAX));
+    /// A further share of `split` that gets an error.
+    fn fail: Option<Located<FailingShare>> = custom(failing_share, || table(FailKeys::KEYS)).located();
+    /// Whether the requests are writes.
+    fn primary: Option<bool> = boolean().otherwise("by their method");
+    /// Names for the requests in metrics and the access log.
+    key labels = table(labels::LabelKeys::KEYS);
+    /// Who may send the requests; also by method.
+    key access = access::shape();
+    /// Whether this HTTP-01 challenge skips inherited networks and authentication.
+    key acme_challenge = boolean().otherwise("they apply");
+    /// Forward authentication.
+    key ask = table(ask::AskKeys::KEYS);
+    /// Which other origins may call from a browser.
+    key cors = table(cors::CorsKeys::KEYS);
+    /// Sets and removes headers.
+    key headers = table(headers::RuleHeaderKeys::KEYS);
+    /// The protections that are meant to be lacking here. Other losses are refused.
+    key lifts = lifts::shape();
+    /// The upload limit and the timeout of requests.
+    key limits = table(RequestLimits::KEYS);
+    /// IP allow and deny lists.
+    key networks = table(networks::NetworkKeys::KEYS);
+    /// A redirect or a fixed response.
+    key respond = table(respond::RespondKeys::KEYS);
+    /// A new path prefix, or new parts of the URL.
+    key rewrite = text().also(table(url_rewrite::RewriteKeys::KEYS));
+}
+
+keys! {
+    /// The keys of `fail`.
+    struct FailKeys;
+
+    /// The weight of the failing share.
+    fn weight: Option<u32> = integer(0..=WEIGHT_MAX).required("1");
+    /// The status of its responses.
+    fn status: u16 = integer(400..=599_u16).or(500);
+}
+
+keys! {
+    /// The keys of a condition on a header.
+    struct HeaderKeys;
+
+    /// The name of the header or parameter.
+    fn name: Option<HeaderName> = string(header_name).required("\"x-tenant\"");
+    /// The exact value.
+    key value = text().optional().example("\"acme\"");
+    /// A regular expression that is searched in the value, instead of `value`.
+    key regex = text();
+}
+
+keys! {
+    /// The keys of a condition on a query parameter.
+    struct QueryKeys;
+
+    /// The name of the header or parameter.
+    fn name: Option<Box<str>> = string(query_part).required("\"version\"");
+    /// The exact value.
+    key value = text().optional().example("\"2\"");
+    use HeaderKeys::{regex};
+}
+
+keys! {
+    /// A condition on a cookie.
+    struct CookieTable {
+        /// The name.
+        pub name: Box<str> = string(cookie_name).required("\"canary\"");
+        /// The exact value.
+        pub value: Box<str> = string(cookie_value).required("\"1\"");
+    }
+}
+
 const METHOD_BYTES_MAX: usize = 32;
 const PATH_PUNCTUATION: &[u8] = b"/.-_~%!\"#$&'()*+,:<=>@[]^`{|}";
 const NAME_BYTES_MAX: usize = 512;

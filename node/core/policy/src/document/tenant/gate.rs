@@ -53,11 +53,6 @@ pub(in crate::document) enum TableName {
     Rule(usize, &'static str),
 }
 
-/// Returns the keys of the gate in the table of a tenant.
-pub(super) fn tenant_keys() -> impl Iterator<Item = &'static str> {
-    std::iter::once("consumers").chain(tenant_policy_keys().map(|key| key.name))
-}
-
 fn tenant_policy_keys() -> impl Iterator<Item = PolicyKey> {
     std::iter::once(redirect_host::KEY).chain(tenant_policies().map(|policy| policy.key))
 }

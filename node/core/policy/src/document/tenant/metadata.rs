@@ -29,6 +29,6 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<u64> {
     Some(canonical_text(node).digest().prefix())
 }
 
-const KEYS_MAX: usize = 32;
+pub(super) const KEYS_MAX: usize = 32;
 const KEY_BYTES_MAX: usize = 64;
 const VALUE_BYTES_MAX: usize = 512;

@@ -153,7 +153,7 @@ fn entries(node: &Node) -> &[Entry] {
     node.as_table().unwrap_or_default()
 }
 
-const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp", Mode::Tcp)];
+pub(super) const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp", Mode::Tcp)];
 const TENANT_KEYS: &str = "version id mode listener plan suspended unconfirmed_max match domains proofs residency networks pools budgets record primary";
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use graticule_node_base::hosted_tool::{HostedTool, HostedTools};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count, duration, list, non_empty, one_of, text, values};
+use graticule_node_reader::value_readers::text;
 
 use super::gate::RouteTable;
 use crate::digest::Canonical;
@@ -44,11 +45,10 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
     let mut all_targets = BTreeMap::new();
     for entry in at_most(diagnostics, written.value, ALIASES_MAX, "models") {
         let Some(table) = alias_table(diagnostics, entry) else { continue };
-        let output_tokens_max = table.optional("output_tokens_max", count(1..=u32::MAX)).map(|at| at.value);
+        let output_tokens_max = ModelKeys::output_tokens_max(&table);
         let mut targets = Vec::new();
         let mut weights = Vec::new();
-        let listed = table.required("targets", non_empty(list(TARGETS_MAX, weighted_target)));
-        for Located { value: (value, weight), location } in listed.into_iter().flat_map(|at| at.value) {
+        for Located { value: (value, weight), location } in ModelKeys::targets(&table).unwrap_or_default() {
             if targets.contains(&value) {
                 diagnostics.error(location, format!("`{value}` is written twice"));
             }
@@ -66,16 +66,13 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
             ),
             _ => {}
         }
-        let timeouts = Duration::from_millis(1)..=Duration::from_hours(1);
-        let hosted_tools =
-            table.or("hosted_tools", Vec::new(), values(HostedTool::NAMES.len(), one_of(HostedTool::NAMES)));
         let alias = ModelAlias {
             targets,
             weights,
             output_tokens_max,
-            first_token_timeout: table.optional("first_token_timeout", duration(timeouts)).map(|at| at.value),
-            context_failover: table.or("context_failover", false, boolean),
-            hosted_tools: HostedTools::default().with(hosted_tools),
+            first_token_timeout: ModelKeys::first_token_timeout(&table),
+            context_failover: ModelKeys::context_failover(&table),
+            hosted_tools: HostedTools::default().with(ModelKeys::hosted_tools(&table)),
         };
         aliases.insert(entry.key.as_str().into(), alias);
         locations.push(entry.location);
@@ -95,16 +92,16 @@ fn alias_table<'d>(diagnostics: &'d Diagnostics, entry: &'d Entry) -> Option<Tab
         diagnostics.error_with(rest.location, "expected `targets`, found a further table", help);
         return None;
     }
-    Table::open(diagnostics, &entry.node, KEYS)
+    Table::open(diagnostics, &entry.node, ModelKeys::KEYS)
 }
 
 fn weighted_target(diagnostics: &Diagnostics, node: &Node) -> Option<(ModelTarget, Option<u16>)> {
     if node.as_table().is_none() {
         return Some((target(diagnostics, node)?, None));
     }
-    let table = Table::open(diagnostics, node, TARGET_KEYS)?;
-    let weight = table.optional("weight", count(0..=WEIGHT_MAX)).map(|at| at.value);
-    Some((table.required("target", target)?.value, weight))
+    let table = Table::open(diagnostics, node, TargetKeys::KEYS)?;
+    let weight = TargetKeys::weight(&table);
+    Some((TargetKeys::target(&table)?, weight))
 }
 
 fn target(diagnostics: &Diagnostics, node: &Node) -> Option<ModelTarget> {
@@ -221,15 +218,38 @@ impl ModelsDocument {
     }
 }
 
-const KEYS: &[Key] = &[
-    key("targets", "[\"provider/model\"]"),
-    keys("output_tokens_max first_token_timeout context_failover hosted_tools"),
-];
-const TARGET_KEYS: &[Key] = &[key("target", "\"provider/model\""), keys("weight")];
+keys! {
+    /// The keys of an alias.
+    pub(super) struct ModelKeys;
+
+    /// Each is `PROVIDER/MODEL`, in order of preference.
+    fn targets: Option<Vec<Located<(ModelTarget, Option<u16>)>>> =
+        list(8, custom(weighted_target, || text().also(table(TargetKeys::KEYS))))
+            .non_empty()
+            .required("[\"provider/model\"]");
+    /// Caps the client's output limit, and applies if it sets none.
+    fn output_tokens_max: Option<u32> = integer(1..=u32::MAX).optional();
+    /// The wait for a target's first output.
+    fn first_token_timeout: Option<Duration> = duration(millis(1)..=hours(1)).optional().keep_spelling();
+    /// Tries the next target if a prompt is too long.
+    fn context_failover: bool = boolean().or(false);
+    /// The provider's tools that pass although residency restricts a request.
+    fn hosted_tools: Vec<HostedTool> =
+        values(HostedTool::NAMES.len(), one_of(HostedTool::NAMES)).or_default().since(8);
+}
+
+keys! {
+    /// The keys of a target that is written as a table.
+    struct TargetKeys;
+
+    /// `PROVIDER/MODEL`.
+    fn target: Option<ModelTarget> = string(target).required("\"provider/model\"");
+    /// Its share among the targets that have a weight.
+    fn weight: Option<u16> = integer(0..=1_000).optional();
+}
+
 const ALIAS_HELP: &str = "add `[models.<alias>]` with `targets`";
-const ALIASES_MAX: usize = 256;
-const TARGETS_MAX: usize = 8;
-const WEIGHT_MAX: u16 = 1_000;
+pub(super) const ALIASES_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 256;
 
 #[cfg(test)]

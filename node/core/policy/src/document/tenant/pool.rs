@@ -1,21 +1,25 @@
 //! `[pools.<region>]` and `[named_pools.<name>.<region>]`: a tenant's servers.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::shape::{Key, Shape};
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, duration, one_of, parsed, size};
+use graticule_node_reader::value_readers::{one_of, parsed};
+use graticule_node_reader::{forms, keys};
+use http::uri::Authority;
 
 use super::mode;
 use crate::policy::{
-    Backend, Balance, Digest, Fleet, HeaderCase, Mode, NamedPools, Pool, PoolLimits, PoolName, Protocol,
-    RetryRule, Tenant, TenantId,
+    Backend, Balance, Digest, EjectionRule, Fleet, HashKey, HeaderCase, Mode, NamedPools, Pool, PoolLimits,
+    PoolName, PoolOptions, Protocol, RetryRule, Tenant, TenantId,
 };
+use crate::rules::shared::written_header_name;
 
 mod affinity_cookie;
 mod backend;
@@ -36,6 +40,11 @@ pub(super) use canonical::canonical_by_region;
 
 /// The pools of one name, by region. Boxed, because the map reserves room for eleven entries.
 pub(in crate::document) type ByRegion = BTreeMap<RegionName, Located<Box<Pool>>>;
+
+/// Describes the pools of one name.
+pub(in crate::document) fn by_region_shape() -> Shape {
+    forms::map(RegionSet::REGIONS_MAX, forms::table(&KEYS))
+}
 
 /// Reads `pools = "NAME"`. Returns `None` if the tenant has pools of its own.
 pub(super) fn read_shared_name(document: &Table<'_>) -> Option<Located<PoolName>> {
@@ -135,7 +144,7 @@ impl<'d> PoolReader<'d> {
 
     fn in_region(&self, pool_name: &str, entry: &Entry) -> Option<(RegionName, Located<Box<Pool>>)> {
         let region = name(self.diagnostics, entry);
-        let table = Table::open(self.diagnostics, &entry.node, KEYS)?;
+        let table = Table::open(self.diagnostics, &entry.node, &KEYS)?;
         let pool = self.pool(&table, &|| Digest::of(format!("{pool_name}/{}", entry.key)).prefix() as u32);
         let has_backends = !pool.backends.is_empty();
         has_backends.then_some((region?, Located { value: Box::new(pool), location: entry.location }))
@@ -143,20 +152,19 @@ impl<'d> PoolReader<'d> {
 
     /// `tag` computes the number by which sessions name the pool.
     fn pool(&self, table: &Table<'_>, tag: &dyn Fn() -> u32) -> Pool {
-        let backends = table.required("backends", backend::list).map_or_else(Vec::new, |at| at.value);
-        let protocol = table.or("protocol", Protocol::Http1, protocol);
+        let backends = PoolKeys::backends(table).unwrap_or_default();
+        let protocol = PoolKeys::protocol(table);
         let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.tenant_id.as_ref()));
         let tls = url::pool_tls(table, self.mode, &backends, tls.map(|at| at.value));
-        let proxy_protocol = self.proxy_protocol(table);
-        let default = Pool::of([]);
+        let options = PoolOptions::read_fields(table).unwrap_or_default();
+        self.check_proxy_protocol(table, &options);
         let headers = function::read(table, self.tenant_id.as_ref());
-        let host =
-            headers.as_ref().and_then(|headers| headers.host.as_ref()).map(http::uri::Authority::as_str);
+        let host = headers.as_ref().and_then(|headers| headers.host.as_ref()).map(Authority::as_str);
         let transport = health_check::PoolTransport {
             protocol,
             tls: tls.as_ref(),
             mode: self.mode,
-            proxy_protocol,
+            proxy_protocol: options.proxy_protocol,
             host,
         };
         let balance = balance::read(table, &backends);
@@ -167,39 +175,34 @@ impl<'d> PoolReader<'d> {
             slow_start: slow_start(table, &balance),
             affinity_cookie: affinity_cookie::read(table, &balance, tag),
             session_header: session_header::read(table, tag),
-            upgrade_timeout: table
-                .optional("upgrade_timeout", duration(SECOND..=Pool::UPGRADE_TIMEOUT_MAX))
-                .map(|at| at.value),
             balance,
-            limits: table.or("limits", default.limits, PoolLimits::read),
-            retry: table.or("retry", default.retry, RetryRule::read),
-            idle_timeout: table.or("idle_timeout", default.idle_timeout, duration(Duration::ZERO..=HOUR)),
-            connect_timeout: table.or("connect_timeout", default.connect_timeout, up_to(MINUTE)),
-            response_timeout: table.optional("response_timeout", up_to(HOUR)).map(|at| at.value),
+            limits: PoolKeys::limits(table),
+            retry: PoolKeys::retry(table),
+            idle_timeout: PoolKeys::idle_timeout(table),
+            connect_timeout: PoolKeys::connect_timeout(table),
+            response_timeout: PoolKeys::response_timeout(table),
             header_case: header_case(table, protocol),
-            buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, size(0..=BUFFERED_BYTES_MAX)),
             wait_for_backends: wait_for_backends(table, &backends),
             headers,
             backends: backends.into_iter().map(|at| at.value).collect(),
             protocol,
             tls,
-            proxy_protocol,
+            options,
         }
     }
 
-    fn proxy_protocol(&self, table: &Table<'_>) -> bool {
-        let Some(Located { value, location }) = table.optional("proxy_protocol", boolean) else {
-            return false;
-        };
-        if value && self.mode == Mode::Http {
+    fn check_proxy_protocol(&self, table: &Table<'_>, options: &PoolOptions) {
+        if options.proxy_protocol
+            && self.mode == Mode::Http
+            && let Some(entry) = table.entry("proxy_protocol")
+        {
             let message = "`proxy_protocol` needs a pool that gets connections, with `mode = \"tls\"` or `mode = \"tcp\"`";
             self.diagnostics.error_with(
-                location,
+                entry.node.location,
                 message,
                 "backends of HTTP get the client's address in `x-forwarded-for`",
             );
         }
-        value
     }
 }
 
@@ -217,7 +220,7 @@ fn protocol(diagnostics: &Diagnostics, node: &Node) -> Option<Protocol> {
 }
 
 fn slow_start(table: &Table<'_>, balance: &Balance) -> Duration {
-    let Some(Located { value, location }) = table.optional("slow_start", up_to(HOUR)) else {
+    let Some(Located { value, location }) = PoolKeys::slow_start(table) else {
         return Duration::ZERO;
     };
     if balance.hash_key().is_some() {
@@ -228,7 +231,7 @@ fn slow_start(table: &Table<'_>, balance: &Balance) -> Duration {
 }
 
 fn wait_for_backends(table: &Table<'_>, backends: &[Located<Backend>]) -> Option<Duration> {
-    let Located { value, location } = table.optional("wait_for_backends", up_to(WAIT_MAX))?;
+    let Located { value, location } = PoolKeys::wait_for_backends(table)?;
     if let Some(fixed) = backends.iter().find(|backend| backend.value.host.service().is_none()) {
         let message = format!("`wait_for_backends` in a pool that always has the backend `{}`", fixed.value);
         let help = "name only services, such as `kubernetes:shop/api`, or leave it out";
@@ -238,7 +241,7 @@ fn wait_for_backends(table: &Table<'_>, backends: &[Located<Backend>]) -> Option
 }
 
 fn header_case(table: &Table<'_>, protocol: Protocol) -> HeaderCase {
-    let Some(Located { value, location }) = table.optional("header_case", one_of(HEADER_CASES)) else {
+    let Some(Located { value, location }) = PoolKeys::header_case(table) else {
         return HeaderCase::Lower;
     };
     if value == HeaderCase::Preserve && protocol == Protocol::Http2 {
@@ -246,11 +249,6 @@ fn header_case(table: &Table<'_>, protocol: Protocol) -> HeaderCase {
         table.diagnostics().error_with(location, "HTTP/2 has header names in lower case only", help);
     }
     value
-}
-
-/// Reads a duration from a millisecond to `max`.
-fn up_to(max: Duration) -> impl Fn(&Diagnostics, &Node) -> Option<Duration> {
-    duration(MILLISECOND..=max)
 }
 
 /// Returns whether a sub-table is disabled by the value `false`.
@@ -261,32 +259,71 @@ fn is_disabled(node: &Node) -> bool {
 /// The name of the unnamed pools in content rules.
 pub(in crate::document) const UNNAMED: &str = "default";
 
-const KEYS: &[Key] = &[
-    key("backends", "[\"127.0.0.1:9001\"]"),
-    keys("balance hash protocol tls connect_timeout response_timeout check ejection slow_start limits retry"),
-    keys(
-        "idle_timeout header_case buffer_body_bytes_max proxy_protocol wait_for_backends host secret_headers",
-    ),
-    keys("affinity_cookie upgrade_timeout forwarded_headers session_header"),
-];
+/// All keys of a pool.
+static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    let is_unlisted = |option: &&Key| PoolKeys::KEYS.iter().all(|key| key.name != option.name);
+    PoolKeys::KEYS.iter().chain(PoolOptions::KEYS.iter().filter(is_unlisted)).copied().collect()
+});
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];
 const HEADER_CASES: &[(&str, HeaderCase)] =
     &[("lower", HeaderCase::Lower), ("preserve", HeaderCase::Preserve)];
-const SHARED_POOLS_MAX: usize = 256;
-/// Each request in flight can take this much of a node's memory.
-const BUFFERED_BYTES_MAX: u32 = 1 << 20;
-
-const MILLISECOND: Duration = Duration::from_millis(1);
-const SECOND: Duration = Duration::from_secs(1);
-const MINUTE: Duration = Duration::from_mins(1);
-const WAIT_MAX: Duration = Duration::from_mins(10);
-const HOUR: Duration = Duration::from_hours(1);
+pub(in crate::document) const SHARED_POOLS_MAX: usize = 256;
 
 /// Returns the location for an error about two settings: that of the first one present, otherwise that
 /// of the table.
 fn location_of(table: &Node, keys: [&str; 2]) -> Location {
     keys.iter().find_map(|key| table.get(key)).unwrap_or(table).location
+}
+
+keys! {
+    /// The keys of a pool that are no [`PoolOptions`], and the places of released options among them.
+    struct PoolKeys;
+
+    /// Each is `HOST:PORT`, a URL or a discovered service.
+    fn backends: Option<Vec<Located<Backend>>> =
+        custom(backend::list, backend::list_shape).required("[\"127.0.0.1:9001\"]");
+    /// The balancing method.
+    fn balance: Option<Located<Balance>> = one_of(Balance::METHODS).located().implied("peak-ewma");
+    /// The key for `maglev`: `address`, `header:NAME` or `cookie:NAME`.
+    fn hash: Option<HashKey> = string(balance::hash).optional();
+    /// The protocol to backends; gRPC needs `http2`.
+    fn protocol: Protocol = custom(protocol, || one_of(PROTOCOLS)).or(Protocol::Http1).implied("http1");
+    /// TLS to backends.
+    key tls = table(tls::TlsKeys::KEYS);
+    /// The time for connecting, including the TLS handshake.
+    fn connect_timeout: Duration = duration(millis(1)..=minutes(1)).or(Pool::CONNECT_TIMEOUT_DEFAULT);
+    /// The wait for a backend to begin responding.
+    fn response_timeout: Option<Duration> = duration(millis(1)..=hours(1)).otherwise("60 s");
+    /// Active health checks.
+    key check = table(health_check::CheckKeys::KEYS);
+    /// Passive health checks.
+    key ejection = table(EjectionRule::KEYS).or_false().optional().implied("{}");
+    /// The warm-up time of a backend.
+    fn slow_start: Option<Located<Duration>> = duration(millis(1)..=hours(1)).located();
+    /// Circuit breakers.
+    fn limits: PoolLimits = PoolLimits::form().or_default();
+    /// Retries at other backends.
+    fn retry: RetryRule = RetryRule::form().or_default();
+    /// How long idle connections are kept.
+    fn idle_timeout: Duration = duration(Duration::ZERO..=hours(1)).or(Pool::IDLE_TIMEOUT_DEFAULT);
+    /// The case of header names over HTTP/1.
+    fn header_case: Option<Located<HeaderCase>> = one_of(HEADER_CASES).located().implied("lower");
+    use PoolOptions::{buffer_body_bytes_max, proxy_protocol};
+    /// How long requests wait while the pool scales from zero.
+    fn wait_for_backends: Option<Located<Duration>> = duration(millis(1)..=minutes(10)).located();
+    /// Replaces `Host` in requests.
+    fn host: Option<Authority> = string(function::host).optional();
+    /// The names of files in `backends.secrets` of the nodes, by header.
+    key secret_headers = map(function::SECRET_HEADERS_MAX, text());
+    /// Sets the cookie of `hash`, for sticky sessions.
+    key affinity_cookie =
+        boolean().also(table(affinity_cookie::CookieKeys::KEYS)).optional().implied("false");
+    use PoolOptions::{upgrade_timeout};
+    /// Sends the headers that applications behind nginx expect.
+    fn forwarded_headers: bool = boolean().or(false);
+    /// The header with the id of a sticky session.
+    fn session_header: Option<Located<Box<str>>> = string(written_header_name).located();
 }
 
 #[cfg(test)]

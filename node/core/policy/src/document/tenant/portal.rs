@@ -1,14 +1,16 @@
 //! `[portal]`: a tenant's developer portal, and the claim of its host.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use graticule_node_base::RegionSet;
 use graticule_node_base::text::from_hex;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, duration, mismatch, one_of, text};
+use graticule_node_reader::value_readers::{duration, mismatch, text};
 
 use crate::document::placeholder::ID_PLACEHOLDER;
 use crate::policy::{Approval, Digest, Gate, HostPattern, Logo, Portal, TenantId, TenantMatch};
@@ -43,18 +45,14 @@ pub(super) fn read(reader: &GateReader<'_>, document: &Table<'_>, is_part: bool)
         }
         return None;
     }
-    let table = Table::open(reader.diagnostics, node, KEYS)?;
+    let table = Table::open(reader.diagnostics, node, PortalKeys::KEYS)?;
     let portal = Portal {
-        approval: table.or("approval", Approval::Admin, one_of(APPROVALS)),
-        calls: if is_off(&table, "calls") {
-            None
-        } else {
-            Some(table.or("calls", CALLS_DEFAULT, duration(CALLS_MIN..=Portal::CALLS_MAX)))
-        },
-        has_public_reference: table.or("public_reference", false, boolean),
+        approval: PortalKeys::approval(&table),
+        calls: (!is_off(&table, "calls")).then(|| table.or("calls", CALLS_DEFAULT, duration(CALLS))),
+        has_public_reference: PortalKeys::public_reference(&table),
         logo: table.optional("logo", |_, node| logo(reader, node)).map(|at| at.value),
-        colour: table.optional("colour", colour).map(|at| at.value),
-        title: table.optional("title", title).map(|at| at.value),
+        colour: PortalKeys::colour(&table),
+        title: PortalKeys::title(&table),
         sign_in: if is_off(&table, "sign_in") {
             None
         } else {
@@ -201,12 +199,30 @@ fn image_type(contents: &[u8]) -> Option<&'static str> {
     }
 }
 
-const KEYS: &[Key] = &[
-    key("host", "\"developers.acme.example\""),
-    keys("approval calls public_reference sign_in title logo colour"),
-];
+keys! {
+    /// The keys of `[portal]`.
+    pub(super) struct PortalKeys;
+
+    /// The portal's own host, in which `{id}` is the tenant's id. Required unless the plan has it.
+    key host = text().optional().example("\"developers.acme.example\"");
+    /// Who grants the scopes that developers request.
+    fn approval: Approval = one_of(APPROVALS).or(Approval::Admin);
+    /// The retention of the call log; `false` keeps only daily totals.
+    key calls = duration(CALLS).or_false().optional().implied("7d").keep_spelling();
+    /// Shows the reference of released APIs to visitors who have not signed in.
+    fn public_reference: bool = boolean().or(false);
+    /// The OpenID Connect provider through which developers sign in.
+    key sign_in = table(sign_in::SignInKeys::KEYS).or_false();
+    /// The title, of up to 80 characters.
+    fn title: Option<Box<str>> = string(title).optional();
+    /// An image file of up to 256 KiB.
+    key logo = text();
+    /// The accent colour, such as `#0b6bcb`.
+    fn colour: Option<[u8; 3]> = string(colour).optional();
+}
+
 const APPROVALS: &[(&str, Approval)] = &[("admin", Approval::Admin), ("automatic", Approval::Automatic)];
-const CALLS_MIN: Duration = Duration::from_hours(24);
+const CALLS: RangeInclusive<Duration> = Duration::from_hours(24)..=Portal::CALLS_MAX;
 const CALLS_DEFAULT: Duration = Duration::from_hours(7 * 24);
 const TITLE_CHARS_MAX: usize = 80;
 const LOGO_BYTES_MAX: usize = 256 * 1024;

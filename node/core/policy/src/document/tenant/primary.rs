@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::Located;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
-use graticule_node_reader::value_readers::{duration, list, one_of, parsed};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
+use graticule_node_reader::value_readers::parsed;
 
 use super::content::RuleTable;
 use super::pool::UNNAMED;
@@ -42,8 +43,8 @@ pub(super) fn read(
         }
         return None;
     };
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let cells = table.or("cells", Vec::new(), list(CELLS_MAX, parsed::<PoolName>));
+    let table = Table::open(diagnostics, &entry.node, PrimaryKeys::KEYS)?;
+    let cells = PrimaryKeys::cells(&table);
     let mut pools = pools.to_vec();
     for cell in &cells {
         if pools.contains(&&cell.value) {
@@ -52,7 +53,7 @@ pub(super) fn read(
         }
         pools.push(&cell.value);
     }
-    let pool = table.optional::<PoolName>("pool", parsed).filter(|pool| pool.value.as_str() != UNNAMED);
+    let pool = PrimaryKeys::pool(&table).filter(|pool| pool.value.as_str() != UNNAMED);
     if !is_part
         && let Some(pool) = &pool
         && !pools.contains(&&pool.value)
@@ -60,9 +61,8 @@ pub(super) fn read(
         let names = [UNNAMED].into_iter().chain(pools.iter().map(|name| name.as_str()));
         diagnostics.unknown(pool.location, "pool", pool.value.as_str(), names);
     }
-    let requests = table.or("requests", PrimaryRequests::Writes, one_of(REQUESTS));
-    let read_after_write =
-        table.or("read_after_write", READ_AFTER_WRITE, duration(Duration::ZERO..=READ_AFTER_WRITE_MAX));
+    let requests = PrimaryKeys::requests(&table);
+    let read_after_write = PrimaryKeys::read_after_write(&table);
     if is_part && document.entry("plan").is_some() && table.entry("region").is_none() {
         return None;
     }
@@ -91,12 +91,24 @@ impl PrimaryDocument {
     }
 }
 
-const KEYS: &[Key] = &[key("region", "\"eu-central\""), keys("pool cells requests read_after_write")];
+keys! {
+    /// The keys of `[primary]`.
+    pub(super) struct PrimaryKeys;
+
+    /// The initial primary region. Required unless the plan has it.
+    key region = text().optional().example("\"eu-central\"");
+    /// The initial cell: one of `named_pools` or `cells`.
+    fn pool: Option<Located<PoolName>> = parsed().located().implied("default");
+    /// The shared pools that the tenant can move to.
+    fn cells: Vec<Located<PoolName>> = list(64, parsed()).or_default();
+    /// The requests that go to the primary.
+    fn requests: PrimaryRequests = one_of(REQUESTS).or(PrimaryRequests::Writes);
+    /// How long a client reads from the primary after a write.
+    fn read_after_write: Duration = duration(Duration::ZERO..=hours(1)).or(seconds(5)).keep_spelling();
+}
+
 const REQUESTS: &[(&str, PrimaryRequests)] =
     &[("writes", PrimaryRequests::Writes), ("all", PrimaryRequests::All)];
-const CELLS_MAX: usize = 64;
-const READ_AFTER_WRITE: Duration = Duration::from_secs(5);
-const READ_AFTER_WRITE_MAX: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {

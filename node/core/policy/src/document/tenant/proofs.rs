@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, name};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
-use graticule_node_reader::value_readers::{one_of, text};
+use graticule_node_reader::value_readers::text;
 
 use super::TenantDocument;
 use crate::digest::Canonical;
@@ -123,10 +124,10 @@ fn items(list: &Node) -> &[Node] {
 
 fn read_proof(diagnostics: &Diagnostics, entry: &Entry, is_demanded: bool) -> Option<HostProof> {
     let host = name(diagnostics, entry);
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let state = table.required("state", one_of(ProofState::NAMES));
-    let token = table.required("token", token);
-    Some(HostProof { host: host?, state: state?.value, token: token?.value.into(), is_demanded })
+    let table = Table::open(diagnostics, &entry.node, ProofKeys::KEYS)?;
+    let state = ProofKeys::state(&table);
+    let token = ProofKeys::token(&table);
+    Some(HostProof { host: host?, state: state?, token: token?.into(), is_demanded })
 }
 
 fn token(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
@@ -139,7 +140,15 @@ fn token(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     is_legal.then_some(written)
 }
 
-const KEYS: &[Key] = &[key("state", "\"pending\""), key("token", "\"00112233445566778899aabbccddeeff\"")];
+keys! {
+    /// The keys of a proof.
+    pub(super) struct ProofKeys;
+
+    /// Whether and how ownership is proven.
+    fn state: Option<ProofState> = one_of(ProofState::NAMES).required("\"pending\"");
+    /// The proof's 32 hexadecimal digits.
+    fn token: Option<String> = string(token).required("\"00112233445566778899aabbccddeeff\"");
+}
 
 #[cfg(test)]
 mod tests {

@@ -5,10 +5,11 @@ use std::sync::{Arc, LazyLock};
 
 use graticule_node_base::signer_key::SignedBy;
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
-use graticule_node_reader::settings::{default, within};
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::shape::{Key, Shape};
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, count, integer, one_of, parsed};
+use graticule_node_reader::value_readers::one_of;
+use graticule_node_reader::{forms, keys};
 
 use super::body::Coverage;
 use super::content::RuleTable;
@@ -21,12 +22,13 @@ use super::{
 };
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, ListenerName, OwnerName, PlanName,
-    PoolName, ProofDemand, RequestLimits, SpillScope, Tenant, TenantId, TenantMatch,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, ListenerName, Mode, OwnerName,
+    PlanName, PoolName, ProofDemand, RequestLimits, SpillScope, Tenant, TenantId, TenantMatch,
 };
 use crate::regex::{Regex, RegexReader};
 use crate::rules::shared::files::{Files, UsedFiles};
 use crate::rules::shared::{GateReader, TenantParts};
+use crate::rules::{consumers, tenant_policies};
 
 /// The result of reading a tenant's document.
 #[derive(Debug, Default)]
@@ -114,7 +116,7 @@ pub(in crate::document) fn read(
     }
     let mut settings = Settings::read(&table, policies, &regexes);
     let values = values::read(&table, origin.plan.map(Arc::as_ref), origin.is_part, &mut settings.budgets);
-    if table.or("within_plan", false, boolean) && table.entry("plan").is_none() {
+    if TenantKeys::within_plan(&table) && table.entry("plan").is_none() {
         diagnostics.missing(table.location, "plan", "\"default\"");
     }
     if !diagnostics.has_errors() && !origin.is_part {
@@ -122,9 +124,7 @@ pub(in crate::document) fn read(
     }
     let unconfirmed_max = unconfirmed::read(&table, origin.plan.map_or(&[], |plan| &plan.entries));
     let mode = mode::read(&table);
-    let listener = table.optional("listener", parsed).map(|name| name.value);
-    #[cfg(test)]
-    crate::document::formats::assert_listed(Some(tree), diagnostics);
+    let listener = TenantKeys::listener(&table);
     let exclusive_hosts = exclusive_hosts(&mode, residency.as_ref(), &routes);
     let body = residency.map(|residency| {
         let mut body = TenantBody {
@@ -200,6 +200,11 @@ pub(in crate::document) fn read_id(tree: &Node, diagnostics: &Diagnostics) -> Op
     Identity::read(&Table::open(diagnostics, tree, &KEYS)?, false, &Origin::default()).id
 }
 
+/// Describes the document of a tenant.
+pub fn tenant_shape() -> Shape {
+    forms::table(&KEYS)
+}
+
 /// Returns whether a key belongs to one tenant, and not to its [`TenantBody`].
 pub(in crate::document) fn is_identity(key: &str) -> bool {
     matches!(key, "id" | "version" | "match" | "domains" | "proofs" | "owner" | "metadata" | "portal_epoch")
@@ -214,7 +219,7 @@ fn shared_budgets(budgets: Vec<Located<Budget>>, of_plan: &Arc<[Budget]>) -> Arc
 
 /// The keys that tell a tenant from the others of its plan. Invalid values are missing.
 struct Identity {
-    version: Option<Located<i64>>,
+    version: Option<Located<u64>>,
     id: Option<Located<TenantId>>,
     claims: Vec<Located<TenantMatch>>,
     proofs: Arc<[HostProof]>,
@@ -253,19 +258,19 @@ struct Settings {
 impl Identity {
     fn read(table: &Table<'_>, reads_claims: bool, origin: &Origin<'_>) -> Self {
         Self {
-            version: table.required("version", integer(1..=i64::MAX)),
-            id: table.required("id", parsed),
+            version: TenantKeys::version(table),
+            id: TenantKeys::id(table),
             claims: if reads_claims { claim::read(table) } else { Vec::new() },
             proofs: proofs::read(
                 table,
                 origin.plan.is_none_or(|plan| plan.proof_demand != ProofDemand::Nothing),
             ),
-            owner: table.optional("owner", parsed).map(|owner| owner.value),
+            owner: TenantKeys::owner(table),
             is_within_plan: table
                 .entry("within_plan")
                 .is_some_and(|entry| entry.node.as_boolean() == Some(true)),
-            metadata: table.optional("metadata", metadata::read).map(|hash| hash.value),
-            portal_epoch: table.or("portal_epoch", 0, integer(0..=i64::MAX)).unsigned_abs(),
+            metadata: TenantKeys::metadata(table),
+            portal_epoch: TenantKeys::portal_epoch(table),
         }
     }
 
@@ -298,7 +303,7 @@ impl Identity {
             self.id.clone().zip(self.version).zip(body).map(|((id, version), body)| TenantDocument {
                 file: Arc::clone(diagnostics.file()),
                 id,
-                version: version.map(|version| DocumentVersion(version.unsigned_abs())),
+                version: version.map(DocumentVersion),
                 claims: Arc::clone(&claims),
                 unproven,
                 proofs: self.proofs,
@@ -340,7 +345,7 @@ impl Pools {
         let forward_http = mode::forward_http(table, &known, is_part);
         let primary = primary::read(table, &known, &tables, is_part);
         let shared = pool::read_shared_name(table);
-        let weight = table.or("weight", 1, count(1..=Tenant::WEIGHT_MAX));
+        let weight = TenantKeys::weight(table);
         (Self { unnamed, shared, weight, named, content, forward_http, primary }, tables)
     }
 
@@ -384,12 +389,6 @@ fn is_authorizer(gate: Option<&Gate>, pool: &PoolName) -> bool {
 
 impl Settings {
     fn read(table: &Table<'_>, gate: Option<&Gate>, regexes: &RegexReader<'_>) -> Self {
-        let suspended = table.or("suspended", false, boolean);
-        let expose_region = table.or("expose_region", true, boolean);
-        let redirect_http = table.optional("redirect_http", boolean).map(|at| at.value);
-        let informational = table.or("informational", false, boolean);
-        let idempotency_keys = table.or("idempotency_keys", false, boolean);
-        let limits = table.or("limits", RequestLimits::default(), RequestLimits::read);
         let budgets =
             table.or("budgets", Vec::new(), |diagnostics, node| budgets::read(diagnostics, node, regexes));
         // A plan may refer to consumers that a tenant does not have yet.
@@ -398,20 +397,17 @@ impl Settings {
         if let Some(gate) = gate {
             budgets::check_headers(table.diagnostics(), &own, gate);
         }
-        let address = default(AddressMask::default(), one_of(ADDRESSES));
-        let addresses = within("address", address)(table, "record").unwrap_or_default();
-        let acme = table.or("acme", true, boolean);
         Self {
-            suspended,
-            acme,
-            expose_region,
-            redirect_http,
-            informational,
-            idempotency_keys,
-            spill: table.optional("spill", spill_scope).map(|at| at.value),
-            limits,
+            suspended: TenantKeys::suspended(table),
+            acme: TenantKeys::acme(table),
+            expose_region: TenantKeys::expose_region(table),
+            redirect_http: TenantKeys::redirect_http(table),
+            informational: TenantKeys::informational(table),
+            idempotency_keys: TenantKeys::idempotency_keys(table),
+            spill: TenantKeys::spill(table),
+            limits: TenantKeys::limits(table),
             budgets,
-            addresses,
+            addresses: TenantKeys::record(table),
         }
     }
 }
@@ -420,27 +416,110 @@ fn spill_scope(diagnostics: &Diagnostics, node: &Node) -> Option<SpillScope> {
     match node.as_boolean() {
         Some(false) => Some(SpillScope::Off),
         Some(true) => Some(SpillScope::Tier),
-        None => one_of(&[("tier", SpillScope::Tier), ("fallback", SpillScope::Fallback)])(diagnostics, node),
+        None => one_of(SPILL_SCOPES)(diagnostics, node),
     }
 }
 
-static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-    let own = [
-        key("version", "1"),
-        key("id", "\"acme\""),
-        key("match", "[{ host = \"acme.example\" }]"),
-        key("residency", "{ allow = [\"set:EU\"] }"),
-        keys("route"),
-        key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
-        keys(
-            "mode acme plan suspended weight named_pools content expose_region redirect_http informational limits budgets record models",
-        ),
-        keys("forward_http listener"),
-        keys("domains proofs"),
-        keys("owner metadata within_plan values top_ups billing_change"),
-        keys("unconfirmed_max"),
-        keys("idempotency_keys spill primary"),
-        keys("portal portal_epoch"),
-    ];
-    own.into_iter().chain(gate::tenant_keys().map(keys)).collect()
+keys! {
+    /// The keys of a tenant, apart from the request policies that routes have too.
+    struct TenantKeys;
+
+    /// Raise it with each change.
+    fn version: Option<Located<u64>> = integer(1..=u64::MAX).located().required("1");
+    /// The tenant's unique name.
+    fn id: Option<Located<TenantId>> = parsed().located().required("\"acme\"");
+    /// A request belongs to the tenant if it meets any one match.
+    key match = tables(TenantDocument::CLAIMS_MAX, claim::MatchKeys::KEYS)
+        .optional()
+        .example("[{ host = \"acme.example\" }]");
+    /// Where requests may be served. Required unless the plan has it.
+    key residency =
+        table(residency_rules::ResidencyKeys::KEYS).optional().example("{ allow = [\"set:EU\"] }");
+    /// Residency and request policies by path.
+    key route = tables(TenantDocument::ROUTES_MAX, &route::KEYS);
+    /// Backends by region, or the name of a shared pool.
+    key pools = text()
+        .also(pool::by_region_shape())
+        .optional()
+        .example("{ eu-central = { backends = [\"127.0.0.1:9001\"] } }");
+    /// Whether nodes read requests, or forward connections.
+    key mode = one_of(mode::MODES).or(Mode::Http);
+    /// Orders certificates automatically.
+    fn acme: bool = boolean().or(true);
+    /// The file in plans/ whose keys the tenant inherits, without `.toml`.
+    key plan = text();
+    /// Refuses all requests.
+    fn suspended: bool = boolean().or(false);
+    /// The tenant's share of a busy shared pool.
+    fn weight: u32 = integer(1..=Tenant::WEIGHT_MAX).or(1);
+    /// Further pools, by name and region.
+    key named_pools = map(Tenant::NAMED_POOLS_MAX, pool::by_region_shape());
+    /// Routing rules. The first whose conditions all match applies.
+    key content = tables(TenantDocument::CONTENT_RULES_MAX, content::RuleKeys::KEYS);
+    /// Adds `x-graticule-region` to responses.
+    fn expose_region: bool = boolean().or(true);
+    /// Redirects HTTP to HTTPS.
+    fn redirect_http: Option<bool> = boolean().otherwise("true for hosts with a certificate");
+    /// Forwards 1xx responses.
+    fn informational: bool = boolean().or(false);
+    /// The upload limit and the timeout of requests.
+    fn limits: RequestLimits = RequestLimits::form().or_default();
+    /// Rate limits, quotas and concurrency limits, by name.
+    key budgets = map(TenantDocument::BUDGETS_MAX, table(budgets::BudgetKeys::KEYS));
+    /// What logs and traces show of clients.
+    fn record: AddressMask = RecordTable::form().then(|_, _, record| Some(record.address)).or_default();
+    /// Language models, by the name that clients send.
+    key models = map(models::ALIASES_MAX, table(models::ModelKeys::KEYS));
+    /// The named pool that gets the cleartext requests of a TLS service.
+    key forward_http = text();
+    /// The only listener of the nodes at which clients reach the tenant.
+    fn listener: Option<ListenerName> = parsed().otherwise("the default listener");
+    /// Custom domains, besides the hosts of `match`.
+    key domains = strings(TenantDocument::CLAIMS_MAX);
+    /// Proofs of ownership by host, which the tenant API writes.
+    key proofs = map(TenantDocument::CLAIMS_MAX, table(proofs::ProofKeys::KEYS));
+    /// The owner whose tokens manage the tenant.
+    fn owner: Option<OwnerName> = parsed().optional();
+    /// Your own notes, such as a customer number.
+    fn metadata: Option<u64> = custom(metadata::read, || map(metadata::KEYS_MAX, text())).optional();
+    /// Lets the tenant only add restrictions to its plan.
+    fn within_plan: bool = boolean().or(false);
+    /// The tenant's own values, within `adjustable` of its plan.
+    key values = table(values::ValueKeys::KEYS);
+    /// Additions to quotas, by id.
+    key top_ups = map(values::TOP_UPS_MAX, table(values::TopUpKeys::KEYS));
+    /// The last change of the billing day, which the tenant API writes.
+    key billing_change = table(values::BillingChangeKeys::KEYS);
+    /// How long an isolated node serves the tenant.
+    key unconfirmed_max = unconfirmed::form().otherwise("no limit");
+    /// Retries requests that have an `Idempotency-Key`.
+    fn idempotency_keys: bool = boolean().or(false);
+    /// Where requests move while a region is degraded. Without it, writes and sessions stay in a region that is
+    /// only slow.
+    fn spill: Option<SpillScope> = custom(spill_scope, || boolean().also(one_of(SPILL_SCOPES))).optional();
+    /// The one region that gets writes.
+    key primary = table(primary::PrimaryKeys::KEYS);
+    /// The developer portal.
+    key portal = table(portal::PortalKeys::KEYS).or_false();
+    /// Raise it to end all portal sessions.
+    fn portal_epoch: u64 = integer(0..=u64::MAX).or(0);
+    /// Clients and their credentials, by name. Needs `access`.
+    key consumers = consumers::shape();
+    /// The canonical host, to which the tenant's other hosts redirect.
+    key redirect_host = text();
+}
+
+keys! {
+    /// `[record]`.
+    struct RecordTable {
+        /// How much of a client's address is recorded.
+        pub address: AddressMask = one_of(ADDRESSES).or(AddressMask::default());
+    }
+}
+
+/// All keys of a tenant.
+pub(in crate::document) static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    TenantKeys::KEYS.iter().copied().chain(tenant_policies().map(|policy| policy.declared)).collect()
 });
+
+const SPILL_SCOPES: &[(&str, SpillScope)] = &[("tier", SpillScope::Tier), ("fallback", SpillScope::Fallback)];

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use graticule_geo::Place;
 use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
-use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, tables};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{list, one_of, parsed};
+use graticule_node_reader::value_readers::{list, one_of};
 
 use super::TenantDocument;
 use super::place::{ANYWHERE, place};
@@ -74,16 +75,16 @@ pub(in crate::document) struct ClientRule {
 }
 
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Rules> {
-    let table = Table::open(diagnostics, node, KEYS)?;
+    let table = Table::open(diagnostics, node, ResidencyKeys::KEYS)?;
     let other_clients = permission(&table);
     let clients = table
         .optional("client", |diagnostics, node| tables(diagnostics, node, TenantDocument::CLIENT_RULES_MAX));
     let clients = clients.map_or_else(Vec::new, |at| at.value);
     let by_client: Vec<ClientRule> =
         clients.iter().filter_map(|node| client_rule(diagnostics, node)).collect();
-    let home = table.optional("home", parsed);
+    let home = ResidencyKeys::home(&table);
     let unknown = unknown_clients(&table, !clients.is_empty());
-    let receive = table.optional("receive", one_of(RECEIVE));
+    let receive = ResidencyKeys::receive(&table);
     Some(Rules {
         location: node.location,
         other_clients: other_clients?,
@@ -108,8 +109,8 @@ fn unknown_clients(table: &Table<'_>, is_required: bool) -> UnknownClientRule {
 }
 
 fn client_rule(diagnostics: &Diagnostics, node: &Node) -> Option<ClientRule> {
-    let table = Table::open(diagnostics, node, CLIENT_KEYS)?;
-    let when = table.required("when", list(TenantDocument::PLACES_MAX, place));
+    let table = Table::open(diagnostics, node, ClientKeys::KEYS)?;
+    let when = ClientKeys::when(&table);
     for at in when.iter().flat_map(|at| &at.value) {
         if matches!(at.value, Place::Label(_) | Place::Region(_)) {
             let message = format!("`{}` is said of regions, and `when` asks for the client", at.value);
@@ -129,15 +130,14 @@ fn client_rule(diagnostics: &Diagnostics, node: &Node) -> Option<ClientRule> {
 
 fn permission(table: &Table<'_>) -> Option<PermissionRules> {
     let allow = table.required("allow", permitted_places);
-    let deny = table.or("deny", Vec::new(), list(TenantDocument::PLACES_MAX, place));
-    let fallback =
-        table.or("fallback", Vec::new(), list(TenantDocument::FALLBACK_TIERS_MAX, permitted_places));
+    let deny = ResidencyKeys::deny(table);
+    let fallback = ResidencyKeys::fallback(table);
     Some(PermissionRules {
         location: allow.as_ref()?.location,
         allow: allow?.value,
         written_denials: deny.len(),
         deny,
-        fallback: fallback.into_iter().map(|tier| tier.value).collect(),
+        fallback,
     })
 }
 
@@ -308,15 +308,43 @@ fn places(places: &[Located<Place>]) -> Canonical {
     Canonical::default().set(places.iter().map(|at| Canonical::default().text(&at.value.to_string())))
 }
 
-const KEYS: &[Key] = &[
-    key("allow", "[\"set:EU\"]"),
-    keys("deny fallback home"),
-    key("unknown", "\"refuse\""),
-    keys("receive client"),
-];
+keys! {
+    /// The keys of `residency`.
+    pub(in crate::document) struct ResidencyKeys;
 
-const CLIENT_KEYS: &[Key] =
-    &[key("when", "[\"country:US\"]"), key("allow", "[\"country:US\"]"), keys("deny fallback")];
+    /// The preferred places: `country:DE`, `set:EU`, `label:NAME`, a region's name or `any`.
+    key allow = strings(TenantDocument::PLACES_MAX).required("[\"set:EU\"]");
+    /// Forbidden places, which override `allow` and `fallback`.
+    fn deny: Vec<Located<Place>> = list(TenantDocument::PLACES_MAX, string(place)).or_default();
+    /// Tiers of places, each used when all earlier regions are unusable.
+    fn fallback: Vec<PermittedPlaces> = values(
+        TenantDocument::FALLBACK_TIERS_MAX,
+        custom(permitted_places, || strings(TenantDocument::PLACES_MAX)),
+    )
+    .or_default();
+    /// The region that serves clients of unknown country, with `unknown = 'home'`.
+    fn home: Option<Located<RegionName>> = parsed().located();
+    /// The rule for clients of unknown country. Required with `client`.
+    key unknown = one_of(UNKNOWN).or(UnknownClientRule::Refuse).example("\"refuse\"");
+    /// `any` lets all nodes decrypt requests. `allowed` also refuses cleartext in other regions.
+    fn receive: Option<Located<Receive>> = one_of(RECEIVE)
+        .located()
+        .otherwise("that of the plan or the enclosing rules, or else only permitted regions decrypt");
+    /// Rules by the client's country. The first that matches applies.
+    key client = tables(TenantDocument::CLIENT_RULES_MAX, ClientKeys::KEYS);
+}
+
+keys! {
+    /// The keys of a rule for some clients.
+    struct ClientKeys;
+
+    /// The clients' countries, as `country:DE` or `set:EU`.
+    fn when: Option<Located<Vec<Located<Place>>>> =
+        list(TenantDocument::PLACES_MAX, string(place)).located().required("[\"country:US\"]");
+    /// The preferred places: `country:DE`, `set:EU`, `label:NAME`, a region's name or `any`.
+    key allow = strings(TenantDocument::PLACES_MAX).required("[\"country:US\"]");
+    use ResidencyKeys::{deny, fallback};
+}
 
 const UNKNOWN: &[(&str, UnknownClientRule)] =
     &[("refuse", UnknownClientRule::Refuse), ("home", UnknownClientRule::Home)];

@@ -4,7 +4,9 @@ use std::sync::LazyLock;
 
 use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::Located;
-use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
+use graticule_node_reader::keys;
+use graticule_node_reader::shape::Key;
+use graticule_node_reader::table_reader::{Table, tables};
 
 use super::gate::{self, RouteTable};
 use super::{Rules, TenantDocument, path_prefix, residency_rules};
@@ -27,7 +29,7 @@ pub(super) fn read<'d>(tenant: &Table<'d>) -> (Vec<RouteRules>, Vec<RouteTable<'
     let mut routes = Vec::new();
     let mut all = Vec::<RouteTable<'d>>::new();
     for table in nodes.into_iter().filter_map(|node| Table::open(diagnostics, node, &KEYS)) {
-        let path_prefix = table.required("path_prefix", path_prefix);
+        let path_prefix = RouteKeys::path_prefix(&table);
         let rules = residency(&table);
         let Some(path_prefix) = path_prefix else { continue };
         if all.iter().any(|earlier| earlier.prefix == path_prefix.value) {
@@ -63,11 +65,22 @@ impl RouteRules {
     }
 }
 
+keys! {
+    /// The keys of a route, apart from its request policies.
+    struct RouteKeys;
+
+    /// `/a` covers `/a` and `/a/b`, not `/ab`.
+    fn path_prefix: Option<Located<PathPrefix>> = string(path_prefix).located().required("\"/eu\"");
+    /// Replaces the tenant's `residency`, apart from `deny` and `receive`.
+    key residency =
+        table(residency_rules::ResidencyKeys::KEYS).optional().example("{ allow = [\"set:EU\"] }");
+}
+
 const RULE_KEYS: [&str; 4] = ["pool", "split", "path_regex", "methods"];
 
-static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-    let own = [key("path_prefix", "\"/eu\""), key("residency", "{ allow = [\"set:EU\"] }")];
-    own.into_iter().chain(POLICIES.iter().map(|policy| keys(policy.key.name))).collect()
+/// All keys of a route.
+pub(super) static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    RouteKeys::KEYS.iter().copied().chain(POLICIES.iter().map(|policy| policy.declared)).collect()
 });
 
 #[cfg(test)]

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use graticule_node_base::calendar::{ChangedWindow, Period};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
-use graticule_node_reader::value_readers::{count, integer, list, non_empty, parsed, text};
+use graticule_node_reader::value_readers::parsed;
 
 use super::adjustable::Adjustable;
 use super::amount::Amount;
@@ -43,7 +44,8 @@ pub(super) fn read(
 ) -> Box<[OwnValue]> {
     let diagnostics = document.diagnostics();
     let mut reader = Reader { diagnostics, plan, found: Vec::new() };
-    let values = document.entry("values").and_then(|entry| Table::open(diagnostics, &entry.node, KEYS));
+    let values =
+        document.entry("values").and_then(|entry| Table::open(diagnostics, &entry.node, ValueKeys::KEYS));
     if let Some(values) = &values {
         if plan.is_none() && !is_part {
             diagnostics.error_with(
@@ -140,21 +142,15 @@ impl Reader<'_> {
     }
 
     fn lists(&mut self, values: &Table<'_>) {
-        let origins = values.optional("cors_origins", list(Adjustable::ORIGINS_MAX as usize, origin));
-        let networks =
-            values.optional("networks", non_empty(list(Adjustable::NETWORKS_MAX as usize, network)));
+        let origins = ValueKeys::cors_origins(values);
+        let networks = ValueKeys::networks(values);
         let Some(Adjustable { cors_origins_max, networks_max, .. }) = self.plan.map(|plan| &plan.adjustable)
         else {
             return;
         };
         for (key, length, max, effect) in [
-            (
-                "cors_origins",
-                origins.map(|list| list.value.len()),
-                *cors_origins_max,
-                "the others have no effect",
-            ),
-            ("networks", networks.map(|list| list.value.len()), *networks_max, "all of them still apply"),
+            ("cors_origins", origins.map(|list| list.len()), *cors_origins_max, "the others have no effect"),
+            ("networks", networks.map(|list| list.len()), *networks_max, "all of them still apply"),
         ] {
             if let Some((entry, length)) = values.entry(key).zip(length) {
                 let excess = (length > max as usize)
@@ -165,7 +161,7 @@ impl Reader<'_> {
     }
 
     fn billing_day(&mut self, values: &Table<'_>) -> Option<u8> {
-        let day = values.optional("billing_day", count(1..=31_u8))?.value;
+        let day = ValueKeys::billing_day(values)?;
         let excess = (!self.plan?.adjustable.billing_day)
             .then(|| ("has no adjustable billing day".to_owned(), "the tenant keeps this one".to_owned()));
         self.add(Canonical::of("day"), values.entry("billing_day")?, excess);
@@ -243,12 +239,12 @@ impl<'d> WrittenTopUp<'d> {
         if !TopUp::is_id(&entry.key) {
             diagnostics.error(entry.location, TopUp::EXPECTED_ID);
         }
-        let table = Table::open(diagnostics, &entry.node, TOP_UP_KEYS)?;
-        let budget = table.required("budget", text);
-        let amount = table.required("amount", Amount::read);
-        let consumer = table.optional("consumer", parsed);
-        let bought_for = table.optional("bought_for", text);
-        let at_s = table.required("at_s", seconds)?.value;
+        let table = Table::open(diagnostics, &entry.node, TopUpKeys::KEYS)?;
+        let budget = TopUpKeys::budget(&table);
+        let amount = TopUpKeys::amount(&table);
+        let consumer = TopUpKeys::consumer(&table);
+        let bought_for = TopUpKeys::bought_for(&table);
+        let at_s = TopUpKeys::at_s(&table)?;
         Some(Self { entry, budget: budget?, amount: amount?, consumer, at_s, bought_for })
     }
 
@@ -328,10 +324,10 @@ struct BillingChange {
 
 impl BillingChange {
     fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
-        let table = Table::open(diagnostics, node, CHANGE_KEYS)?;
-        let from_day = table.optional("from_day", count(1..=31_u8)).map(|day| day.value);
-        let at_s = table.required("at_s", seconds)?.value;
-        Some(Self { from_day, from_s: table.or("from_s", at_s, seconds), at_s })
+        let table = Table::open(diagnostics, node, BillingChangeKeys::KEYS)?;
+        let from_day = BillingChangeKeys::from_day(&table);
+        let at_s = BillingChangeKeys::at_s(&table)?;
+        Some(Self { from_day, from_s: BillingChangeKeys::from_s(&table).unwrap_or(at_s), at_s })
     }
 }
 
@@ -366,23 +362,54 @@ fn network(diagnostics: &Diagnostics, node: &Node) -> Option<()> {
     Some(())
 }
 
-fn seconds(diagnostics: &Diagnostics, node: &Node) -> Option<u64> {
-    integer(0..=i64::MAX)(diagnostics, node).map(i64::unsigned_abs)
-}
-
 fn digest(kind: Canonical, entry: &Entry) -> Digest {
     kind.text(&entry.key).list([canonical_text(&entry.node)]).digest()
 }
 
-const KEYS: &[Key] = &[keys("budgets billing_day cors_origins networks")];
-const TOP_UP_KEYS: &[Key] = &[
-    key("budget", "\"monthly\""),
-    key("amount", "1000"),
-    key("at_s", "1800000000"),
-    keys("consumer bought_for"),
-];
-const CHANGE_KEYS: &[Key] = &[key("at_s", "1800000000"), keys("from_day from_s")];
-const TOP_UPS_MAX: usize = 2_000;
+keys! {
+    /// The keys of `values`.
+    pub(super) struct ValueKeys;
+
+    /// The sizes of the plan's budgets, by name.
+    key budgets = map(Adjustable::BUDGETS_MAX, decimal_number());
+    /// The day on which monthly quotas begin.
+    fn billing_day: Option<u8> = integer(1..=31_u8).otherwise("each quota's `first_day`");
+    /// CORS origins besides those of the plan.
+    fn cors_origins: Option<Vec<()>> = values(Adjustable::ORIGINS_MAX as usize, string(origin)).optional();
+    /// The only networks from which clients are served.
+    fn networks: Option<Vec<()>> =
+        values(Adjustable::NETWORKS_MAX as usize, string(network)).non_empty().optional();
+}
+
+keys! {
+    /// The keys of a top-up.
+    pub(super) struct TopUpKeys;
+
+    /// The name of the quota.
+    fn budget: Option<Located<String>> = text().located().required("\"monthly\"");
+    /// What is added, in the quota's unit.
+    fn amount: Option<Located<Amount>> = custom(Amount::read, decimal_number).located().required("1000");
+    /// When it was added, in seconds since 1970.
+    fn at_s: Option<u64> = integer(0..=u64::MAX).required("1800000000");
+    /// The consumer that gets it.
+    fn consumer: Option<Located<ConsumerName>> = parsed().located();
+    /// The unit and period that the quota had then.
+    fn bought_for: Option<Located<String>> = text().located();
+}
+
+keys! {
+    /// The keys of `billing_change`.
+    pub(super) struct BillingChangeKeys;
+
+    /// When the day was changed, in seconds since 1970.
+    fn at_s: Option<u64> = integer(0..=u64::MAX).required("1800000000");
+    /// The earlier billing day.
+    fn from_day: Option<u8> = integer(1..=31_u8).otherwise("each quota's `first_day`");
+    /// A time in the period that began with the earlier day.
+    fn from_s: Option<u64> = integer(0..=u64::MAX).otherwise("`at_s`");
+}
+
+pub(super) const TOP_UPS_MAX: usize = 2_000;
 
 #[cfg(test)]
 mod tests;

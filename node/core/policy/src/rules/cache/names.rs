@@ -108,7 +108,7 @@ fn matches(pattern: &[u8], name: &[u8], fold: impl Fn(u8) -> u8) -> bool {
     true
 }
 
-const PATTERNS_MAX: usize = 64;
+pub(super) const PATTERNS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {

@@ -2,6 +2,7 @@
 
 use graticule_node_base::text::from_hex;
 use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use http::Method;
@@ -65,12 +66,12 @@ impl Gate {
 
 /// Reads `team` and `requested` from the table of a consumer.
 pub(super) fn read(table: &Table<'_>) -> Option<Box<Application>> {
-    let requested = table.or("requested", Vec::new(), scopes);
+    let requested = ApplicationKeys::requested(table);
     if let (Some(entry), None) = (table.entry("requested"), table.entry("team")) {
         let message = "`requested` is for applications, and this consumer has no `team`";
         table.diagnostics().error_with(entry.location, message, "remove it, or grant the scopes in `scopes`");
     }
-    Some(Box::new(Application { team: table.optional("team", team)?.value, requested }))
+    Some(Box::new(Application { team: ApplicationKeys::team(table)?, requested }))
 }
 
 /// The error does not show the text, which may be the name of a team.
@@ -81,4 +82,14 @@ fn team(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
         diagnostics.error_with(node.location, "expected the hash of a team, as 32 hexadecimal digits", help);
     }
     team.map(|team| team.to_ascii_lowercase().into())
+}
+
+keys! {
+    /// The keys of a consumer that is an application.
+    pub(super) struct ApplicationKeys;
+
+    /// The hash of the team that owns this application in the portal.
+    fn team: Option<Box<str>> = string(team).optional();
+    /// The application's scopes that await approval.
+    fn requested: Vec<Box<str>> = scopes().or_default();
 }

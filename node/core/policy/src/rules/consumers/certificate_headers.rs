@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use graticule_node_http::headers::Headers;
 use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::forms::{self, Form};
 use graticule_node_reader::table_reader::{at_most, entries};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::one_of;
@@ -47,7 +48,11 @@ impl CertificateHeader {
     }
 }
 
-pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<CertificateHeader>> {
+pub(super) fn form() -> impl Form<Vec<CertificateHeader>> {
+    forms::custom(read, || forms::map(CertificateHeader::COUNT_MAX, forms::one_of(FACTS)))
+}
+
+fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<CertificateHeader>> {
     let header = |entry: &Entry| {
         let name = header_name(diagnostics, &entry.key, entry.location)?;
         Some(CertificateHeader { name, fact: one_of(FACTS)(diagnostics, &entry.node)? })

@@ -1,6 +1,8 @@
 //! `scopes` and `claims`, which both consumers and access rules have.
 
 use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::forms::{self, Form};
+use graticule_node_reader::shape::Shape;
 use graticule_node_reader::table_reader::{at_most, entries};
 use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{mismatch, non_empty, values};
@@ -8,8 +10,8 @@ use serde_json::Value as Json;
 
 use super::ClaimCondition;
 
-pub(crate) fn scopes(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Box<str>>> {
-    values(SCOPES_MAX, scope)(diagnostics, node)
+pub(crate) fn scopes() -> impl Form<Vec<Box<str>>> {
+    forms::values(SCOPES_MAX, forms::string(scope))
 }
 
 pub(crate) fn scope(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
@@ -20,8 +22,16 @@ pub(crate) fn scope(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> 
     scope.map(Into::into)
 }
 
-/// Reads a table of claims with their accepted values. Nested tables name nested claims.
-pub(crate) fn claims(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<ClaimCondition>> {
+/// A table of claims with their accepted values. Nested tables name nested claims.
+pub(crate) fn claims() -> impl Form<Vec<ClaimCondition>> {
+    forms::custom(read_claims, || {
+        let one = Shape::any(&["string", "integer", "boolean"]);
+        let several = forms::values(CLAIMS_MAX, one.clone());
+        forms::map(CLAIMS_MAX, one.also(several).also(Shape::any(&["object"])))
+    })
+}
+
+fn read_claims(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<ClaimCondition>> {
     let mut conditions = Vec::new();
     for entry in at_most(diagnostics, entries(diagnostics, node)?, CLAIMS_MAX, "claims") {
         let name = entry.key.as_str().into();
@@ -29,7 +39,7 @@ pub(crate) fn claims(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Claim
             Value::Table(inner) if !inner.is_empty() => {
                 let nested =
                     |inner: ClaimCondition| ClaimCondition { name: inner.name.inside(&entry.key), ..inner };
-                conditions.extend(claims(diagnostics, &entry.node)?.into_iter().map(nested));
+                conditions.extend(read_claims(diagnostics, &entry.node)?.into_iter().map(nested));
             }
             Value::List(_) => {
                 let values = non_empty(values(CLAIMS_MAX, claim_value))(diagnostics, &entry.node);

@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostics, shortened};
+use graticule_node_reader::keys;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{text, values};
@@ -101,7 +102,7 @@ impl FromStr for PasswordUser {
 /// Reads both keys of a consumer.
 pub(super) fn read(reader: &GateReader<'_>, table: &Table<'_>) -> Passwords {
     Passwords {
-        realm: table.or("realm", "Restricted".into(), realm),
+        realm: PasswordKeys::realm(table),
         users: table.or("users", Vec::new(), |_, node| all_users(reader, node)).into(),
     }
 }
@@ -150,6 +151,16 @@ fn realm(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
         return None;
     }
     Some(written.into())
+}
+
+keys! {
+    /// The keys of a consumer with passwords.
+    pub(super) struct PasswordKeys;
+
+    /// Passwords as `USER:HASH`, or `file:` lists of them.
+    key users = strings(Passwords::LISTED_MAX);
+    /// The name under which browsers ask for a password.
+    fn realm: Box<str> = string(realm).or_text("Restricted".into());
 }
 
 const NAME_BYTES_MAX: usize = 255;

@@ -4,23 +4,30 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use graticule_node_http::url::IssuerUrl;
-use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
+use graticule_node_reader::shape::Shape;
+use graticule_node_reader::table_reader::{Table, at_most, entries, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{
-    boolean, count, mismatch, non_empty, one_of, text, unix_time, values,
-};
+use graticule_node_reader::value_readers::{mismatch, non_empty, text, unix_time, values};
+use graticule_node_reader::{forms, keys};
 
+use super::application::ApplicationKeys;
 use super::certificate_headers::{self, CertificateHeader};
 use super::grants::{claims, scopes};
+use super::passwords::PasswordKeys;
 use super::{
-    ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, IssuerName, KeyLocation, KeySet,
-    KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, application, credential_place, encode_subject,
-    passwords,
+    ApiKeyDigest, CertificateAuthorities, ClaimCondition, Consumer, Consumers, Credential, IssuerName,
+    KeyLocation, KeySet, KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, application,
+    credential_place, encode_subject, passwords,
 };
 use crate::digest::{Canonical, Digest};
 use crate::names::is_id;
 use crate::rules::shared::{GateReader, is_file, is_pem, read_pem};
+
+/// Describes `consumers`.
+pub(crate) fn shape() -> Shape {
+    forms::map(CONSUMERS_MAX, forms::table(ConsumerKeys::KEYS))
+}
 
 pub(crate) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
     let diagnostics = reader.diagnostics;
@@ -59,20 +66,19 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
         diagnostics.error_with(entry.location, message, "give the consumer a name: `[consumers.mobile-app]`");
         return None;
     }
-    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let table = Table::open(diagnostics, &entry.node, ConsumerKeys::KEYS)?;
     // These keys only state an intent, which `shared_credentials` looks for.
-    for intent in ["all_tenants", "all_directories"] {
-        table.optional(intent, boolean);
-    }
+    ConsumerKeys::all_tenants(&table);
+    ConsumerKeys::all_directories(&table);
     let (credential, keys) = credential(reader, &table);
     let mut expiries: Box<[_]> = keys.iter().filter_map(|key| Some((key.digest, key.expires?))).collect();
     expiries.sort_unstable();
     let consumer = Consumer {
-        is_pending: table.or("pending", false, boolean),
+        is_pending: ConsumerKeys::pending(&table),
         expiries,
         application: application::read(&table),
-        scopes: table.or("scopes", Vec::new(), scopes),
-        models: table.optional("models", models).map(|at| at.value),
+        scopes: ConsumerKeys::scopes(&table),
+        models: ConsumerKeys::models(&table),
         name: name(diagnostics, entry)?,
         places: credential_place::read(&table),
         credential,
@@ -115,13 +121,12 @@ fn certificate_authorities(reader: &GateReader<'_>, table: &Table<'_>) -> Certif
         Some(written) if is_pem(written) => read_pem(diagnostics, node.location, written),
         _ => reader.parse_authorities(reader.credentials_file(node)?),
     });
-    let most = CertificateAuthorities::INTERMEDIATES_MAX as u32;
     CertificateAuthorities {
         names: authorities.iter().flat_map(|certificate| issuer_names(certificate)).collect(),
         authorities,
-        subjects: table.or("subjects", Vec::new(), non_empty(values(SUBJECTS_MAX, subject))),
-        intermediates_max: table.or("intermediates_max", most, count(0..=most)) as usize,
-        headers: table.or("certificate_headers", Vec::new(), certificate_headers::read),
+        subjects: ConsumerKeys::subjects(table),
+        intermediates_max: ConsumerKeys::intermediates_max(table),
+        headers: ConsumerKeys::certificate_headers(table),
     }
 }
 
@@ -175,7 +180,7 @@ fn all_api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKey>> {
         return None;
     }
     let item = |diagnostics: &Diagnostics, node: &Node| match node.as_table() {
-        Some(_) => Some(vec![described_key(&Table::open(diagnostics, node, API_KEY_KEYS)?)?]),
+        Some(_) => Some(vec![described_key(&Table::open(diagnostics, node, ApiKeyKeys::KEYS)?)?]),
         None => {
             Some(api_keys(reader, node)?.into_iter().map(|digest| ApiKey { digest, expires: None }).collect())
         }
@@ -188,10 +193,10 @@ fn all_api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKey>> {
 /// Reads `{ digest = "..", name = "..", expires = ".." }`.
 fn described_key(table: &Table<'_>) -> Option<ApiKey> {
     let diagnostics = table.diagnostics();
-    if let Some(name) = table.optional("name", text).filter(|name| !is_id(&name.value)) {
+    if let Some(name) = ApiKeyKeys::name(table).filter(|name| !is_id(&name.value)) {
         diagnostics.error(name.location, "expected a name of 1 to 63 of a-z, 0-9, `-`, `_` and `.`");
     }
-    let expires = table.optional("expires", unix_time).map(|at| at.value);
+    let expires = ApiKeyKeys::expires(table);
     let digest = table.required("digest", |_, node| {
         let report = |problem| diagnostics.error_with(node.location, problem, NEW_KEY);
         key_digest(node.as_text().unwrap_or_default()).map_err(report).ok()
@@ -242,9 +247,9 @@ fn key_digest(written: &str) -> Result<ApiKeyDigest, &'static str> {
 
 fn token_issuer(reader: &GateReader<'_>, table: &Table<'_>) -> Option<TokenIssuer> {
     let audience = table.required("audience", non_empty(values(AUDIENCES_MAX, boxed_text)));
-    let claims = table.or("claims", Vec::new(), claims);
-    let scopes_claim = table.optional("scopes_claim", boxed_text).map(|claim| (*claim.value).into());
-    let allowed_kinds = table.or("allow_kinds", Vec::new(), values(TOKEN_KINDS.len(), one_of(TOKEN_KINDS)));
+    let claims = ConsumerKeys::claims(table);
+    let scopes_claim = ConsumerKeys::scopes_claim(table).map(|claim| (*claim).into());
+    let allowed_kinds = ConsumerKeys::allow_kinds(table);
     let authorities = table.or("issuer_ca", Arc::default(), |_, node| reader.authorities(node));
     let fetched =
         |location| TokenKeys::Fetched(Arc::new(KeySource { location, authorities, networks: None }));
@@ -330,16 +335,66 @@ fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     Some(written.into())
 }
 
-const KEYS: &[Key] = &[
-    key("issuer", "\"https://login.example\""),
-    key("audience", "[\"orders-api\"]"),
-    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
-    keys(
-        "users realm models team requested certificate_headers intermediates_max all_tenants all_directories",
-    ),
-];
+keys! {
+    /// The keys of a consumer.
+    struct ConsumerKeys;
+
+    /// The exact `iss` of tokens; a URL, unless you set `jwks`.
+    key issuer = text().optional().example("\"https://login.example\"");
+    /// The accepted values of `aud`. Required with `issuer`.
+    key audience = strings(AUDIENCES_MAX).optional().example("[\"orders-api\"]");
+    /// SHA-256 digests of API keys, or `file:` lists of them.
+    key keys = list(KEYS_MAX, text().also(table(ApiKeyKeys::KEYS)));
+    /// The scopes that the consumer has.
+    fn scopes: Vec<Box<str>> = scopes().or_default();
+    /// The claims that a token needs; a list accepts any of its values.
+    fn claims: Vec<ClaimCondition> = claims().or_default();
+    /// The issuer's key set, as a URL or `file:PATH`.
+    key jwks = text().otherwise("OIDC discovery");
+    /// The claim with a token's scopes.
+    fn scopes_claim: Option<Box<str>> = string(boxed_text).otherwise("`scope`, else `scp`");
+    /// The file of CA certificates for the issuer's server.
+    key issuer_ca = text().otherwise("public CAs");
+    /// The CAs that issue client certificates, as a file or in PEM.
+    key ca = text();
+    /// The accepted names in client certificates.
+    fn subjects: Vec<Box<str>> = values(256, string(subject)).non_empty().or_default().otherwise("all");
+    /// A custom header for the key or token.
+    key header = text();
+    /// A cookie for the token.
+    key cookie = text();
+    /// Other kinds of tokens to accept.
+    fn allow_kinds: Vec<TokenKind> = values(TOKEN_KINDS.len(), one_of(TOKEN_KINDS)).or_default();
+    /// Refuses the consumer until it is approved.
+    fn pending: bool = boolean().or(false);
+    use PasswordKeys::{users, realm};
+    /// The models that it may use.
+    fn models: Option<Box<[Box<str>]>> = custom(models, || strings(MODELS_MAX)).otherwise("all");
+    use ApplicationKeys::{team, requested};
+    /// What backends are told about the certificate, by header.
+    fn certificate_headers: Vec<CertificateHeader> = certificate_headers::form().or_default();
+    /// The most certificates between that of a client and one in `ca`.
+    fn intermediates_max: usize =
+        integer(0..=CertificateAuthorities::INTERMEDIATES_MAX).or(CertificateAuthorities::INTERMEDIATES_MAX);
+    /// In a plan: these credentials are meant to open all its tenants.
+    fn all_tenants: Option<bool> = boolean().otherwise("such credentials are refused").since(8);
+    /// An issuer with `{tenantid}` is meant to admit every organisation.
+    fn all_directories: Option<bool> = boolean().otherwise("it needs a claim that names some").since(8);
+}
+
+keys! {
+    /// The keys of an API key that is written as a table.
+    struct ApiKeyKeys;
+
+    /// The key's SHA-256 digest, from `graticule consumer key`.
+    key digest = text().required("\"SHA-256\"");
+    /// A name that is unique in the consumer.
+    fn name: Option<Located<String>> = text().located();
+    /// The date or time from which the key is refused, in quotes.
+    fn expires: Option<u64> = string(unix_time).optional();
+}
+
 const MODELS_MAX: usize = 256;
-const API_KEY_KEYS: &[Key] = &[key("digest", "\"SHA-256\""), keys("name expires")];
 /// The key that selects each kind of credential, with the keys that it has and another kind lacks.
 const KINDS: [(&str, &[&str]); 4] = [
     ("keys", &["keys", "header", "team", "requested"]),
@@ -371,7 +426,6 @@ const NEW_KEY: &str = "`graticule consumer key` generates a key and its digest";
 const CONSUMERS_MAX: usize = 10_000;
 const KEYS_MAX: usize = 256;
 const AUDIENCES_MAX: usize = 32;
-const SUBJECTS_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {

@@ -2,11 +2,12 @@
 
 use graticule_geo::Place;
 use graticule_node_fields::{Action, Pointer, RULES_MAX, Rule};
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{
-    count, intended_country, list, mismatch, non_empty, parsed, size, text, values, warn_if_unassigned,
+    intended_country, list, mismatch, non_empty, parsed, text, values, warn_if_unassigned,
 };
 use serde_json::Value as Json;
 
@@ -26,7 +27,7 @@ pub(super) fn read(section: Section<'_>, node: &Node, above: Option<&Fields>) ->
         }
         return None;
     }
-    let table = Table::open(section.diagnostics(), node, KEYS)?;
+    let table = Table::open(section.diagnostics(), node, FieldKeys::KEYS)?;
     let direction = |name: &str, inherited: Option<&Inherited<FieldRules>>| {
         let mut written = inherited.cloned();
         Section { table: &table, ..section }.replace(&mut written, name, |node| {
@@ -41,9 +42,9 @@ pub(super) fn read(section: Section<'_>, node: &Node, above: Option<&Fields>) ->
     let request = direction("request", above.and_then(|above| above.request.as_ref()));
     let response = direction("response", above.and_then(|above| above.response.as_ref()));
     let inherited_types = above.map(|above| above.pass_types.clone()).unwrap_or_default();
-    let pass_types = table.or("pass_types", inherited_types, values(ITEMS_MAX, parsed::<MediaTypePattern>));
+    let pass_types = FieldKeys::pass_types(&table).unwrap_or(inherited_types);
     let inherited_max = above.map_or(BODY_BYTES_DEFAULT, |above| above.body_bytes_max);
-    let body_bytes_max = table.or("body_bytes_max", inherited_max, size(1..=BODY_BYTES_MAX));
+    let body_bytes_max = FieldKeys::body_bytes_max(&table).unwrap_or(inherited_max);
     let digest_of = |written: &Inherited<FieldRules>| Canonical::default().bytes(&written.table.digest.0);
     let digest = Canonical::of("fields 1")
         .maybe(request.as_ref().map(digest_of))
@@ -69,8 +70,8 @@ fn rules(section: Section<'_>, node: &Node) -> Option<FieldRules> {
 }
 
 fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<(Rule, Option<Exception>)> {
-    let table = Table::open(diagnostics, node, RULE_KEYS)?;
-    let at = table.required("at", parsed::<Pointer>);
+    let table = Table::open(diagnostics, node, RuleKeys::KEYS)?;
+    let at = RuleKeys::at(&table);
     let unless = table.optional("unless", |diagnostics, node| exception(diagnostics, node, consumers));
     let mut actions =
         ["remove", "mask", "rename", "set", "keep"].into_iter().filter_map(|name| table.entry(name));
@@ -93,8 +94,8 @@ fn action(diagnostics: &Diagnostics, kind: &str, node: &Node) -> Option<Action> 
         "remove" if is_true => Some(Action::Remove),
         "mask" if is_true => Some(Action::Mask { keep_last: 0 }),
         "mask" if node.as_table().is_some() => {
-            let table = Table::open(diagnostics, node, MASK_KEYS)?;
-            Some(Action::Mask { keep_last: table.or("keep_last", 0, count(0..=KEPT_CHARACTERS_MAX)) })
+            let table = Table::open(diagnostics, node, MaskKeys::KEYS)?;
+            Some(Action::Mask { keep_last: MaskKeys::keep_last(&table) })
         }
         "rename" => name(diagnostics, node).map(Action::Rename),
         "keep" => {
@@ -150,15 +151,15 @@ fn json(diagnostics: &Diagnostics, node: &Node) -> Option<Json> {
 }
 
 fn exception(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<Exception> {
-    let table = Table::open(diagnostics, node, EXCEPTION_KEYS)?;
+    let table = Table::open(diagnostics, node, ExceptionKeys::KEYS)?;
     if table.entries().is_empty() {
         diagnostics.error(node.location, "`unless` needs `from`, `scopes` or `consumers`");
     }
     let names = non_empty(values(ITEMS_MAX, |diagnostics, node| access::name(diagnostics, node, consumers)));
     Some(Exception {
-        from: table.or("from", Vec::new(), non_empty(list(PLACES_MAX, place))),
+        from: ExceptionKeys::from(&table),
         from_id: node.get("from").map_or(0, |from| canonical_text(from).digest().prefix() as u32),
-        scopes: table.or("scopes", Vec::new(), non_empty(scopes)),
+        scopes: ExceptionKeys::scopes(&table),
         consumers: table.or("consumers", Vec::new(), names),
     })
 }
@@ -184,16 +185,62 @@ fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Place> {
     Some(place)
 }
 
-const KEYS: &[Key] = &[keys("request response pass_types body_bytes_max")];
-const RULE_KEYS: &[Key] = &[key("at", "\"/items/*/email\""), keys("remove mask rename set keep unless")];
-const MASK_KEYS: &[Key] = &[keys("keep_last")];
-const EXCEPTION_KEYS: &[Key] = &[keys("from scopes consumers")];
+keys! {
+    /// The keys of `fields`.
+    pub(super) struct FieldKeys;
+
+    /// The rules for request bodies, in order.
+    key request = tables(RULES_MAX, RuleKeys::KEYS).or_false();
+    /// The rules for response bodies, in order.
+    key response = tables(RULES_MAX, RuleKeys::KEYS).or_false();
+    /// The media types that pass unedited.
+    fn pass_types: Option<Vec<MediaTypePattern>> = values(ITEMS_MAX, parsed()).optional();
+    /// The largest body. A route inherits it.
+    fn body_bytes_max: Option<u32> = size(1..=16 << 20).optional().implied("1MiB");
+}
+
+keys! {
+    /// The keys of a rule.
+    struct RuleKeys;
+
+    /// A pointer such as `/items/*/email`, or `/**/email` for any depth.
+    fn at: Option<Located<Pointer>> = parsed().located().required("\"/items/*/email\"");
+    /// Removes the field.
+    key remove = words([true]);
+    /// Hides the value.
+    key mask = words([true]).also(table(MaskKeys::KEYS));
+    /// The field's new name.
+    key rename = text();
+    /// The field's new value.
+    key set = any_json();
+    /// The only members that the object keeps.
+    key keep = strings(KEPT_MEMBERS_MAX);
+    /// The clients to which the rule does not apply.
+    key unless = table(ExceptionKeys::KEYS);
+}
+
+keys! {
+    /// The keys of `mask`.
+    struct MaskKeys;
+
+    /// How many characters at the end stay visible.
+    fn keep_last: u8 = integer(0..=64).or(0);
+}
+
+keys! {
+    /// The keys of `unless`.
+    struct ExceptionKeys;
+
+    /// The clients' countries, as `country:DE` or `set:EU`.
+    fn from: Vec<Located<Place>> = list(256, string(place)).non_empty().or_default();
+    /// The scopes that a client needs.
+    fn scopes: Vec<Box<str>> = scopes().non_empty().or_default();
+    /// The names of consumers.
+    key consumers = strings(ITEMS_MAX);
+}
 
 const BODY_BYTES_DEFAULT: u32 = 1 << 20;
-const BODY_BYTES_MAX: u32 = 16 << 20;
 const SET_BYTES_MAX: usize = 4096;
 const NAME_BYTES_MAX: usize = 256;
-const KEPT_CHARACTERS_MAX: u8 = 64;
 const KEPT_MEMBERS_MAX: usize = 256;
-const PLACES_MAX: usize = 256;
 const ITEMS_MAX: usize = 64;

@@ -2,6 +2,8 @@
 
 use graticule_node_http::headers::{Kind, dashed};
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::text;
 use http::HeaderName;
 
 /// Returns whether `names` has `name`, whatever its punctuation.
@@ -26,6 +28,11 @@ pub(crate) fn header_name(diagnostics: &Diagnostics, written: &str, location: Lo
         diagnostics.hazard(location, format!("`*` in `{name}` is a literal character"), help);
     }
     Some(name.as_str().into())
+}
+
+/// Like [`header_name`], for a name that is a value.
+pub(crate) fn written_header_name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    header_name(diagnostics, &text(diagnostics, node)?, node.location)
 }
 
 /// Returns whether nodes alone set a header. Its name is in lower case, with `-` in place of `_`.

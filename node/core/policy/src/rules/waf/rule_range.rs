@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::forms::{self, Form};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{count, mismatch, values};
 
@@ -47,7 +48,11 @@ impl fmt::Display for RuleRange {
     }
 }
 
-pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<RuleRange>> {
+pub(super) fn form() -> impl Form<BTreeSet<RuleRange>> {
+    forms::custom(read, || forms::values(ITEMS_MAX, forms::text().also(forms::integer(IDS))))
+}
+
+fn read(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<RuleRange>> {
     let rules = BTreeSet::from_iter(values(ITEMS_MAX, item)(diagnostics, node)?);
     if rules.iter().filter(|range| !range.is_single()).count() > RANGES_MAX {
         diagnostics.error(node.location, format!("more than {RANGES_MAX} ranges of rules"));

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, duration, one_of, parsed, text};
+use graticule_node_reader::value_readers::{parsed, text};
 
 use crate::policy::{AffinityCookie, Balance, HashKey, HostPattern};
 
@@ -27,14 +28,14 @@ pub(super) fn read(
     // Browsers ignore these cookies without `Secure`.
     let mut is_always_secure = name.starts_with("__Secure-") || name.starts_with("__Host-");
     if entry.node.as_boolean().is_none() {
-        let table = Table::open(diagnostics, &entry.node, KEYS)?;
-        let max_age = table.optional("max_age", duration(Duration::from_secs(1)..=AGE_MAX));
-        let same_site = table.optional("same_site", one_of(SAME_SITE)).map(|at| at.value);
-        attributes = vec![format!("Path={}", table.or("path", "/".to_owned(), path))];
-        attributes.extend(table.optional("domain", domain).map(|at| format!("Domain={}", at.value)));
-        attributes.extend(max_age.map(|at| format!("Max-Age={}", at.value.as_secs())));
+        let table = Table::open(diagnostics, &entry.node, CookieKeys::KEYS)?;
+        let max_age = CookieKeys::max_age(&table);
+        let same_site = CookieKeys::same_site(&table);
+        attributes = vec![format!("Path={}", CookieKeys::path(&table))];
+        attributes.extend(CookieKeys::domain(&table).map(|domain| format!("Domain={domain}")));
+        attributes.extend(max_age.map(|age| format!("Max-Age={}", age.as_secs())));
         attributes.extend(same_site.map(|value| format!("SameSite={value}")));
-        is_always_secure |= table.or("secure", false, boolean) || same_site == Some("None");
+        is_always_secure |= CookieKeys::secure(&table) || same_site == Some("None");
     }
     attributes.push("HttpOnly".to_owned());
     let attributes = attributes.join("; ").into();
@@ -63,7 +64,22 @@ fn domain(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     }
 }
 
-const KEYS: &[Key] = &[keys("path domain max_age same_site secure")];
+keys! {
+    /// The keys of `affinity_cookie`.
+    pub(super) struct CookieKeys;
+
+    /// The cookie's `Path`.
+    fn path: String = string(path).or_text("/".to_owned());
+    /// The cookie's `Domain`.
+    fn domain: Option<String> = string(domain).optional();
+    /// The cookie's lifetime.
+    fn max_age: Option<Duration> = duration(seconds(1)..=AGE_MAX).otherwise("the browser's session");
+    /// The cookie's `SameSite`.
+    fn same_site: Option<&'static str> = one_of(SAME_SITE).optional();
+    /// Sets `Secure` over cleartext HTTP too.
+    fn secure: bool = boolean().or(false);
+}
+
 const SAME_SITE: &[(&str, &str)] = &[("lax", "Lax"), ("strict", "Strict"), ("none", "None")];
 const PATH_BYTES_MAX: usize = 1_024;
 /// Browsers keep no cookie for longer.

@@ -5,11 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::forms::{self, Form};
+use graticule_node_reader::keys;
+use graticule_node_reader::shape::Shape;
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Node, parse};
-use graticule_node_reader::value_readers::{count, list as list_of, mismatch, text};
+use graticule_node_reader::value_readers::{list as list_of, mismatch, text};
 
 use super::url;
 use crate::policy::{Backend, BackendHost, BackendPattern, HostPattern, Pool, Registry, Service};
@@ -28,6 +31,11 @@ pub(super) fn list(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located
         }
     }
     Some(written)
+}
+
+/// Describes what [`list`] reads.
+pub(super) fn list_shape() -> Shape {
+    forms::list(Pool::BACKENDS_MAX, forms::text().also(forms::table(BackendKeys::KEYS))).describe()
 }
 
 /// Returns what identifies a host among the backends, to which the trailing dot of a name does not belong.
@@ -80,10 +88,10 @@ fn backend(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
         mismatch(diagnostics, node, "an address and port, or a table with `address` and `weight`");
         return None;
     }
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let place = table.required("address", place);
-    let weight = table.or("weight", 1, count(1..=Backend::WEIGHT_MAX));
-    Some(Backend { weight, ..place?.value })
+    let table = Table::open(diagnostics, node, BackendKeys::KEYS)?;
+    let place = BackendKeys::address(&table);
+    let weight = BackendKeys::weight(&table);
+    Some(Backend { weight, ..place? })
 }
 
 /// Reads `ADDRESS:PORT`, `NAME:PORT`, a URL or a service.
@@ -125,4 +133,12 @@ fn host_name(text: &str) -> Option<Box<str>> {
     HostPattern::resolvable(text).filter(|_| !is_numeric).map(String::into_boxed_str)
 }
 
-const KEYS: &[Key] = &[key("address", "\"10.0.0.7:8080\""), keys("weight")];
+keys! {
+    /// The keys of a backend that is written as a table.
+    struct BackendKeys;
+
+    /// `HOST:PORT`, a URL or a discovered service.
+    fn address: Option<Backend> = string(place).required("\"10.0.0.7:8080\"");
+    /// The backend's share of requests.
+    fn weight: u32 = integer(1..=Backend::WEIGHT_MAX).or(1);
+}

@@ -3,14 +3,15 @@
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{one_of, text};
+use graticule_node_reader::value_readers::text;
 
+use super::PoolKeys;
 use crate::policy::{Backend, Balance, HashKey, RequestValue};
 
 /// Reads both settings.
 pub(super) fn read(table: &Table<'_>, backends: &[Located<Backend>]) -> Balance {
-    let written = table.optional("balance", one_of(Balance::METHODS));
-    let key = table.optional("hash", hash);
+    let written = PoolKeys::balance(table);
+    let key = PoolKeys::hash(table);
     // An invalid `balance` does not show which algorithm was meant.
     let is_known = written.is_some() || table.entry("balance").is_none();
     let balance = written.unwrap_or(Located { value: Balance::PeakEwma, location: table.location });
@@ -21,7 +22,7 @@ pub(super) fn read(table: &Table<'_>, backends: &[Located<Backend>]) -> Balance 
         check_unweighted(table.diagnostics(), backends);
     }
     match (balance.value, key) {
-        (Balance::Maglev(_), Some(key)) => Balance::Maglev(key.value),
+        (Balance::Maglev(_), Some(key)) => Balance::Maglev(key),
         (balance, _) => balance,
     }
 }
@@ -48,7 +49,7 @@ fn check_unweighted(diagnostics: &Diagnostics, backends: &[Located<Backend>]) {
     }
 }
 
-fn hash(diagnostics: &Diagnostics, node: &Node) -> Option<HashKey> {
+pub(super) fn hash(diagnostics: &Diagnostics, node: &Node) -> Option<HashKey> {
     let written = text(diagnostics, node)?;
     let key = match RequestValue::parse(&written) {
         Some(RequestValue::Header(name)) => Some(HashKey::Header(name)),

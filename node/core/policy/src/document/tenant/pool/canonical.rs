@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_node_reader::diagnostics::Located;
+use graticule_node_reader::plain_value::{PlainKey, PlainValue};
 
 use super::ByRegion;
 use crate::digest::Canonical;
@@ -79,16 +80,18 @@ fn canonical(pool: &Pool) -> Canonical {
     if let Some(header) = &pool.session_header {
         canonical = canonical.text("session_header").text(&header.name);
     }
-    if let Some(timeout) = pool.upgrade_timeout {
-        canonical = canonical.text("upgrade_timeout").number(micros(timeout));
+    pool.options.plain_keys().filter(PlainKey::is_set).fold(canonical, option)
+}
+
+fn option(pool: Canonical, key: PlainKey) -> Canonical {
+    let named = pool.text(key.name);
+    match key.value {
+        PlainValue::Unset | PlainValue::Flag(true) => named,
+        PlainValue::Flag(false) => named.number(0),
+        PlainValue::Number(number) => named.number(number),
+        PlainValue::Duration(duration) => named.number(micros(duration)),
+        PlainValue::Text(text) => named.text(&text),
     }
-    if pool.proxy_protocol {
-        canonical = canonical.text("proxy_protocol");
-    }
-    if pool.buffer_body_bytes_max > 0 {
-        canonical = canonical.text("buffer_body_bytes_max").number(pool.buffer_body_bytes_max.into());
-    }
-    canonical
 }
 
 fn backend(backend: &Backend) -> Canonical {

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, text};
+use graticule_node_reader::value_readers::text;
 use http::uri::Authority;
 
+use super::PoolKeys;
 use crate::policy::{HostPattern, PoolHeaders, SecretId, TenantId};
 use crate::rules::shared::header_name;
 
 /// Reads these keys of a pool of `tenant`, or of a shared one. Errors quote no value, which may be a secret by mistake.
 pub(super) fn read(pool: &Table<'_>, tenant: Option<&TenantId>) -> Option<Arc<PoolHeaders>> {
     let diagnostics = pool.diagnostics();
-    let host = pool.optional("host", host).map(|at| at.value);
+    let host = PoolKeys::host(pool);
     let written = pool.or("secret_headers", &[][..], entries);
     let mut secrets = BTreeMap::new();
     for entry in at_most(diagnostics, written, SECRET_HEADERS_MAX, "secret headers") {
@@ -32,12 +33,12 @@ pub(super) fn read(pool: &Table<'_>, tenant: Option<&TenantId>) -> Option<Arc<Po
                 .error(entry.location, format!("`{header}` is written twice; letter case does not count"));
         }
     }
-    let is_forwarded = pool.or("forwarded_headers", false, boolean);
+    let is_forwarded = PoolKeys::forwarded_headers(pool);
     (host.is_some() || is_forwarded || !secrets.is_empty())
         .then(|| Arc::new(PoolHeaders { host, is_forwarded, secrets: secrets.into_iter().collect() }))
 }
 
-fn host(diagnostics: &Diagnostics, node: &Node) -> Option<Authority> {
+pub(super) fn host(diagnostics: &Diagnostics, node: &Node) -> Option<Authority> {
     let written = text(diagnostics, node)?.to_ascii_lowercase();
     let authority = written.parse::<Authority>().ok().filter(|authority| {
         let has_valid_port = authority.host() == written || authority.port_u16().is_some();
@@ -54,4 +55,4 @@ fn host(diagnostics: &Diagnostics, node: &Node) -> Option<Authority> {
     authority
 }
 
-const SECRET_HEADERS_MAX: usize = 8;
+pub(super) const SECRET_HEADERS_MAX: usize = 8;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
-use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::diagnostics::{Diagnostics, shortened};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, one_of, parsed, text};
+use graticule_node_reader::value_readers::{parsed, text};
 
-use super::{HOUR, MINUTE, location_of};
+use super::location_of;
 use crate::policy::{BackendTls, CheckKind, HealthCheck, HostPattern, Mode, Protocol};
 
 /// The settings that health checks take from their pool.
@@ -25,11 +26,10 @@ pub(super) fn read(
     node: &Node,
     transport: &PoolTransport<'_>,
 ) -> Option<HealthCheck> {
-    let table = Table::open(diagnostics, node, KEYS)?;
+    let table = Table::open(diagnostics, node, CheckKeys::KEYS)?;
     let kind = kind(&table, transport);
-    let interval = table.or("interval", Duration::from_secs(2), duration(INTERVAL_MIN..=HOUR));
-    let timeout = table.or("timeout", Duration::from_secs(1), duration(TIMEOUT_MIN..=MINUTE));
-    let times = |key, default| table.or(key, default, count(1..=100));
+    let interval = CheckKeys::interval(&table);
+    let timeout = CheckKeys::timeout(&table);
     let tls = if kind == CheckKind::Tcp { None } else { transport.tls.cloned() };
     let check = HealthCheck {
         kind,
@@ -37,8 +37,8 @@ pub(super) fn read(
         proxy_protocol: transport.proxy_protocol,
         interval,
         timeout,
-        fall: times("fall", 3),
-        rise: times("rise", 2),
+        fall: CheckKeys::fall(&table),
+        rise: CheckKeys::rise(&table),
     };
     if check.timeout > check.interval {
         diagnostics.error_with(
@@ -51,7 +51,7 @@ pub(super) fn read(
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Http,
     Tcp,
     Grpc,
@@ -73,19 +73,19 @@ impl Kind {
 }
 
 fn kind(table: &Table<'_>, transport: &PoolTransport<'_>) -> CheckKind {
-    let written = table.optional("kind", one_of(KINDS)).map(|at| at.value);
+    let written = CheckKeys::kind(table);
     let kind = written.unwrap_or(if transport.mode == Mode::Http { Kind::Http } else { Kind::Tcp });
     if transport.mode == Mode::Tls && kind != Kind::Tcp {
         let message = "with `mode = \"tls\"`, a check can only connect";
         table.diagnostics().error_with(table.location, message, "leave `kind` out");
     }
-    let path = table.or("path", "/".to_owned(), path);
-    let named: Option<Located<HostPattern>> = table.optional("host", exact_host);
+    let path = CheckKeys::path(table);
+    let named = CheckKeys::host(table);
     // Checks without a host are the same for all tenants, so that one check of a backend serves all of
     // them.
     let certified = transport.tls.map(|tls| tls.name.to_string());
-    let host = named.map(|at| at.value.name().to_owned()).or(transport.host.map(str::to_owned)).or(certified);
-    let service = table.or("service", String::new(), service);
+    let host = named.map(|host| host.name().to_owned()).or(transport.host.map(str::to_owned)).or(certified);
+    let service = CheckKeys::service(table);
     // An invalid `kind` does not show which kind was meant.
     if written.is_some() || table.entry("kind").is_none() {
         kind.report_foreign_keys(table);
@@ -133,11 +133,30 @@ fn exact_host(diagnostics: &Diagnostics, node: &Node) -> Option<HostPattern> {
     Some(pattern)
 }
 
-const KEYS: &[Key] = &[keys("kind path host service interval timeout fall rise")];
+keys! {
+    /// The keys of `check`.
+    pub(super) struct CheckKeys;
+
+    /// The protocol of the check.
+    fn kind: Option<Kind> = one_of(KINDS).otherwise("`http`, or `tcp` for a TCP or TLS service");
+    /// The path of an HTTP check.
+    fn path: String = string(path).or_text("/".to_owned());
+    /// The host of an HTTP or gRPC check.
+    fn host: Option<HostPattern> =
+        string(exact_host).otherwise("the pool's `host` or `tls.name`, else the address");
+    /// The service of a gRPC check.
+    fn service: String = string(service).or_default().otherwise("the whole server");
+    /// The time between checks.
+    fn interval: Duration = duration(millis(100)..=hours(1)).or(seconds(2));
+    /// The time for one check, at most `interval`.
+    fn timeout: Duration = duration(millis(10)..=minutes(1)).or(seconds(1));
+    /// Consecutive failures that make a backend unhealthy.
+    fn fall: u32 = integer(1..=100).or(3);
+    /// Consecutive successes that make it healthy.
+    fn rise: u32 = integer(1..=100).or(2);
+}
 
 const KINDS: &[(&str, Kind)] = &[("http", Kind::Http), ("tcp", Kind::Tcp), ("grpc", Kind::Grpc)];
 
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
-const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 const PATH_BYTES_MAX: usize = 512;
 const SERVICE_BYTES_MAX: usize = 255;

@@ -1,38 +1,11 @@
-//! `ejection`, `limits` and `retry`: outlier ejection, concurrency limits and retries.
-
-use std::time::Duration;
+//! `ejection`: the passive health checks of a pool.
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, optional, settings};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration};
 
-use super::{HOUR, MILLISECOND, MINUTE, is_disabled, location_of};
-use crate::policy::{EjectionRule, PoolLimits, RetryRule};
-
-settings! {
-    EjectionRule {
-        failures = default(Self::default().failures, count(1..=1_000));
-        base = default(Self::default().base, duration(Duration::from_secs(1)..=HOUR));
-        max = default(Self::default().max, duration(Duration::from_secs(1)..=HOUR));
-        panic_percent = default(Self::default().panic_percent, count(0..=100));
-    }
-}
-
-settings! {
-    PoolLimits {
-        requests_max = optional(count(1..=Self::REQUESTS_MAX));
-        connecting_max = default(Self::default().connecting_max, count(1..=1_000_000));
-    }
-}
-
-settings! {
-    RetryRule {
-        retries_max = default(Self::default().retries_max, count(0..=5));
-        backoff = default(Self::default().backoff, duration(MILLISECOND..=MINUTE));
-    }
-}
+use super::{is_disabled, location_of};
+use crate::policy::EjectionRule;
 
 /// Reads `ejection`, which `false` disables.
 pub(super) fn ejection(pool: &Table<'_>) -> Option<EjectionRule> {

@@ -3,15 +3,12 @@
 use std::sync::Arc;
 
 use graticule_node_reader::table_reader::Table;
-use graticule_node_reader::value_readers::text;
 
+use super::PoolKeys;
 use crate::policy::SessionHeader;
-use crate::rules::shared::header_name;
 
 pub(super) fn read(pool: &Table<'_>, pool_tag: &dyn Fn() -> u32) -> Option<Arc<SessionHeader>> {
-    let header = pool.optional("session_header", |diagnostics, node| {
-        header_name(diagnostics, &text(diagnostics, node)?, node.location)
-    })?;
+    let header = PoolKeys::session_header(pool)?;
     if ["cookie", "set-cookie", "authorization"].contains(&&*header.value) {
         let message = format!("clients do not return `{}` of a response as it is", header.value);
         let help = "name a header such as `mcp-session-id`, or use `affinity_cookie`";

@@ -1,9 +1,10 @@
 //! `tls`: the name and the authorities of the certificates of backends, and the pool's own certificate.
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, key, keys};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, file_path, parsed, text};
+use graticule_node_reader::value_readers::{file_path, parsed, text};
 
 use super::client_certificate;
 use crate::policy::{BackendAuthorities, BackendTls, HostPattern, TenantId};
@@ -11,10 +12,10 @@ use crate::rules::shared::{is_pem, read_pem};
 
 /// Reads the table of a pool of `tenant`.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node, tenant: Option<&TenantId>) -> Option<BackendTls> {
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let name = table.required("name", name);
-    let mut authorities = table.or("ca", BackendAuthorities::Public, authorities);
-    if !table.or("verify", true, boolean) {
+    let table = Table::open(diagnostics, node, TlsKeys::KEYS)?;
+    let name = TlsKeys::name(&table);
+    let mut authorities = TlsKeys::ca(&table);
+    if !TlsKeys::verify(&table) {
         if let Some(entry) = table.entry("ca") {
             diagnostics.error_with(entry.location, "`ca` with `verify = false`", "leave one of them out");
         }
@@ -22,7 +23,7 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, tenant: Option<&Tenan
     }
     let read = |diagnostics: &Diagnostics, node: &Node| client_certificate::read(diagnostics, node, tenant);
     let client_certificate = table.optional("client_certificate", read).map(|at| at.value);
-    Some(BackendTls { name: name?.value, authorities, client_certificate })
+    Some(BackendTls { name: name?, authorities, client_certificate })
 }
 
 fn name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
@@ -44,4 +45,16 @@ fn authorities(diagnostics: &Diagnostics, node: &Node) -> Option<BackendAuthorit
     read_pem(diagnostics, node.location, &written).map(BackendAuthorities::Listed)
 }
 
-const KEYS: &[Key] = &[key("name", "\"backend.example\""), keys("ca verify client_certificate")];
+keys! {
+    /// The keys of `tls`.
+    pub(super) struct TlsKeys;
+
+    /// The exact name in the backends' certificates.
+    fn name: Option<Box<str>> = string(name).required("\"backend.example\"");
+    /// The trusted certificates, as a file or inline PEM.
+    fn ca: BackendAuthorities = string(authorities).or(BackendAuthorities::Public).otherwise("public CAs");
+    /// `false` accepts any certificate, including an attacker's.
+    fn verify: bool = boolean().or(true);
+    /// The name of a certificate on the region's nodes, for mutual TLS.
+    key client_certificate = text();
+}

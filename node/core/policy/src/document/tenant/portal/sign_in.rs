@@ -3,43 +3,44 @@
 use std::sync::Arc;
 
 use graticule_node_http::url::IssuerUrl;
-use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::keys;
+use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, mismatch, mismatch_with, text, values};
+use graticule_node_reader::value_readers::{mismatch, mismatch_with, text};
 
 use crate::document::placeholder::ID_PLACEHOLDER;
 use crate::policy::{
     ClaimCondition, ClaimName, ClientSecret, HostPattern, KeyLocation, KeySource, SecretId, SignIn,
 };
-use crate::rules::consumers::grants::{claims, scopes};
+use crate::rules::consumers::grants;
 use crate::rules::shared::GateReader;
 
 pub(super) fn read(reader: &GateReader<'_>, node: &Node) -> Option<SignIn> {
-    let table = Table::open(reader.diagnostics, node, KEYS)?;
-    let issuer = table.required("issuer", issuer);
-    let client_id = table.required("client_id", name);
-    let secret = table.optional("secret", secret).map(|at| at.value);
+    let table = Table::open(reader.diagnostics, node, SignInKeys::KEYS)?;
+    let issuer = SignInKeys::issuer(&table);
+    let client_id = SignInKeys::client_id(&table);
+    let secret = SignInKeys::secret(&table);
     let authorities = table.or("issuer_ca", Arc::default(), |_, node| reader.authorities(node));
-    let scopes = table.or("scopes", Vec::new(), scopes);
-    let mut claims = table.or("claims", Vec::new(), claims);
-    let mut admin_claims = table.or("admins", Vec::new(), admins);
+    let scopes = SignInKeys::scopes(&table);
+    let mut claims = SignInKeys::claims(&table);
+    let mut admin_claims = SignInKeys::admins(&table);
     // This key only states an intent, which `shared_credentials` looks for.
-    table.optional("all_tenants", boolean);
-    let teams_claim = table.optional("teams_claim", name).map(|at| ClaimName::from(&*at.value));
+    SignInKeys::all_tenants(&table);
+    let teams_claim = SignInKeys::teams_claim(&table).map(|name| ClaimName::from(&*name));
     claims.extend(email_verification(&claims, teams_claim.as_ref(), &[]));
     admin_claims.extend(email_verification(&admin_claims, None, &claims));
-    let teams = table.optional("teams", values(TEAM_PATTERNS_MAX, team_pattern));
+    let teams = SignInKeys::teams(&table);
     if let Some(teams) = &teams
         && table.entry("teams_claim").is_none()
     {
         let help = "name the claim that lists a user's groups, such as `teams_claim = \"groups\"`";
         reader.diagnostics.error_with(teams.location, "`teams` needs `teams_claim`", help);
     }
-    let parameters = table.or("parameters", Vec::new(), parameters);
-    let callback_host = table.optional("callback_host", callback_host).map(|at| at.value);
-    let issuer = issuer?.value;
-    let client_id = client_id?.value;
+    let parameters = SignInKeys::parameters(&table);
+    let callback_host = SignInKeys::callback_host(&table);
+    let issuer = issuer?;
+    let client_id = client_id?;
     let key_source =
         KeySource { location: KeyLocation::Discovery(issuer.clone()), authorities, networks: None };
     Some(SignIn {
@@ -177,9 +178,9 @@ fn secret(diagnostics: &Diagnostics, node: &Node) -> Option<ClientSecret> {
 }
 
 fn admins(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<ClaimCondition>> {
-    let table = Table::open(diagnostics, node, ADMIN_KEYS)?;
-    table.optional("all_tenants", boolean);
-    let conditions = table.required("claims", claims)?;
+    let table = Table::open(diagnostics, node, AdminKeys::KEYS)?;
+    AdminKeys::all_tenants(&table);
+    let conditions = AdminKeys::claims(&table)?;
     if conditions.value.is_empty() && !diagnostics.has_errors() {
         let help = "name a claim that only admins have, or leave `admins` out";
         diagnostics.error_with(conditions.location, "without a claim, everybody would be an admin", help);
@@ -187,14 +188,50 @@ fn admins(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<ClaimCondition>>
     Some(conditions.value)
 }
 
-const KEYS: &[Key] = &[
-    key("issuer", "\"https://login.example\""),
-    key("client_id", "\"portal\""),
-    keys("secret issuer_ca scopes claims admins teams_claim teams parameters callback_host all_tenants"),
-];
+keys! {
+    /// The keys of `sign_in`.
+    pub(super) struct SignInKeys;
+
+    /// The provider's URL.
+    fn issuer: Option<Box<str>> = string(issuer).required("\"https://login.example\"");
+    /// The portal's id at the provider.
+    fn client_id: Option<Box<str>> = string(name).required("\"portal\"");
+    /// The name of the file with the client secret.
+    fn secret: Option<ClientSecret> = string(secret).optional();
+    /// The file of CA certificates for `issuer`.
+    key issuer_ca = text().otherwise("public CAs");
+    /// Scopes to request besides `openid`, `profile` and `email`.
+    fn scopes: Vec<Box<str>> = grants::scopes().or_default();
+    /// The claims that a token needs; a list accepts any of its values.
+    fn claims: Vec<ClaimCondition> = grants::claims().or_default();
+    /// Who is an admin of the portal.
+    fn admins: Vec<ClaimCondition> = custom(admins, || table(AdminKeys::KEYS)).or_default();
+    /// The claim that lists a developer's groups.
+    fn teams_claim: Option<Box<str>> = string(name).optional();
+    /// The groups that are teams; one `*` stands for any text.
+    fn teams: Option<Located<Vec<Box<str>>>> =
+        values(256, string(team_pattern)).located().otherwise("all groups");
+    /// Further parameters of the authorization request, such as `organization`.
+    fn parameters: Vec<(Box<str>, Box<str>)> =
+        custom(parameters, || map(PARAMETERS_MAX, text())).or_default();
+    /// In a plan, the host of one redirect URI for all its tenants.
+    fn callback_host: Option<Box<str>> = string(callback_host).optional();
+    /// In a plan: its users are meant to sign in to all its tenants.
+    fn all_tenants: Option<bool> = boolean().otherwise("it needs a claim with `{id}`").since(8);
+}
+
+keys! {
+    /// The keys of `admins`.
+    struct AdminKeys;
+
+    /// The further claims that admins need.
+    fn claims: Option<Located<Vec<ClaimCondition>>> =
+        grants::claims().located().required("{ roles = \"admin\" }");
+    /// In a plan: these admins are meant to manage all its tenants.
+    fn all_tenants: Option<bool> = boolean().otherwise("they need a claim with `{id}`").since(8);
+}
+
 const PARAMETERS_OF_FLOW: &str = "client_id client_secret code_challenge code_challenge_method nonce redirect_uri \
     request request_uri response_mode response_type scope state";
 const PARAMETERS_MAX: usize = 16;
 const PARAMETER_BYTES_MAX: usize = 512;
-const TEAM_PATTERNS_MAX: usize = 256;
-const ADMIN_KEYS: &[Key] = &[key("claims", "{ roles = \"admin\" }"), keys("all_tenants")];
