@@ -7,7 +7,7 @@
 //!    its key known to the reader, digests, `plan`, `why`, and the checks of formats and lost protections.
 //! 3. Call the function from one phase in `gate/`: `screen`, `prepare_for_backend` or `finish_response`.
 //!
-//! The first new key after a release also raises `DocumentFormat::CURRENT`.
+//! Declare a new key with `since`. The first one after a release also raises `DocumentFormat::CURRENT`.
 
 use std::sync::Arc;
 

@@ -153,3 +153,19 @@ fn check(check: &HealthCheck) -> Canonical {
 fn micros(duration: Duration) -> u64 {
     duration.as_micros() as u64
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_encoded_as_in_release_0_5_0() {
+        let mut pool = Pool::of([]);
+        let without = canonical(&pool);
+        pool.options.buffer_body_bytes_max = 7;
+        pool.options.proxy_protocol = true;
+        pool.options.upgrade_timeout = Some(Duration::from_secs(2));
+        let expected = without.text("upgrade_timeout").number(2_000_000).text("proxy_protocol");
+        assert_eq!(canonical(&pool), expected.text("buffer_body_bytes_max").number(7));
+    }
+}
