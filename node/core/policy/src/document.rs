@@ -43,7 +43,7 @@ mod written_residency;
 pub use admission::Admission;
 pub use field_check::FieldCheck;
 pub use file_names::misnamed;
-pub use fleet::FleetDocument;
+pub use fleet::{FleetDocument, fleet_shape};
 pub use formats::DocumentFormat;
 pub use life_text::{with_life, without_life, written_life};
 pub use listed_credentials::{
@@ -52,12 +52,13 @@ pub use listed_credentials::{
 pub use lives::{Lives, LivesError, Publishing};
 pub use parsed_documents::DocumentCache;
 pub use plan_limits::exceeded_plan_limits;
-pub use plans::{PlanDocument, Plans, ResolvedKey};
+pub use plans::{PlanDocument, Plans, ResolvedKey, plan_shape};
 pub use reload::{ReloadedDocuments, load_or_keep_previous, reload_sources};
 pub use shared_hosts::shared_host_hazards;
 pub use sources::Sources;
 pub use tenant::normalized_prefix;
 pub use tenant::pool::written_backends;
+pub use tenant::reading::tenant_shape;
 pub use tenant::{AuthorityFile, ClaimedHost, ClaimedRequests, TenantBody, TenantDocument};
 pub use version_text::with_version;
 

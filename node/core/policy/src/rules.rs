@@ -7,7 +7,7 @@
 //!    its key known to the reader, digests, `plan`, `why`, and the checks of formats and lost protections.
 //! 3. Call the function from one phase in `gate/`: `screen`, `prepare_for_backend` or `finish_response`.
 //!
-//! The first new key after a release also raises `DocumentFormat::CURRENT`.
+//! Declare a new key with `since`. The first one after a release also raises `DocumentFormat::CURRENT`.
 
 use std::sync::Arc;
 
@@ -23,18 +23,18 @@ mod cache;
 pub(crate) mod compression;
 pub(crate) mod consumers;
 mod content_rule;
-mod cors;
+pub(crate) mod cors;
 mod deprecated;
 pub(crate) mod error_pages;
 pub(crate) mod explanation;
 mod fields;
 pub(crate) mod header_template;
 pub(crate) mod headers;
-mod labels;
+pub(crate) mod labels;
 pub(crate) mod lifts;
 pub(crate) mod limits;
 mod model_route;
-mod networks;
+pub(crate) mod networks;
 mod openapi;
 pub(crate) mod path_template;
 pub(crate) mod redirect_host;
