@@ -218,12 +218,15 @@ impl ModelsDocument {
     }
 }
 
+/// A target, with its weight if that is written.
+type WeightedTarget = (ModelTarget, Option<u16>);
+
 keys! {
     /// The keys of an alias.
     pub(super) struct ModelKeys;
 
     /// Each is `PROVIDER/MODEL`, in order of preference.
-    fn targets: Option<Vec<Located<(ModelTarget, Option<u16>)>>> =
+    fn targets: Option<Vec<Located<WeightedTarget>>> =
         list(8, custom(weighted_target, || text().also(table(TargetKeys::KEYS))))
             .non_empty()
             .required("[\"provider/model\"]");
