@@ -1,4 +1,11 @@
 //! The bodies of requests, which are streamed unless a policy needs them whole.
+//!
+//! The pipeline passes a request's body around as a `RequestBody`, which can be replayed for a retry. Its bytes come from a
+//! client, a tunnel or an upgraded connection. Stages that need the whole body read it through `BodyBuffers`, which has one
+//! memory limit for each worker.
+//!
+//! The bodies of responses are in `response_body.rs`. Two types here have wider uses: `Traffic` counts the bytes of both a
+//! request and its response, and `AdaptiveBuffer` is a read buffer for connections.
 
 use std::pin::Pin;
 
@@ -29,7 +36,7 @@ pub use replay::{Reader, ReplayRetention, RequestBody};
 pub use traffic::Traffic;
 pub use upgrade::{UpgradeBody, UpgradeInput, upgrade};
 
-/// A body of any kind.
+/// A request body whose type is erased, such as one that arrives through a tunnel or passes through a filter.
 pub type BoxedBody = Pin<Box<dyn Body<Data = Bytes, Error = BodyError>>>;
 
 /// Wraps any body.

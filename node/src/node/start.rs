@@ -1,5 +1,8 @@
-//! Starts a node. All files are read and all sockets are bound before any task runs, so that errors
-//! prevent the start.
+//! Starts a node for `Node::start_in`, on a real machine or in the simulator. An error in any step fails the start.
+//!
+//! The node first reads its files and binds the sockets of the control runtime. It then opens the records of requests, and starts
+//! the workers one after the other. Each worker binds its own sockets and spawns its tasks at once, so earlier workers already
+//! run while a later step can still fail. The control runtime starts last.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,6 +45,8 @@ pub(super) async fn start(
     let resources = Box::pin(Resources::open(world, config, threads)).await?;
     let recording = Recording::start(&resources).await?;
     let (phase, phases) = watch::channel(Phase::Serving);
+    // These flags must be set before the workers start, because workers accept no clients while the node's documents may be
+    // outdated, or while it may have missed a cordon.
     let has_history = resources.history.is_some();
     resources.shared.readiness.outdated.send_replace(has_history);
     resources.shared.readiness.may_lack_tenants.store(has_history, Ordering::Release);

@@ -1,4 +1,7 @@
 //! Follows the logs of the nodes of a live fleet and evaluates them like the logs of nodes in memory.
+//!
+//! A live run spawns `read` before it starts its nodes, and drops the task when it ends. Nothing else reads `Logs`, and there is
+//! no final pass, so lines that are written after the last poll are not evaluated.
 
 use std::cell::RefCell;
 use std::fmt::Write;

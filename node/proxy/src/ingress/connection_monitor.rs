@@ -1,4 +1,10 @@
 //! Tracks what a client connection is waiting for, and since when.
+//!
+//! Connections with HTTP/1, HTTP/2 and HTTP/3 all use a monitor for their deadlines. The connection's task reports its progress
+//! and awaits `expired`, which does not complete while an `Activity` keeps the connection busy with a request.
+//!
+//! An idle HTTP/1 connection can be parked: it keeps its socket but drops its monitor, and gets a new one when it resumes.
+//! A half-closed HTTP/1 client is probed with the first bytes of its response, to detect whether it is gone (see `probe.rs`).
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -19,7 +25,7 @@ pub(super) struct ConnectionMonitor {
     alarm: Alarm,
     deadlines: Deadlines,
     shutdown: ShutdownSignal,
-    /// Whether the first byte on an idle connection begins a request head. This is not so in HTTP/2.
+    /// Whether the first byte on an idle connection begins a request head. This is so only in HTTP/1.
     heads: Cell<bool>,
     phase: Cell<Phase>,
     /// When the connection was accepted, until its first deadline is set.

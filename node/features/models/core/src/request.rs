@@ -1,4 +1,7 @@
-//! A client's request, and what each target gets of it.
+//! Parses a client's request for a language model, and builds the request that each target receives.
+//!
+//! In the serving region, the proxy creates a `ModelRequest` with `parse` or `prompt`. For each attempt, it then calls
+//! `for_listed_target` in `request/dropping.rs`, which wraps `for_target`. Every attempt starts from the original body.
 
 mod adjustments;
 mod advice;
@@ -80,6 +83,7 @@ pub struct Profile<'a> {
     pub adds_label: bool,
     /// Whether the target refuses `cache_salt`, which takes the place of the label in completions.
     pub refuses_salt: bool,
+    /// The changes to this tenant's earlier requests that have helped after the target refused a parameter.
     pub lessons: &'a [Lesson],
     /// A hash of the client's `anthropic-beta`, on which lessons can depend.
     pub betas: u64,

@@ -82,7 +82,9 @@ pub(super) fn model_not_permitted(
     response
 }
 
-/// Records the refusal of a budget. No header of a provider gets this far.
+/// Records a refusal that has the form of a response, such as that of a token budget, by reading its `Proxy-Status` header.
+/// The serving node calls this for a relayed request, and the edge calls it in `finish`, because each has its own record.
+/// The header can be trusted, because no header of a provider gets this far.
 pub(in crate::pipeline) fn record_refusal(record: &mut RequestRecord, response: &Headers) {
     if let Some(reason) = responses::refusal_in(response) {
         record.refused(reason);
