@@ -35,7 +35,7 @@ impl Number {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn get(&self) -> usize {
+    pub(crate) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 }

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
-use futures_util::future::{join, join_all};
+use anyhow::{Context, bail};
+use futures_util::future::join_all;
 use graticule_controller_core::model::{Kind, Name};
 use graticule_controller_core::{
     Addresses, CONTROLLER_NAME, ListenerName, NginxConfig, PoolDefaults, Settings, withdrawals,
@@ -153,16 +153,19 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             environment.health.until_ready().await;
             election.campaign(leading_sender).await;
         };
-        join(Box::pin(campaign), Box::pin(control(&environment, leading))).await;
+        tokio::select! {
+            () = Box::pin(campaign) => Ok(()),
+            result = Box::pin(control(&environment, leading)) => result,
+        }
     });
-    tokio::select! {
-        () = working => {}
-        result = probes => result?,
-        _ = terminate.recv() => {}
-        _ = tokio::signal::ctrl_c() => {}
-    }
+    let result = tokio::select! {
+        result = working => result,
+        result = probes => result.map_err(Into::into),
+        _ = terminate.recv() => Ok(()),
+        _ = tokio::signal::ctrl_c() => Ok(()),
+    };
     election.resign().await;
-    Ok(ExitCode::SUCCESS)
+    result.map(|()| ExitCode::SUCCESS)
 }
 
 /// Prints what this controller would take away from the one that has published the tenants.
@@ -182,18 +185,27 @@ async fn dry_run(environment: &Environment) -> anyhow::Result<ExitCode> {
 /// Acts on the resources while this replica leads.
 ///
 /// It lists them anew whenever it takes over. Watches can lag or fail, so a copy from before might undo what the previous
-/// leader has published, such as the removal of a user from a Secret.
-async fn control(environment: &Environment, mut leading: watch::Receiver<bool>) {
+/// leader has published, such as the removal of a user from a Secret. If it cannot list them, it fails, so that another
+/// replica gets the Lease.
+async fn control(environment: &Environment, mut leading: watch::Receiver<bool>) -> anyhow::Result<()> {
     let Environment { client, health, .. } = environment;
     with_cluster(client, async |_, _| health.ready.set(1)).await;
     while leading.wait_for(|is_leading| *is_leading).await.is_ok() {
+        let late = async {
+            tokio::time::sleep(TAKEOVER_TIME_MAX).await;
+            health.leading.get() == 0
+        };
         tokio::select! {
             biased;
             _ = leading.wait_for(|is_leading| !is_leading) => {}
             _ = with_cluster(client, async |cluster, updates| lead(environment, cluster, updates).await) => {}
+            true = late => bail!(
+                "cannot list all resources within {TAKEOVER_TIME_MAX:?} of taking over; earlier warnings name their kind"
+            ),
         }
         health.leading.set(0);
     }
+    Ok(())
 }
 
 async fn lead(environment: &Environment, mut cluster: Cluster, mut updates: mpsc::Receiver<Update>) {
@@ -242,4 +254,5 @@ fn named_listener(text: &str) -> anyhow::Result<(ListenerName, Addresses)> {
     Ok((name.parse()?, addresses))
 }
 
+const TAKEOVER_TIME_MAX: Duration = Duration::from_mins(2);
 const UPDATES_MAX: usize = 1_024;

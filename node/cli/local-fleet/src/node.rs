@@ -223,7 +223,8 @@ listen = "{admin}"
 
     /// Returns its whole log.
     pub fn log(&self) -> String {
-        input::read_text(&self.log_file(), LOG_BYTES_MAX).unwrap_or_default()
+        String::from_utf8_lossy(&input::read(&self.log_file(), LOG_BYTES_MAX).unwrap_or_default())
+            .into_owned()
     }
 
     /// Returns the last lines of its log under a heading.

@@ -10,7 +10,7 @@ use graticule_node_api::Domain;
 use graticule_node_api::tenants::{
     CertificateRemoval, CertificateResource, CertificateSpread, TenantCall, TenantRoute,
 };
-use graticule_node_base::encoding::decode;
+use graticule_node_base::encoding::ascii_of;
 use graticule_node_policy::policy::TenantId;
 use serde_json::json;
 
@@ -87,11 +87,10 @@ pub(super) fn run(command: &CertificateCommand) -> Result<(), Failure> {
 /// Reads a file as text for JSON. DER gets this label.
 fn text(path: &Path, label: &str) -> Result<String, Failure> {
     let name = format!("cannot read {}", path.display());
-    let bytes = input::read(path, SMALL_FILE_BYTES_MAX).map_err(|error| Failure::with_cause(&name, error))?;
-    match decode(&bytes) {
-        Ok(text) => return Ok(text.into_owned()),
-        Err(_) if bytes.first() == Some(&DER_SEQUENCE) => {}
-        Err(error) => return Err(Failure::with_cause(name, error)),
+    let bytes = input::read(path, SMALL_FILE_BYTES_MAX).map_err(|error| Failure::with_cause(name, error))?;
+    let text = ascii_of(&bytes);
+    if bytes.first() != Some(&DER_SEQUENCE) || text.contains("-BEGIN ") {
+        return Ok(text);
     }
     if bytes.get(4..7) == Some(PKCS12_VERSION) {
         let advice = "convert it with `openssl pkcs12 -nodes -in FILE -out NEW`";

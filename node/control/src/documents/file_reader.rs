@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_node_base::encoding::decode;
+use graticule_node_base::encoding::{ascii_of, decode};
 use graticule_node_policy::document::{FileError, FileReader};
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::parse_listed;
@@ -21,10 +21,9 @@ impl FileReader for DirectoryFiles {
     fn read(&self, path: &str, bytes_max: usize) -> Result<Bytes, FileError> {
         let contents = self.disk.read(&self.directory.join(path), bytes_max)?;
         // Keys of the node can be next to the documents. Errors quote lines, and the history copies files.
-        // So a key is also looked for in the ASCII characters of a file that is not text.
-        let text =
-            decode(&contents).unwrap_or_else(|_| String::from_utf8_lossy(&contents).replace('\0', "").into());
-        if text.contains(PRIVATE_KEY_LABEL) && !is_description(&text) {
+        if ascii_of(&contents).contains(PRIVATE_KEY_LABEL)
+            && !decode(&contents).is_ok_and(|text| is_description(&text))
+        {
             return Err(FileError::PrivateKey);
         }
         Ok(contents.into())

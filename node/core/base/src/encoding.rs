@@ -33,7 +33,10 @@ pub enum EncodingProblem {
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     let (text, encoding, is_malformed) = UTF_8.decode(bytes);
     let malformed = if is_malformed { text.find(char::REPLACEMENT_CHARACTER) } else { None };
-    let (offset, problem) = match (text.find('\0'), malformed) {
+    // Stored documents and secrets may have a NUL further on.
+    let nul =
+        text.char_indices().take(2).find_map(|(offset, character)| (character == '\0').then_some(offset));
+    let (offset, problem) = match (nul, malformed) {
         (None, None) => return Ok(text),
         (Some(offset), _) => (offset, EncodingProblem::Nul),
         (None, Some(offset)) if encoding == UTF_8 => (offset, EncodingProblem::InvalidUtf8),
@@ -47,6 +50,12 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
 /// For formats that allow any bytes: returns [decoded](decode) text in UTF-8, and other contents unchanged.
 pub fn utf8_if_text(bytes: &[u8]) -> Vec<u8> {
     decode(bytes).map_or_else(|_| bytes.to_vec(), |text| text.into_owned().into_bytes())
+}
+
+/// For PEM, in which only ASCII matters and any bytes may surround the blocks: returns a text with all ASCII characters of
+/// the file but NUL. Those of UTF-16 are among them, so a file may also mix both encodings.
+pub fn ascii_of(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).replace('\0', "")
 }
 
 impl DecodeError {
@@ -72,6 +81,11 @@ mod tests {
         for (form, bytes) in saved_forms(text) {
             assert_eq!(decode(&bytes).unwrap().trim_end(), text.trim_end(), "{form}");
         }
+    }
+
+    #[test]
+    fn later_nul_is_kept() {
+        assert_eq!(decode(b"# note\0").as_deref(), Ok("# note\0"));
     }
 
     #[test]

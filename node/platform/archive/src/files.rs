@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use graticule_node_base::encoding::decode;
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::parse_listed;
 use object_store::aws::AwsCredential;
@@ -50,8 +51,11 @@ fn read<T>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, Cause>,
 ) -> Result<T, OpenError> {
-    // Every leading byte order mark is removed, because the keys of stored objects derive from the rest.
-    disk.read_text(path, FILE_BYTES_MAX)
+    // The keys of stored objects derive from the secret: all UTF-8 counts as it is, without any leading byte order marks.
+    disk.read(path, FILE_BYTES_MAX)
+        .and_then(|bytes| {
+            String::from_utf8(bytes).or_else(|other| Ok(decode(other.as_bytes())?.into_owned()))
+        })
         .map_err(Cause::from)
         .and_then(|text| parse(text.trim_start_matches('\u{feff}').trim()))
         .map_err(|cause| OpenError { key, subject: path.display().to_string(), cause })

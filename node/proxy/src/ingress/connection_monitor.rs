@@ -79,7 +79,8 @@ pub(super) enum Phase {
 pub(super) struct Activity(Rc<ConnectionMonitor>);
 
 impl ConnectionMonitor {
-    /// Creates the state of a connection that was just accepted.
+    /// Creates a monitor for one stage of a connection: when it is accepted, after a TLS or QUIC handshake, and when it resumes
+    /// after being parked. After a handshake, `shutdown` is the connection's own signal, which can begin without that of the node.
     pub(super) fn new(ticker: &Ticker, deadlines: Deadlines, shutdown: ShutdownSignal) -> Rc<Self> {
         let alarm = ticker.alarm();
         Rc::new(Self {
@@ -351,7 +352,7 @@ impl Activity {
         self.0.hold()
     }
 
-    /// Returns whether the node is shutting down, so that this is the connection's last request.
+    /// Returns whether the connection is closing, so that this is its last request.
     pub(super) fn is_last(&self) -> bool {
         self.0.shutdown.has_started()
     }

@@ -77,5 +77,9 @@ fn text_of(path: &str, bytes: &[u8]) -> Result<String, ImportError> {
         let Invalid { place, fault, .. } = error.into();
         Mistake { place, cause: fault.into() }.in_file(path)
     })?;
+    // The parser of YAML would take a NUL for the end of the file.
+    if let Some(offset) = text.find('\0') {
+        return Err(Mistake::at(&text, offset, Fault::Encoding).in_file(path));
+    }
     Ok(text.into_owned())
 }

@@ -38,7 +38,9 @@ fn encodings_and_line_ends_give_the_same_bundle() {
     for (form, bytes) in [yaml, json].into_iter().flat_map(graticule_node_base::testing::saved_forms) {
         assert_eq!(&**import_text("api", bytes).unwrap().description.text(), expected, "{form}");
     }
-    assert!(import_text("api", b"o\0p\0").unwrap_err().to_string().ends_with("save it as UTF-8"));
+    for text in [&b"o\0p\0"[..], b"openapi: 3.1.0\0"] {
+        assert!(import_text("api", text).unwrap_err().to_string().ends_with("save it as UTF-8"));
+    }
     let latin1 = import_text("api", b"openapi: 3.0.3\ninfo: \xe4\n").unwrap_err();
     assert_eq!(latin1.to_string(), "api:2:7: the text is not UTF-8; save it as UTF-8");
 }

@@ -252,8 +252,8 @@ impl<'a> ModelRequest<'a> {
             && target.formats.contains(format)
             && (self.endpoint != Endpoint::Messages || !target.formats.contains(ModelFormat::Messages))
             && let Ok(request) = self.in_format(Some(format), target, now)
-// A model can need Responses for only some requests, and those lack hints such as `seed`.
-&& !(request.is_approximate && format == ModelFormat::Responses)
+            // A model can need Responses for only some requests, and those lack hints such as `seed`.
+            && !(request.is_approximate && format == ModelFormat::Responses)
         {
             return Ok(request);
         }

@@ -7,7 +7,6 @@
 use std::fmt;
 use std::path::Path;
 
-use graticule_node_base::encoding::{DecodeError, decode};
 use graticule_node_runtime::world::Disk;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -19,6 +18,7 @@ mod format;
 mod tests;
 mod trusted;
 
+pub(super) use blocks::text;
 use blocks::{Block, Parsed};
 use format::{Format, Kind};
 
@@ -32,7 +32,7 @@ pub(crate) struct Unusable {
 
 /// Returns the certificates in the contents of a file in their order: at least one, and at most `max`.
 pub(crate) fn certificates(contents: &[u8], max: usize) -> Result<Vec<CertificateDer<'static>>, Unusable> {
-    let text = text(contents)?;
+    let text = text(contents);
     let parsed = parse(&text)?;
     let mut found = Vec::new();
     for block in parsed.blocks.iter().filter(|block| Format::of_block(block).is_certificate()) {
@@ -48,7 +48,7 @@ pub(crate) fn certificates(contents: &[u8], max: usize) -> Result<Vec<Certificat
 
 /// Returns the first unencrypted private key in the contents of a file.
 pub(super) fn key(contents: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
-    let text = text(contents)?;
+    let text = text(contents);
     let parsed = parse(&text)?;
     let key = match parsed.blocks.iter().find(|block| Format::of_block(block) == Format::Key) {
         Some(block) => der(block)?,
@@ -63,7 +63,7 @@ pub(super) fn key(contents: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
 /// Describes the first data in the contents of a file that contains certificates but is not among
 /// [`certificates`].
 pub(super) fn ignored_certificates(contents: &[u8]) -> Option<String> {
-    let text = text(contents).ok()?;
+    let text = text(contents);
     let parsed = blocks::parse(&text).ok()?;
     let is_ignored = |block: &&Block<'_>| match Format::of_block(block) {
         Format::Pkcs7 => true,
@@ -82,20 +82,11 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, IdentityErro
         .map_err(|error| IdentityError::file(path, format_args!("cannot be read: {error}"), CHECK_PATH))
 }
 
-/// Returns the text of a file, which is empty for DER.
-pub(super) fn text(contents: &[u8]) -> Result<String, Unusable> {
-    match decode(contents) {
-        Ok(text) if text.trim().is_empty() => Err(Unusable::because("is empty")),
-        Ok(text) => Ok(blocks::restored(&text)),
-        Err(_) if contents.first() == Some(&format::SEQUENCE) => Ok(String::new()),
-        Err(DecodeError { problem, line, .. }) => Err(Unusable {
-            problem: format!("is not text in line {line}: {problem}"),
-            remedy: Some(DecodeError::ADVICE),
-        }),
-    }
-}
-
 fn parse(text: &str) -> Result<Parsed<'_>, Unusable> {
+    let is_blank = |letter: char| letter.is_whitespace() || letter == BYTE_ORDER_MARK;
+    if text.chars().all(is_blank) {
+        return Err(Unusable::because("is empty"));
+    }
     blocks::parse(text).map_err(|unterminated| {
         Unusable::because(format!(
             "is not well-formed PEM: the block that begins in line {} has no end",
@@ -143,6 +134,7 @@ impl fmt::Display for Unusable {
     }
 }
 
+const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The largest PEM file that is read, in bytes. Dozens of certificates fit.
 pub(super) const PEM_BYTES_MAX: usize = 256 * 1024;
 /// The advice for a file that cannot be read.

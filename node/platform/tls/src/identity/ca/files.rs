@@ -98,7 +98,7 @@ pub fn load(directory: &Path) -> Result<Authority, IdentityError> {
     let certificate = directory.join(CERTIFICATE);
     let key = directory.join(KEY);
     let text = |path: &Path| match read(path) {
-        Ok(contents) => pem::text(&contents).map_err(|error| error.at(path, INIT)),
+        Ok(contents) => Ok(pem::text(&contents)),
         Err(error) => Err(cannot("be read", path, &error)),
     };
     Authority::load(&text(&certificate)?, &text(&key)?)

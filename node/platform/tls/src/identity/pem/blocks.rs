@@ -1,6 +1,7 @@
-//! Finds the blocks of a PEM file. Accepts what editors, shells and web forms make of such files: lost
-//! line ends, indentation, and text around the blocks.
+//! Finds the blocks of a PEM file. Accepts what editors, shells and web forms make of such files: other
+//! encodings, lost line ends, indentation, and text around the blocks.
 
+use graticule_node_base::encoding::ascii_of;
 use rustls::pki_types::pem::{PemObject, SectionKind};
 
 /// `-----BEGIN <label>-----`, base64, `-----END <label>-----`.
@@ -26,10 +27,11 @@ pub(super) struct Parsed<'t> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unterminated(pub(super) usize);
 
-/// Restores the dashes that word processors replace, and the line ends that environment variables contain as `\n`.
-pub(super) fn restored(text: &str) -> String {
+/// Returns the text of a file. Restores the dashes that word processors replace, and the line ends that environment
+/// variables contain as `\n`.
+pub(crate) fn text(contents: &[u8]) -> String {
     let is_dash = |letter| matches!(letter, '\u{2010}'..='\u{2015}' | '\u{2212}');
-    text.replace(is_dash, "-").replace("\\r", "").replace("\\n", "\n")
+    ascii_of(contents).replace(is_dash, "-").replace("\\r", "").replace("\\n", "\n")
 }
 
 /// Parses all blocks of a text.
@@ -93,7 +95,7 @@ mod tests {
     const TWO: &str = "-----BEGIN TWO KEY-----\nAwQF\nBgcI\n-----END TWO KEY-----\n";
 
     fn blocks(contents: &[u8]) -> Vec<(String, Vec<u8>)> {
-        let text = crate::identity::pem::text(contents).unwrap();
+        let text = text(contents);
         let parsed = parse(&text).unwrap();
         assert_eq!(parsed.stray_end, None);
         parsed.blocks.iter().map(|block| (block.label.to_owned(), block.der().unwrap())).collect()
@@ -121,8 +123,11 @@ mod tests {
             ("byte order marks", format!("\u{feff}{ONE}\u{feff}{TWO}").into_bytes()),
             ("UTF-16, little endian", little(&both)),
             ("UTF-16, big endian", utf16(&both, u16::to_be_bytes)),
+            ("UTF-16 without byte order mark", little(&both)[2..].to_vec()),
             ("UTF-16, concatenated", [little(ONE), little(TWO)].concat()),
+            ("UTF-8 and UTF-16, concatenated", [ONE.as_bytes(), &little(TWO)].concat()),
             ("surrounding text", format!("subject=M\u{fc}nchen\n{ONE}# - - -\n{TWO}--\nend").into_bytes()),
+            ("surrounding text in Latin-1", [b"subject=M\xfcnchen\n", both.as_bytes()].concat()),
             ("dashes of a word processor", both.replace("-----", "\u{2014}\u{2014}-").into_bytes()),
             ("missing dash", both.replacen("-----", "----", 1).into_bytes()),
         ] {

@@ -137,7 +137,7 @@ impl Format {
 
 /// The beginning of `-----BEGIN` in base64.
 const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJT";
-pub(super) const SEQUENCE: u8 = 0x30;
+const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 /// The prefix 1.2.840.113549.1.5 of the PKCS #5 algorithms.

@@ -54,8 +54,6 @@ fn unsupported_format_is_reported_with_conversion_command() {
         (archive.to_vec(), "openssl pkcs12 -nokeys", "openssl pkcs12 -nocerts"),
         (bundle.to_vec(), "openssl pkcs7 -print_certs", "PKCS #7"),
         (b"LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCk1J".to_vec(), "base64 -d", "base64 -d"),
-        ([b"subject=M\xfcnchen\n", certificate.as_bytes()].concat(), "line 1: not UTF-8", "encoding UTF-8"),
-        (b"-\0-\0".to_vec(), "UTF-16 without a byte order mark", "encoding UTF-8"),
         (b"<html>404</html>".to_vec(), "only other data", "only other data"),
         (b"\xef\xbb\xbf \r\n".to_vec(), "is empty", "is empty"),
         (b"-----BEGIN CERTIFICATE-----\nAAAA".to_vec(), "line 1 has no end", "line 1 has no end"),
