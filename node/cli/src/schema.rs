@@ -75,6 +75,9 @@ impl FileKind {
 }
 
 #[cfg(test)]
+mod reader_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
