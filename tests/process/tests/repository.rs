@@ -22,7 +22,7 @@ fn crates_that_must_stay_apart_do_not_depend_on_each_other() {
     // The console has no privileges: it uses the admin API like any other client.
     let mut of_api = crates_below("node/api");
     assert!(of_api.iter().all(|directory| !directory.starts_with("node")), "{of_api:?}");
-    of_api.extend(["node/api", "node/cli/common"].map(str::to_owned));
+    of_api.extend(["node/api", "node/cli/common", "node/core/atomics", "node/core/base"].map(str::to_owned));
     assert_eq!(crates_below("admin-tui"), of_api);
 }
 

@@ -34,7 +34,7 @@ fn servers_are_reached_through_the_http_client() {
         "otlp/over_http.rs",
         // Callers of the admin API, which have no `World`.
         "cli/src/client/server.rs",
-        "controller/src/admin.rs",
+        "kubernetes/src/admin.rs",
         "local-fleet/src/admin.rs",
     ];
     assert_only_in(&permitted, "use `HttpClient`", |line| {

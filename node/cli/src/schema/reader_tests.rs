@@ -154,7 +154,10 @@ impl Sample {
         for (slot, value) in trials {
             file.pointer_mut(&slot.table).unwrap()[&slot.key] = value.clone();
         }
-        let text = assignments(&file, "").join("\n");
+        let mut entries = assignments(&file, "");
+        // Networks keep the numbers of their lines, which added keys must not shift.
+        entries.sort_by_key(|entry| !entry.starts_with("# /networks\n"));
+        let text = entries.join("\n");
         let source = Source::new(self.name, text.as_str());
         let result = match self.kind {
             FileKind::Node => {

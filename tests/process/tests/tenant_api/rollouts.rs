@@ -159,7 +159,13 @@ fn halted_change_stays_visible_and_later_calls_keep_it() {
 #[test]
 fn controller_closes_routes_on_all_nodes_during_a_rollout_and_after_its_halt() {
     run_test(LIMIT, async {
-        let saas = with_long_stages().await;
+        let saas = Saas::start_with_stages(Plan::new([EU_CENTRAL, US_EAST]), "25s", async |fleet| {
+            let path = fleet.documents().join("fleet.toml");
+            let text = std::fs::read_to_string(&path).unwrap();
+            let rights = "may_route = true\nbackends = ['kubernetes:*']\nplans = [";
+            std::fs::write(path, text.replace("plans = [", rights)).unwrap();
+        })
+        .await;
         let content = |[a, b]: [u16; 2]| {
             json!([
                 { "path_prefix": "/a", "respond": { "status": a }, "lifts": ["respond"] },
