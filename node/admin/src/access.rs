@@ -123,8 +123,9 @@ impl ApiAccess {
         self.tokens.check(token, role)?;
         self.rate_for(token).admit(now)?;
         // With another method, a change reaches no handler.
-        if is_post && route.is_some_and(Route::is_change) {
+        if is_post && let Some(change) = route.filter(|route| route.is_change()) {
             check_not_from_browser(request.headers())?;
+            check_parameters(change, request.uri().query().unwrap_or_default())?;
         }
         Ok(())
     }
@@ -267,8 +268,19 @@ fn check_not_from_browser(headers: &HeaderMap) -> Result<(), Problem> {
     if !headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
-    let detail = "web pages cannot use this call; use `graticule drain` or another client that is no browser";
+    let detail =
+        "web pages cannot use this call; use the command `graticule` or another client that is no browser";
     Err(ProblemKind::Browser.with(detail))
+}
+
+/// Refuses a change with an unknown parameter. If it were ignored, `?nod=eu-2` would drain the called node.
+fn check_parameters(route: Route, query: &str) -> Result<(), Problem> {
+    let known = route.parameter_names();
+    let mut names =
+        query.split('&').filter_map(|pair| pair.split('=').next()).filter(|name| !name.is_empty());
+    let Some(unknown) = names.find(|name| known.iter().all(|other| other != name)) else { return Ok(()) };
+    let expected = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    Err(ProblemKind::BadQuery.with(format!("`{unknown:.64}`: unknown parameter; expected {expected}")))
 }
 
 /// Middleware for all routes outside of the tenant API. Open routes such as health probes need nothing; the others

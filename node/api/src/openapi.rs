@@ -74,6 +74,14 @@ fn responses(route: Route, schemas: &mut SchemaGenerator) -> Map<String, Value> 
     responses
 }
 
+impl Route {
+    /// Returns the names of the parameters that its query may have.
+    pub fn parameter_names(self) -> Vec<String> {
+        let all = parameters(self).into_iter().chain(confirmation_parameters(self));
+        all.filter_map(|parameter| Some(parameter["name"].as_str()?.to_owned())).collect()
+    }
+}
+
 /// Returns one parameter for each field of the type of a route's query.
 fn parameters(route: Route) -> Vec<Value> {
     let Some(query) = route.types().query else { return Vec::new() };

@@ -53,6 +53,8 @@ fn malformed_query_is_refused_with_its_reason() {
             ("GET", "/v1/why", "; expected tenant=ID"),
             ("POST", "/v1/drain?node=No%20node", "; expected node=NODE"),
             ("POST", "/v1/cordon?node=No%20node", "; expected node=NODE"),
+            ("POST", "/v1/drain?nod=eu-2", "`nod`: unknown parameter; expected node, region"),
+            ("POST", "/v1/purge?dry_run", "`dry_run`: unknown parameter; expected require_all"),
         ] {
             let (status, problem) = server.ask(method, path).await;
             assert_eq!((status, problem["type"].as_str()), (400, Some("urn:graticule:admin:bad-query")));

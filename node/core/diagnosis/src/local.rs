@@ -408,7 +408,11 @@ pub fn refused_files(reload: &Reload, directory: &str) -> Option<Finding> {
     (!reload.successful).then(|| {
         let summary = format!("a change of the {} is refused", reload.what);
         let error = reload.errors.first().and_then(|error| error.lines().next()).unwrap_or_default();
-        let cause = error.strip_prefix(directory).unwrap_or(error).to_owned();
+        let error = error.strip_prefix(directory).unwrap_or(error);
+        let cause = match reload.errors.len() {
+            0 | 1 => error.to_owned(),
+            count => format!("{count} errors, which `graticule check` lists; the first: {error}"),
+        };
         let severity = Severity::critical_if(!reload.absent.is_empty());
         let tenants = reload.absent.iter().chain(&reload.kept).take(NAMES_MAX).cloned().collect();
         Finding { tenants, ..Kind::FilesRefused.finding(severity, &reload.what, summary, cause) }
