@@ -128,7 +128,7 @@ impl Sample {
             !changes(&defaults),
             "the reader of {} does not have these defaults: {:?}",
             self.name,
-            Vec::from_iter(defaults.chunks(1).filter(|trial| changes(trial)))
+            defaults.chunks(1).filter(|trial| changes(trial)).collect::<Vec<_>>()
         );
     }
 
@@ -205,7 +205,7 @@ fn inline(value: &Value, path: &str) -> String {
         Value::Array(items) => {
             let items =
                 items.iter().enumerate().map(|(index, item)| inline(item, &format!("{path}/{index}")));
-            format!("[{}]", Vec::from_iter(items).join(", "))
+            format!("[{}]", items.collect::<Vec<_>>().join(", "))
         }
         scalar => scalar.to_string(),
     }
