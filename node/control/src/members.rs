@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{MeshName, NodeName, View};
+use graticule_node_atomics::Moment;
 use graticule_node_data::{DataDirectory, Invalid, StateFile, StoreKind};
-use graticule_node_mesh::roster::{Roster, RosterError};
+use graticule_node_mesh::roster::{Replacements, Roster, RosterError};
 use graticule_node_state::NodeState;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 mod long_partitions;
 
@@ -95,11 +96,15 @@ impl MemberStore {
         let mut rosters = self.roster.subscribe();
         let mut published = self.shared.published();
         let mut partitions = LongPartitions::default();
+        let mut replacements = Replacements::new(self.roster());
+        let started_at = Instant::now();
         loop {
             let policy = Arc::clone(&self.shared.snapshot().policy);
             let gossiped = Arc::clone(&gossip.borrow_and_update());
             self.update(&gossiped);
             rosters.mark_unchanged();
+            let now = Moment::default() + started_at.elapsed();
+            self.forget_replaced(&replacements.observe(&self.roster(), &gossiped, &self.own, now));
             let has_joined = !*self.shared.readiness.joining.borrow();
             let was_unknown = has_joined && partitions.meets_older_node(&gossiped, &self.own);
             if partitions.has_ended(gossiped) || was_unknown {
@@ -110,7 +115,15 @@ impl MemberStore {
                 Ok(()) = gossip.changed() => {}
                 Ok(()) = rosters.changed() => {}
                 () = self.shared.another_policy(&policy, &mut published) => {}
+                () = sleep(REPLACEMENT_POLL_INTERVAL), if replacements.is_waiting() => {}
             }
+        }
+    }
+
+    fn forget_replaced(&self, nodes: &[NodeName]) {
+        for node in nodes {
+            tracing::info!(%node, "forgetting a node, because a new one has replaced it");
+            self.merge(&self.roster().forgetting(std::slice::from_ref(node)));
         }
     }
 
@@ -150,4 +163,5 @@ impl MemberStore {
     }
 }
 
+const REPLACEMENT_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const SAVE_INTERVAL_MIN: Duration = Duration::from_millis(100);

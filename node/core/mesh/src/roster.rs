@@ -11,8 +11,10 @@ use graticule_gossip_core::{
     Announcement, Generation, Member, MemberState, MeshAddress, NODES_MAX, NodeName, RegionName, View,
 };
 
+mod replacements;
 mod text;
 
+pub use replacements::Replacements;
 pub use text::RosterError;
 
 /// The present and former members of a mesh.
