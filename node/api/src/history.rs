@@ -25,6 +25,10 @@ pub struct History {
     pub unreachable_leader: Option<String>,
     /// The voters, by name.
     pub voters: Vec<String>,
+    /// Whether the leader selects the voters. It is false if an operator has chosen them, or if the called node has
+    /// `history.replace_voters = false`.
+    #[serde(default)]
+    pub automatic_voters: bool,
     /// The voters that do not respond to the leader.
     #[serde(default)]
     pub silent_voters: Vec<String>,
@@ -331,6 +335,9 @@ pub struct VoterQuery {
     /// The voter that ceases to be one.
     #[schemars(with = "Option<String>")]
     pub remove: Option<NodeName>,
+    /// Whether the leader selects the voters from now on. `add` and `remove` end that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto: bool,
 }
 
 /// The query of `POST /v1/history/halt`.

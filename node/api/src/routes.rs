@@ -218,7 +218,7 @@ routes! {
         call: order_recovery, body: NewRecovery, response: Json<Committed>;
     HistoryChanges: "/v1/history/changes", "Publishes signed documents",
         query: ChangeQuery, body: NewChange, response: Json<Committed>;
-    HistoryVoters: "/v1/history/voters", "Adds or removes a voter",
+    HistoryVoters: "/v1/history/voters", "Adds or removes a voter, or lets the leader select them",
         call: change_voters, query: VoterQuery, response: Json<Committed>;
     HistoryHalt: "/v1/history/halt", "Halts the rollout of a change",
         call: halt_change, query: HaltQuery, response: Json<Committed>;

@@ -9,7 +9,7 @@ use graticule_node_api::{Finding, Reported};
 use crate::kind::{Kind, NAMES_MAX, Severity};
 use crate::reports::Reports;
 use crate::words::listed;
-use crate::{evidence, links, nodes, slow_regions, tenants};
+use crate::{evidence, links, nodes, slow_regions, tenants, voters};
 
 /// Returns the worst 200 problems of the fleet, with their ranks.
 pub fn diagnose(reports: &Reports) -> Vec<Finding> {
@@ -22,8 +22,7 @@ pub fn diagnose(reports: &Reports) -> Vec<Finding> {
     findings.extend(tenants::findings(reports, &findings));
     findings.extend(reports.history.iter().flat_map(history));
     findings.extend(failing_restrictions(reports, &findings));
-    findings.extend(silent_voters(reports));
-    findings.extend(absent_voters(reports));
+    findings.extend(voters::findings(reports));
     findings.sort_by_cached_key(|finding| {
         (Severity::of(finding), Kind::position(finding), Reverse(finding.tenants.len()), finding.key())
     });
@@ -136,34 +135,6 @@ fn failing_restrictions(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
         Some(Finding { tenants: vec![id.to_owned()], ..finding })
     };
     changes.filter(|change| change.state == "active").filter_map(finding).collect()
-}
-
-/// Finds the members that do not vote. Their nodes may look healthy, or be down on purpose.
-fn silent_voters(reports: &Reports) -> impl Iterator<Item = Finding> {
-    let voters = reports.history.iter().flat_map(|history| &history.silent_voters);
-    voters.filter_map(|voter| {
-        let node = reports.nodes.iter().find(|node| node.name.as_str() == voter)?;
-        let state =
-            if node.alive { "it runs, but does not respond to the leader" } else { "it does not run" };
-        let cause = format!("{state}, so it takes fewer failures to lose the majority");
-        let finding =
-            Kind::VoterSilent.finding(Severity::Warning, voter, format!("voter {voter} is silent"), cause);
-        Some(Finding { region: Some(node.region.to_string()), nodes: vec![voter.clone()], ..finding })
-    })
-}
-
-/// Finds the silent voters that are no members, because they are forgotten or have left long ago.
-fn absent_voters(reports: &Reports) -> Option<Finding> {
-    let is_absent = |voter: &&String| reports.nodes.iter().all(|node| node.name.as_str() != voter.as_str());
-    let nodes: Vec<_> = reports.history.as_ref()?.silent_voters.iter().filter(is_absent).cloned().collect();
-    let action = format!(
-        "Start a successor in its region, or run `graticule voter remove {}` and add another voter.",
-        nodes.first()?
-    );
-    let summary = "the history has voters that are no members".to_owned();
-    let cause = format!("no answer from {}, so it takes fewer failures to lose the majority", listed(&nodes));
-    let finding = Kind::HistoryImpaired.finding(Severity::Warning, "voters", summary, cause);
-    Some(Finding { action, nodes, ..finding })
 }
 
 /// Limits the texts of a finding, which may come from a peer, to one short line each.

@@ -132,6 +132,8 @@ kinds! {
         "Run `graticule voter list`, and read the logs of these nodes.";
     VoterSilent: "voter-silent", "voter-silent",
         "Start the voter, or a successor in its region; or run `graticule voter remove` and add another one.";
+    FewVoters: "few-voters", "few-voters",
+        "Run at least three nodes; if you have chosen the voters yourself, run `graticule voter auto`.";
     RolloutHalted: "rollout-halted", "rollout-halted",
         "Correct the change or roll it back.";
     RestrictionFailing: "restriction-failing", "rollout-halted",

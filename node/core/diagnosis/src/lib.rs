@@ -17,6 +17,7 @@ mod slow_regions;
 mod starts;
 mod tenants;
 pub mod traffic;
+mod voters;
 mod words;
 
 pub use clocks::SkewedClock;

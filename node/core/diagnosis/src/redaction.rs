@@ -61,6 +61,7 @@ const PLAIN_CAUSES: &[Kind] = &[
     Kind::EvidenceFailing,
     Kind::EvidenceMissing,
     Kind::EvidenceShifted,
+    Kind::FewVoters,
     Kind::HistoryImpaired,
     Kind::KeyLost,
     Kind::LinkDetoured,

@@ -510,6 +510,18 @@ fn certificate_on_several_nodes_is_listed_once_by_urgency() {
 }
 
 #[test]
+fn fleet_that_cannot_lose_one_machine_says_so() {
+    let problems = |voters: &[&str]| {
+        let voters = voters.iter().map(|voter| (*voter).to_owned()).collect();
+        let history = History { leader: Some("eu-1".to_owned()), voters, ..History::default() };
+        diagnose(&Reports { history: Some(history), ..healthy() })
+    };
+    assert_eq!(keys(&problems(&["eu-1"])), ["few-voters/fleet"]);
+    assert!(problems(&["eu-1", "us-1"])[0].cause.contains("without eu-1 or us-1"));
+    assert!(problems(&["eu-1", "eu-2", "us-1"]).is_empty());
+}
+
+#[test]
 fn silent_voter_is_a_problem_whether_or_not_it_is_a_member() {
     let problems = |silent: &str| {
         let leader = Some("eu-1".to_owned());
