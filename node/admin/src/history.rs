@@ -15,6 +15,7 @@ use graticule_node_api::{Problem, UnconfirmedNode};
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRecord, ChangeState, Contents, DocumentPath, DocumentVersions, Entry, Halt,
     PartialVersion, RecoveryProof, Request, Response as Reply, Revision, SignedDocument, SubmitError,
+    VoterCount,
 };
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_control::peer_calls::CONFIRMATION_TIME_MAX;
@@ -64,6 +65,8 @@ pub(super) fn describe(history: &HistoryState, mesh: String) -> api::History {
         leader: history.status.leader.as_ref().map(ToString::to_string),
         unreachable_leader: history.status.unreachable_leader.as_ref().map(ToString::to_string),
         voters: voter_names(history),
+        automatic_voters: history.catalogue.voter_count() == VoterCount::Automatic
+            && history.progress.candidacy.is_some(),
         changes: changes(history),
         rejected: rejected.collect(),
         id: format!("{:016x}", history.catalogue.history()),
@@ -236,12 +239,13 @@ pub(super) async fn voters(
     call: ChangeCall,
     Query(query): Query<api::VoterQuery>,
 ) -> Result<Json<api::Committed>, AdminError> {
-    let (node, is_voter) = match (query.add, query.remove) {
-        (Some(node), None) => (node, true),
-        (None, Some(node)) => (node, false),
-        _ => return Err(bad_query("expected add=NODE or remove=NODE").into()),
+    let request = match (query.add, query.remove, query.auto) {
+        (Some(node), None, false) => Request::SetVoter { node, is_voter: true },
+        (None, Some(node), false) => Request::SetVoter { node, is_voter: false },
+        (None, None, true) => Request::SelectVoters,
+        _ => return Err(bad_query("expected add=NODE, remove=NODE or auto").into()),
     };
-    call.respond(call.history.request(Request::SetVoter { node, is_voter }).await).await
+    call.respond(call.history.request(request).await).await
 }
 
 pub(super) async fn halt(

@@ -42,8 +42,8 @@ pub(super) fn run(ForgetOptions { target, confirmation, admin }: &ForgetOptions)
     }
     for voter in &result.voters {
         print_error(format_args!(
-            "warning: {voter} is still a voter of the history; unless a node replaces it, run `graticule voter remove {voter}`, \
-             and add another one"
+            "warning: {voter} is still a voter of the history; if `graticule voter list` has it after a minute, run \
+             `graticule voter remove {voter}`, and add another one"
         ));
     }
     for UnconfirmedForget { node, error } in &result.unconfirmed {

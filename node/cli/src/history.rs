@@ -203,7 +203,7 @@ fn found(
         print_json(&committed)?;
     } else {
         print(format_args!("began the history with {} documents", history.documents.len()));
-        print_error("the node at --admin is its only voter; add two more with `graticule voter add NODE`");
+        print_error("the node at --admin is its only voter; the fleet selects three once it has three nodes");
     }
     Ok(committed)
 }
@@ -224,8 +224,10 @@ async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<Committed, Fai
     ));
     if admin.json {
         print_json(&committed)?;
+    } else if history.automatic_voters {
+        print("the history continues, and the leader selects new voters");
     } else {
-        print("the history continues; add voters with `graticule voter add NODE`");
+        print("the history continues; add voters with `graticule voter add NODE` or `graticule voter auto`");
     }
     Ok(committed)
 }

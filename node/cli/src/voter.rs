@@ -22,7 +22,7 @@ pub(super) struct VoterOptions {
 
 #[derive(Debug, Subcommand)]
 enum VoterCommand {
-    /// Make a node a voter; a fleet has 1, 3 or 5, best in different regions
+    /// Make a node a voter, and choose the voters yourself from now on
     Add {
         /// The node
         node: NodeName,
@@ -31,10 +31,17 @@ enum VoterCommand {
         #[command(flatten)]
         admin: AdminOptions,
     },
-    /// Make a voter an ordinary node
+    /// Make a voter an ordinary node, and choose the voters yourself from now on
     Remove {
         /// The voter
         node: NodeName,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Let the leader select the voters again
+    Auto {
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
@@ -50,10 +57,13 @@ enum VoterCommand {
 pub(super) fn run(options: VoterOptions) -> Result<(), Failure> {
     let (query, confirmation, admin) = match options.command {
         VoterCommand::Add { node, confirmation, admin } => {
-            (VoterQuery { add: Some(node), remove: None }, confirmation, admin)
+            (VoterQuery { add: Some(node), ..VoterQuery::default() }, confirmation, admin)
         }
         VoterCommand::Remove { node, confirmation, admin } => {
-            (VoterQuery { add: None, remove: Some(node) }, confirmation, admin)
+            (VoterQuery { remove: Some(node), ..VoterQuery::default() }, confirmation, admin)
+        }
+        VoterCommand::Auto { confirmation, admin } => {
+            (VoterQuery { auto: true, ..VoterQuery::default() }, confirmation, admin)
         }
         VoterCommand::List { admin } => return list(&admin, 0),
     };
@@ -72,7 +82,10 @@ fn list(admin: &AdminOptions, index: u64) -> Result<(), Failure> {
     if admin.json {
         return print_json(&history.voters);
     }
-    parity_warning(history.voters.len()).iter().for_each(print_error);
+    if history.index > 0 && !history.automatic_voters {
+        print_error(CHOSEN);
+        parity_warning(history.voters.len()).iter().for_each(print_error);
+    }
     print(voters(&history));
     super::status::voter_warning(&history).filter(|_| history.index > 0).iter().for_each(print_error);
     Ok(())
@@ -107,6 +120,8 @@ fn parity_warning(voters: usize) -> Option<&'static str> {
         .then_some("an even number of voters tolerates no more losses than one voter less: use 1, 3 or 5")
 }
 
+const CHOSEN: &str = "the leader does not select the voters; for that, run `graticule voter auto`, and do not turn \
+                      `history.replace_voters` off";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a node may take to apply an entry that the voters have committed.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(5);

@@ -137,7 +137,8 @@ impl Mesh {
             )
         });
         let regions = snapshot.policy.fleet.regions.iter().map(|region| region.name.clone());
-        Membership { members: members.collect(), regions: regions.collect() }
+        let has_earlier_release = self.oldest_node().is_some();
+        Membership { members: members.collect(), regions: regions.collect(), has_earlier_release }
     }
 
     /// Returns the nodes that there are tunnels to, even if they are leaving.

@@ -10,7 +10,8 @@ use graticule_gossip_core::NodeName;
 use graticule_node_atomics::Moment;
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Pages, Request, Response,
-    SubmitError, VoterChange, check_change_with, check_readable, memos_with_revocations, summary,
+    SubmitError, VoterChange, check_change_with, check_readable, check_revoked_voters,
+    memos_with_revocations, summary,
 };
 use graticule_node_consensus::raft::{Replica, ReplicaError};
 use graticule_node_consensus::replication::{
@@ -94,6 +95,15 @@ impl Requests {
         catch_up: &CatchUp,
     ) {
         let catalogue = documents.catalogue();
+        let is_about_voters = matches!(request, Request::SetVoter { .. } | Request::SelectVoters);
+        if request == Request::SelectVoters
+            && let Some((node, _)) = self.context.mesh.oldest_node()
+        {
+            return send(
+                reply,
+                Response::rejected(&format!("`{node}` runs an earlier release; upgrade it first")),
+            );
+        }
         let response = match request {
             Request::Since { .. } | Request::Texts(_) => {
                 Response::rejected("only other nodes ask for records and earlier texts")
@@ -104,22 +114,23 @@ impl Requests {
             Request::Identify => {
                 Response::Identity(self.context.consensus.read(|consensus| consensus.replica().id().0))
             }
-            request @ (Request::Submit(_) | Request::Confirm | Request::SetVoter { .. })
-                if !self.context.is_leader() =>
-            {
+            // The remaining requests are for the leader.
+            request if !self.context.is_leader() => {
                 return self.forward(request, is_forwarded, reply, catalogue, catch_up);
             }
             // Other nodes may be about to show that this one was restored from a backup.
-            Request::Submit(_) | Request::Confirm | Request::SetVoter { .. } if !catch_up.has_started() => {
-                Response::ask_again()
-            }
-            Request::SetVoter { .. } if self.context.consensus.read(Consensus::is_changing_voters) => {
+            _ if !catch_up.has_started() => Response::ask_again(),
+            _ if is_about_voters && self.context.consensus.read(Consensus::is_changing_voters) => {
                 Response::ask_again()
             }
             Request::Submit(entry) => return self.submit(entry, reply, catalogue).await,
             Request::Confirm => return self.confirm(reply),
             Request::SetVoter { node, is_voter: true } => return self.identify(node, reply),
             Request::SetVoter { node, is_voter: false } => return self.remove_voter(&node, reply, catalogue),
+            Request::SelectVoters => {
+                let change = self.context.consensus.read(VoterChange::automatic_selection);
+                return self.record_voter_change(change, reply);
+            }
         };
         send(reply, response);
     }
@@ -222,6 +233,8 @@ impl Requests {
         let oldest = self.context.mesh.oldest_node();
         let unapplied =
             self.context.consensus.read(|consensus| consensus.replica().commands_after(catalogue.index()));
+        let now = self.context.now();
+        let silent = self.context.consensus.read(|consensus| consensus.progress(now).silent_voters);
         let check = move |claims: &mut ClaimIndex| -> Result<_, ChangeRefusal> {
             let mut catalogue = catalogue;
             let may_be_overtaken = !unapplied.is_empty() && catalogue.check(&change).is_ok();
@@ -236,6 +249,7 @@ impl Requests {
                 return Ok(Accepted::Overtaken);
             }
             check_change_with(claims, &catalogue, keys.root_signers(), &change)?;
+            check_revoked_voters(&catalogue, &change, silent.as_deref().unwrap_or_default())?;
             if let Some((node, format)) = oldest {
                 check_readable(change.documents(), &node, format)?;
             }
@@ -261,8 +275,15 @@ impl Requests {
     fn identify(&self, node: NodeName, reply: Reply) {
         let mesh = self.context.mesh.clone();
         let calls = self.context.calls.clone();
+        let own_id = self.context.consensus.read(|consensus| consensus.replica().id().0);
+        let is_own = node == self.context.keys.node;
         task::spawn_detached("history request", async move {
-            let identity = match mesh.call_history(&node, &Request::Identify).await {
+            let response = if is_own {
+                Ok(Response::Identity(own_id))
+            } else {
+                mesh.call_history(&node, &Request::Identify).await
+            };
+            let identity = match response {
                 Ok(Response::Identity(identity)) => Ok(identity),
                 Ok(_) => {
                     Err(SubmitError::Rejected(format!("`{node}` has no `[history]` in its configuration")))

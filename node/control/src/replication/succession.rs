@@ -1,10 +1,10 @@
-//! Executes what [`Succession`] decides: replaces voters, and lets this node go when it has handed over its vote.
+//! Executes what [`Succession`] decides: selects voters, and lets this node go when it has handed over its vote.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_node_atomics::Moment;
-use graticule_node_consensus::replication::{CatchUp, Replacement, Succession};
+use graticule_node_consensus::replication::{CatchUp, Replacement, Succession, VoterStep};
 use tokio::sync::oneshot;
 
 use super::context::Context;
@@ -51,12 +51,13 @@ impl VoterReplacer {
         // Even a leader that takes no part has to clear up after its predecessor.
         if self.context.is_leader() && catch_up.has_started() {
             match consensus.change(|consensus| succession.lead(consensus, &mesh.membership(), peers, now)) {
-                Ok(Some(Replacement { successor: (_, successor), replaced })) => {
+                Ok(Some(VoterStep::Promote(Replacement { successor: (_, successor), replaced }))) => {
                     let replaced = replaced.as_ref().map(|(_, node)| node.as_str());
                     tracing::info!(%successor, replaced, "making a node a voter");
                 }
+                Ok(Some(VoterStep::Remove(_, node))) => tracing::info!(%node, "removing a voter"),
                 Ok(None) => {}
-                Err(error) => tracing::debug!(%error, "cannot replace a voter now"),
+                Err(error) => tracing::debug!(%error, "cannot change the voters now"),
             }
         } else {
             succession.follow();

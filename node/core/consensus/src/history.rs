@@ -41,13 +41,13 @@ mod tenant_check;
 pub(crate) mod testing;
 mod unchecked;
 
-pub use acceptance::{check_change, check_change_with, check_founding, check_readable};
+pub use acceptance::{check_change, check_change_with, check_founding, check_readable, check_revoked_voters};
 pub use catalogue::{
     Adoption, ArchivedTexts, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState,
     ChangedDocument, Completeness, Conflict, ConflictKind, DocumentVersions, Epoch, Failure, FailureOutcome,
     FrameEncoder, KeptText, Lineage, PartialVersion, Reconciled, RecoveryError, RecoveryId, RecoveryProof,
     Rejection, Relation, Snapshot, SnapshotDecoder, SnapshotError, TextArchive, TextOrigin, TextQuery,
-    UpdateError, VoterRecord,
+    UpdateError, VoterCount, VoterRecord,
 };
 pub use change_refusal::{ChangeRefusal, InvalidChange, TenantConflict};
 pub use claim_index::ClaimIndex;

@@ -1,4 +1,4 @@
-//! Begins the history of the first cluster, adds its voters, and publishes what the values change later.
+//! Begins the history of the first cluster, and publishes what the values change later.
 
 use anyhow::{Context, bail};
 use toml::Table;
@@ -26,37 +26,26 @@ pub(super) async fn reconcile(settings: &Settings, store: &Store, program: &Prog
     program.write(ADMIN_CERTIFICATE, tls.required(ADMIN_CERTIFICATE)?)?;
     let tokens = store.secret(&settings.tokens_secret()).await?;
     let fleet = Fleet { settings, store, program, token: tokens.required(OPERATOR)?.trim() };
-    let (pod, mut voters) = if let Some(found) = fleet.find_history(&pods).await? {
+    let pod = if let Some(found) = fleet.find_history(&pods).await? {
         found
     } else if settings.await_restore {
         bail!("waiting for `graticule snapshot restore`, as controller.awaitRestore says");
     } else {
         // `history init` refuses while an archive has snapshots, so the Job then waits for a restore too.
         fleet.begin(first).await?;
-        (first.as_str(), vec![first.clone()])
+        first.as_str()
     };
-    // Voters in other clusters are the operator's choice.
-    if pods.len() >= VOTERS && voters.iter().all(|voter| pods.contains(voter)) {
-        for new in &pods {
-            if voters.len() < VOTERS && !voters.contains(new) {
-                fleet.call(pod, &["voter", "add", new]).await?;
-                tracing::info!(node = new, "added a voter");
-                // After a restore, the leader adds voters too.
-                voters = fleet.voters(pod).await?;
-            }
-        }
-    }
     fleet.update(pod).await
 }
 
 impl Fleet<'_> {
-    /// Returns a pod that has the history, and its voters. `None` means that every pod has answered that it has none.
-    async fn find_history<'p>(&self, pods: &'p [String]) -> anyhow::Result<Option<(&'p str, Vec<String>)>> {
+    /// Returns a pod that has the history. `None` means that every pod has answered that it has none.
+    async fn find_history<'p>(&self, pods: &'p [String]) -> anyhow::Result<Option<&'p str>> {
         let mut without_history = Ok(None);
         for pod in pods {
             match self.voters(pod).await {
                 Ok(voters) if voters.is_empty() => {}
-                Ok(voters) => return Ok(Some((pod, voters))),
+                Ok(_) => return Ok(Some(pod.as_str())),
                 Err(error) => without_history = Err(error.context(format!("waiting for {pod}"))),
             }
         }
@@ -157,5 +146,4 @@ impl Fleet<'_> {
     }
 }
 
-const VOTERS: usize = 3;
 const NOTE: &str = "values of the Helm chart";

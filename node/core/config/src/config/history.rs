@@ -17,7 +17,7 @@ keys! {
             .required("[\"ed25519:..\"]");
         /// The time of each stage of a rollout.
         pub stage_time: Duration = duration(STAGE_TIME_MIN..=STAGE_TIME_MAX).or(seconds(10)).public();
-        /// Replaces lost voters automatically.
+        /// Selects voters, and replaces lost ones, automatically.
         pub replace_voters: bool = boolean().or(true).public();
     }
 }

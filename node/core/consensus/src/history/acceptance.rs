@@ -114,6 +114,26 @@ pub fn check_readable<'d>(
     Ok(())
 }
 
+/// Checks that a majority remains to replace the voters that a change revokes. The `silent` voters do not respond.
+pub fn check_revoked_voters(
+    catalogue: &Catalogue,
+    change: &Change,
+    silent: &[String],
+) -> Result<(), InvalidChange> {
+    let changed = change.documents().find(|document| document.path == DocumentPath::fleet());
+    let Some(fleet) = changed.and_then(SignedDocument::fleet) else { return Ok(()) };
+    let voters = || catalogue.voters().filter(|voter| voter.is_voter).map(|voter| &voter.node);
+    let (revoked, remaining): (Vec<&NodeName>, Vec<&NodeName>) = voters()
+        .filter(|voter| silent.iter().all(|silent| silent != voter.as_str()))
+        .partition(|voter| fleet.revoked.contains(*voter));
+    match revoked.first() {
+        Some(&node) if 2 * remaining.len() <= voters().count() => {
+            Err(InvalidChange::VoterRevoked(node.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// A change with everything that it is checked against.
 struct Proposal<'a> {
     catalogue: &'a Catalogue,
@@ -267,9 +287,7 @@ impl Proposal<'_> {
         if fleet.mesh != *own {
             return Err(InvalidChange::MeshRenamed { written: fleet.mesh.clone(), own: own.clone() });
         }
-        let mut voters = self.catalogue.voters().filter(|voter| voter.is_voter).map(|voter| &voter.node);
-        let Some(node) = voters.find(|voter| fleet.revoked.contains(voter)) else { return Ok(()) };
-        Err(InvalidChange::VoterRevoked(node.clone()))
+        Ok(())
     }
 
     /// Checks that no two tenants claim the same after the change is applied to `before`, and that none takes requests

@@ -36,6 +36,7 @@ mod text_index;
 mod texts;
 mod update;
 mod uploads;
+mod voter_count;
 
 pub use archive::{ArchivedTexts, Completeness, TextArchive, TextQuery};
 pub use change_record::{ChangeRecord, ChangeState, ChangedDocument};
@@ -52,6 +53,7 @@ pub use recovery::{RecoveryError, RecoveryProof};
 pub use snapshot::{FrameEncoder, Snapshot, SnapshotDecoder, SnapshotError};
 pub(super) use update::PageCursor;
 pub use update::{CatalogueUpdate, UpdateError};
+pub use voter_count::VoterCount;
 
 /// The documents of a fleet in all versions that matter, the latest changes, and the voters.
 #[derive(Debug, Clone, Default)]
@@ -148,14 +150,6 @@ impl Catalogue {
         } else {
             None
         }
-    }
-
-    /// Returns how many voters there should be. After a restore, there are fewer at first.
-    pub fn voters_wanted(&self) -> u8 {
-        // A recovery modifies the lost voters at the same index as the new one.
-        let latest = self.voters().max_by_key(|voter| (voter.modified, voter.is_voter));
-        let wanted = latest.and_then(|voter| voter.wanted);
-        wanted.unwrap_or_else(|| self.voters().filter(|voter| voter.is_voter).count() as u8)
     }
 
     /// Returns the nodes that may hold leases of budgets.

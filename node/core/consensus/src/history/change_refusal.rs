@@ -70,7 +70,9 @@ pub enum InvalidChange {
     OtherMesh { written: MeshName, own: MeshName },
     #[error("the mesh `{own}` cannot be renamed to `{written}`: the certificates of all nodes name it")]
     MeshRenamed { written: MeshName, own: MeshName },
-    #[error("`{0}` is a voter; run `graticule voter remove {0}` before you revoke it")]
+    #[error(
+        "without `{0}`, the voters have no majority; drain it or run `graticule voter remove {0}` before you revoke it"
+    )]
     VoterRevoked(NodeName),
     #[error("{path} would no longer be valid: {problem}; {}", .problem.advice())]
     DocumentLosesSigner { path: DocumentPath, problem: SignatureProblem },

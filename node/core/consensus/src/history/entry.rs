@@ -142,7 +142,7 @@ pub struct VoterChange {
     /// Whether it is a voter from now on.
     #[n(2)]
     pub is_voter: bool,
-    /// The number of voters that the leader is to reach; `None` for as many as there are after this change.
+    /// The stored form of a [`VoterCount`](super::VoterCount); `None` for as many voters as there are after this change.
     #[n(3)]
     pub wanted: Option<u8>,
 }

@@ -163,6 +163,9 @@ pub enum Request {
         #[n(1)]
         is_voter: bool,
     },
+    /// Lets the leader select the voters from now on. Only sent while no live node runs release 0.5.0.
+    #[n(7)]
+    SelectVoters,
 }
 
 /// The response to a request.
@@ -233,7 +236,7 @@ mod tests {
 
     #[test]
     fn requests_keep_their_wire_form() {
-        let requests: [(Request, &[u8]); 8] = [
+        let requests: [(Request, &[u8]); 9] = [
             (Request::Since { index: 7, is_paged: Some(true) }, b"\x82\x00\x82\x07\xf5"),
             (
                 Request::Texts(vec![TextQuery { path: "a".parse().unwrap(), versions: vec![7] }]),
@@ -244,6 +247,7 @@ mod tests {
             (Request::Identify, b"\x82\x02\x80"),
             (Request::SetVoter { node: node("eu-1"), is_voter: false }, b"\x82\x03\x82\x64eu-1\xf4"),
             (Request::Confirm, b"\x82\x05\x80"),
+            (Request::SelectVoters, b"\x82\x07\x80"),
             (Request::Report(7), b"\x82\x04\x81\x07"),
         ];
         for (request, sent) in requests {

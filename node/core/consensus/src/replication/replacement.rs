@@ -16,6 +16,10 @@ pub(super) struct Electorate<'a> {
     pub(super) regions: &'a [RegionName],
     /// The number of voters that there should be.
     pub(super) wanted: usize,
+    /// Whether the leader selects the voters. Otherwise it keeps their number and their regions.
+    pub(super) is_automatic: bool,
+    /// The number of the node that looks. Only the leader acts on what it sees.
+    pub(super) own: VoterId,
     /// Whether a voter has vanished together with its whole region, as in a partition.
     pub(super) has_outage: bool,
 }
@@ -27,6 +31,8 @@ pub(super) struct Voter<'a> {
     /// `None` if it is no member any more.
     pub(super) region: Option<&'a RegionName>,
     pub(super) presence: Presence,
+    /// Whether it is shutting down, or has done so.
+    pub(super) has_drained: bool,
     /// How long the leader has not heard from it.
     pub(super) silence: Duration,
 }
@@ -52,7 +58,7 @@ pub(super) struct Spare<'a> {
     pub(super) is_suspect: bool,
 }
 
-/// The next change of the voters.
+/// A vote for a node that has none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replacement {
     pub successor: (VoterId, NodeName),
@@ -127,22 +133,22 @@ impl Electorate<'_> {
         }
     }
 
-    fn votes_in(&self, region: &RegionName, except: Option<&Voter<'_>>) -> usize {
+    pub(super) fn votes_in(&self, region: &RegionName, except: Option<&Voter<'_>>) -> usize {
         let others = self.voters.iter().filter(|voter| except.is_none_or(|except| except.id != voter.id));
         others.filter(|voter| voter.region == Some(region)).count()
     }
 
-    fn is_majority(&self, counts: impl Fn(&Voter<'_>) -> bool) -> bool {
+    pub(super) fn is_majority(&self, counts: impl Fn(&Voter<'_>) -> bool) -> bool {
         2 * self.voters.iter().filter(|voter| counts(voter)).count() > self.voters.len()
     }
 }
 
 /// How long a node has to be a spare before it gets a vote, unless the majority depends on it.
-const STABLE_TIME: Duration = Duration::from_secs(5);
+pub(super) const STABLE_TIME: Duration = Duration::from_secs(5);
 /// A voter that is back within this time keeps its vote.
-const RESTART_WAIT: Duration = Duration::from_secs(15);
+pub(super) const RESTART_WAIT: Duration = Duration::from_secs(15);
 /// How long a vote waits for a machine to start in the region where it belongs.
-const REGION_WAIT: Duration = Duration::from_mins(5);
+pub(super) const REGION_WAIT: Duration = Duration::from_mins(5);
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
-//! Carries out replacements of voters, and decides when a voter that is shutting down can go.
+//! Carries out the selection and the replacements of voters, and decides when a voter that is shutting down can go.
 //!
 //! The successor first gets the log as a learner, which the catalogue names but does not list as a voter. Then one
-//! joint consensus adds it and removes its predecessor, so the number of voters never changes. Each step follows from
-//! the log, so the next leader completes or cancels what this one has begun.
+//! joint consensus adds it and removes its predecessor, so a replacement never changes their number. Each step follows
+//! from the log, so the next leader completes or cancels what this one has begun.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,10 @@ use graticule_node_atomics::Moment;
 use super::attendance::SILENCE_MAX;
 use super::consensus::Consensus;
 use super::replacement::{Electorate, Presence, Replacement, Spare, Voter};
-use crate::history::{Candidacy, Catalogue, Entry, PeerHistories, Progress, Relation, VoterChange};
+use super::selection::VoterStep;
+use crate::history::{
+    Candidacy, Catalogue, Entry, PeerHistories, Progress, Relation, VoterChange, VoterCount,
+};
 use crate::raft::{ReplicaError, VOTERS_MAX, VoterId};
 
 /// What this node remembers between two looks at the fleet.
@@ -32,6 +35,8 @@ pub struct Membership {
     /// All members, including this node and lost ones.
     pub members: BTreeMap<NodeName, MemberStatus>,
     pub regions: Vec<RegionName>,
+    /// Whether a live node runs an earlier release. The leader then selects no voters, and only replaces lost ones.
+    pub has_earlier_release: bool,
 }
 
 #[derive(Debug)]
@@ -81,19 +86,19 @@ impl Succession {
         self.attempt = None;
     }
 
-    /// Takes the leader's next step. Returns a replacement when it is proposed to the voters.
+    /// Takes the leader's next step. Returns a change when it is proposed to the voters.
     pub fn lead<L>(
         &mut self,
         consensus: &mut Consensus<L>,
         membership: &Membership,
         peers: &PeerHistories,
         now: Moment,
-    ) -> Result<Option<Replacement>, ReplicaError> {
+    ) -> Result<Option<VoterStep>, ReplicaError> {
         let electorate = self.electorate(consensus, membership, peers, now);
         let since = |id| (id, self.spare_since.get(&id).copied().unwrap_or(now));
         self.spare_since =
             electorate.iter().flat_map(|known| &known.spares).map(|spare| since(spare.id)).collect();
-        let chosen = electorate.and_then(|electorate| electorate.choose());
+        let chosen = electorate.and_then(|electorate| electorate.next_step());
         if !is_settled(consensus) || correct_catalogue(consensus, now)? {
             return Ok(None);
         }
@@ -101,11 +106,11 @@ impl Succession {
         match (consensus.replica.learner(), chosen) {
             // An operator is adding it.
             (Some(learner), _) if consensus.is_listed(learner) => {}
-            (Some(learner), Some(chosen)) if chosen.successor.0 == learner => {
+            (Some(learner), Some(VoterStep::Promote(chosen))) if chosen.successor.0 == learner => {
                 let attempt = attempt.filter(|attempt| attempt.learner == learner);
                 let attempt = attempt.unwrap_or_else(|| Attempt::new(learner, consensus, now));
                 if consensus.replica.has_saved(learner, attempt.index) {
-                    return promote(consensus, &chosen, now).map(|()| Some(chosen));
+                    return promote(consensus, &chosen, now).map(|()| Some(VoterStep::Promote(chosen)));
                 } else if now.since(attempt.since) < CATCH_UP_TIME_MAX {
                     self.attempt = Some(attempt);
                 } else {
@@ -114,10 +119,15 @@ impl Succession {
                 }
             }
             (Some(learner), _) => consensus.replica.remove_voter(learner)?,
-            (None, Some(Replacement { successor, .. })) => {
+            (None, Some(VoterStep::Promote(Replacement { successor, .. }))) => {
                 consensus.replica.add_learner(successor.0)?;
                 record(consensus, &successor, false, now)?;
                 self.attempt = Some(Attempt::new(successor.0, consensus, now));
+            }
+            (None, Some(VoterStep::Remove(id, node))) => {
+                consensus.replica.remove_voter(id)?;
+                record(consensus, &(id, node.clone()), false, now)?;
+                return Ok(Some(VoterStep::Remove(id, node)));
             }
             (None, None) => {}
         }
@@ -144,8 +154,10 @@ impl Succession {
             return false;
         }
         self.electorate(consensus, membership, peers, now).is_none_or(|electorate| {
-            let awaits_successor = electorate.is_endangered() && electorate.choose().is_some();
-            electorate.spares.is_empty() || has_listened && !awaits_successor
+            let is_needed = electorate.is_endangered() && electorate.next_step().is_some();
+            let may_become_needed =
+                electorate.is_automatic && electorate.voters.len() > 1 || !electorate.spares.is_empty();
+            !is_needed && (has_listened || !may_become_needed)
         })
     }
 
@@ -179,7 +191,9 @@ impl Succession {
                 Some(_) if reach == Reach::Suspect => Presence::Suspect,
                 Some(_) => Presence::Staying,
             };
-            voters.push(Voter { id, node, region: member.map(|member| &member.region), presence, silence });
+            let region = member.map(|member| &member.region);
+            let has_drained = member.is_some_and(|member| member.has_drained);
+            voters.push(Voter { id, node, region, presence, has_drained, silence });
         }
         let reachable = membership.members.iter().filter(|(_, member)| member.reach != Reach::Unreachable);
         let spares = reachable.filter_map(|(node, member)| {
@@ -194,6 +208,8 @@ impl Succession {
             voters,
             regions: &membership.regions,
             wanted: usize::from(catalogue.voters_wanted()).min(VOTERS_MAX),
+            is_automatic: catalogue.voter_count() == VoterCount::Automatic && !membership.has_earlier_release,
+            own: consensus.replica.id(),
         })
     }
 }
@@ -268,7 +284,7 @@ fn record<L>(
     is_voter: bool,
     now: Moment,
 ) -> Result<(), ReplicaError> {
-    let wanted = Some(consensus.catalogue().voters_wanted());
+    let wanted = Some(consensus.catalogue().voter_count().stored());
     consensus
         .propose(&Entry::Voter(VoterChange { id: id.0, node: node.clone(), is_voter, wanted }), now)
         .map(drop)

@@ -7,8 +7,8 @@ use graticule_gossip_core::NodeName;
 use graticule_node_atomics::Moment;
 
 use super::consensus::Consensus;
-use crate::history::{Catalogue, Entry, PeerHistories, Response, VoterChange};
-use crate::raft::{Round, VoterId};
+use crate::history::{Catalogue, Entry, PeerHistories, Response, VoterChange, VoterCount};
+use crate::raft::{ReplicaError, Round, VoterId};
 
 /// The request for a change of voters that is in progress, if there is one. `R` is where its response goes.
 #[derive(Debug)]
@@ -65,7 +65,15 @@ impl VoterChange {
         if has_other_history || has_failing_disk(node, failing_disks) {
             return Err(VoterRefusal::CannotFollow(node.clone()));
         }
-        Ok(Self { id, node: node.clone(), is_voter: true, wanted: None })
+        let is_only_voter = catalogue.voters().all(|voter| !voter.is_voter || voter.id == id);
+        let wanted = is_only_voter.then_some(VoterCount::Fixed(1).stored());
+        Ok(Self { id, node: node.clone(), is_voter: true, wanted })
+    }
+
+    /// Returns the change with which a leader takes over the selection of voters.
+    pub fn automatic_selection<L>(leader: &Consensus<L>) -> Self {
+        let wanted = Some(VoterCount::Automatic.stored());
+        Self { id: leader.replica.id().0, node: leader.node().clone(), is_voter: true, wanted }
     }
 }
 
@@ -111,9 +119,19 @@ impl<R> PendingVoterChange<R> {
         now: Moment,
         respond: impl FnOnce(R, Response),
     ) {
+        // The leader may have begun a step of its own since the request arrived.
+        if consensus.is_changing_voters() {
+            return respond(reply, Response::ask_again());
+        }
         let id = VoterId(change.id);
+        let is_busy = self.is_pending() || consensus.replica.is_changing();
         let changed = if change.is_voter {
-            consensus.replica.add_voter(id)
+            match consensus.replica.add_voter(id) {
+                Err(ReplicaError::AlreadyVoter) if is_busy => Err(ReplicaError::ChangeInProgress),
+                // The entry still says who chooses the voters.
+                Err(ReplicaError::AlreadyVoter) => Ok(()),
+                added => added,
+            }
         } else {
             consensus.replica.remove_voter(id)
         };

@@ -161,16 +161,18 @@ fn mesh_cannot_be_renamed() {
 }
 
 #[test]
-fn voter_can_be_revoked_only_after_its_removal() {
+fn voter_can_be_revoked_while_the_others_are_a_majority() {
     let root = Author::new(1);
     let mut catalogue = founded(&root);
     let text = |version| format!("revoked = [\"eu-1\"]\n{}", fleet(version, ""));
-    let revoke =
-        |catalogue: &Catalogue| refusal(catalogue, &root, vec![root.rewrite("fleet.toml", 2, text)], false);
+    let revocation = change(vec![root.rewrite("fleet.toml", 2, text)], false);
+    let refused = Err(InvalidChange::VoterRevoked("eu-1".parse().unwrap()));
     append(&mut catalogue, [voter(5, "eu-1", true), voter(6, "us-1", true)]);
-    assert!(revoke(&catalogue).contains("graticule voter remove eu-1"), "{}", revoke(&catalogue));
-    append(&mut catalogue, [voter(5, "eu-1", false)]);
-    assert_eq!(revoke(&catalogue), "");
+    assert_eq!(check_revoked_voters(&catalogue, &revocation, &[]), refused);
+    append(&mut catalogue, [voter(7, "ap-1", true)]);
+    assert_eq!(check_revoked_voters(&catalogue, &revocation, &[]), Ok(()));
+    assert_eq!(check_revoked_voters(&catalogue, &revocation, &["eu-1".to_owned()]), Ok(()));
+    assert_eq!(check_revoked_voters(&catalogue, &revocation, &["us-1".to_owned()]), refused);
 }
 
 #[test]

@@ -3,9 +3,9 @@
 //! Former voters that start again with their old data could continue it in another way. All nodes follow the
 //! latest recovery instead.
 
-use super::Catalogue;
 use super::lineage::RecoveryId;
 use super::record::{Record, RecordKey, Recovery, VoterRecord};
+use super::{Catalogue, VoterCount};
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::VoterChange;
 use crate::history::recovery_order::RecoveryOrder;
@@ -86,10 +86,14 @@ impl Catalogue {
         if Some(recovery.proof.version) != self.recoveries().checked_add(1) || is_earlier {
             return Err(RecoveryError::Outdated { recoveries: self.recoveries() });
         }
+        // An operator who has chosen the lost voters also chooses the new ones.
+        let is_chosen = self.voter_count() != VoterCount::Automatic;
+        let wanted = voter.wanted.or(is_chosen.then_some(VoterCount::Fixed(1).stored()));
+        let survivor = VoterRecord { wanted, ..VoterRecord::of(voter, index) };
         let lost = self.voters().filter(|voter| voter.is_voter);
         let lost: Vec<_> =
             lost.map(|lost| VoterRecord { is_voter: false, modified: index, ..lost.clone() }).collect();
-        for record in lost.into_iter().chain([VoterRecord::of(voter, index)]) {
+        for record in lost.into_iter().chain([survivor]) {
             self.put(Record::Voter(record));
         }
         self.put(Record::Recovery(Box::new(recovery)));
@@ -110,7 +114,7 @@ impl Catalogue {
         if self.index > RESTORED_INDEX_MAX {
             return Err(RecoveryError::SnapshotTooLate);
         }
-        self.recover(proof, &VoterChange { wanted: Some(self.voters_wanted()), ..voter }, rights)?;
+        self.recover(proof, &VoterChange { wanted: Some(self.voter_count().stored()), ..voter }, rights)?;
         // Clients may hold entity tags of lost versions, also from an earlier restore of the same snapshot.
         let skipped = SKIPPED_VERSIONS_MIN + time_ms.saturating_sub(self.head().accepted_ms) / 1_000;
         let paths: Vec<_> =
@@ -187,6 +191,7 @@ mod tests {
         let voters: Vec<_> = catalogue.voters().map(|voter| (voter.id, voter.is_voter)).collect();
         assert_eq!(voters, [(1, false), (2, false), (9, true)]);
         assert_eq!((catalogue.index(), catalogue.recoveries()), (5, 1));
+        assert_eq!(catalogue.voter_count(), VoterCount::Fixed(1));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Tests of replacements among six nodes, with partitions and lost messages. Every step checks that no term has two
-//! leaders, that no committed entry changes, and that the voters do not become fewer.
+//! leaders, that no committed entry changes, and that chosen voters do not become fewer.
 //!
 //! `GRATICULE_HISTORY_RUNS=1000` makes the test with random faults longer.
 
@@ -34,11 +34,13 @@ struct Fleet {
     leaders: BTreeMap<u64, usize>,
     committed: BTreeMap<u64, Bytes>,
     replacements: usize,
+    has_earlier_release: bool,
 }
 
 impl Fleet {
-    /// The first nodes vote, and all but `bystander` take part.
-    fn new(seed: u64, voters: u64, wanted: Option<u8>, bystander: &str) -> Self {
+    /// The first nodes vote, and all but `bystander` take part. By default, an operator has chosen them.
+    fn new(seed: u64, voters: u64, count: Option<VoterCount>, bystander: &str) -> Self {
+        let wanted = Some(count.unwrap_or(VoterCount::Fixed(voters as u8)).stored());
         let now = Moment::default();
         let mut catalogue = founded(&Author::new(1));
         let entry = |(id, name)| Entry::Voter(VoterChange { id, node: node(name), is_voter: true, wanted });
@@ -64,6 +66,7 @@ impl Fleet {
             leaders: BTreeMap::new(),
             committed: BTreeMap::new(),
             replacements: 0,
+            has_earlier_release: false,
         };
         fleet.run(3_000);
         fleet
@@ -89,6 +92,7 @@ impl Fleet {
         Membership {
             members: members.collect(),
             regions: ["ap", "eu", "us"].map(|name| name.parse().unwrap()).into(),
+            has_earlier_release: self.has_earlier_release,
         }
     }
 
@@ -195,6 +199,33 @@ impl Fleet {
         assert!(listed.map(|voter| VoterId(voter.id)).eq(replica.voters().voters()));
         replica.voters().voters().map(|id| NAMES[id.0 as usize]).collect()
     }
+
+    fn regions_of_voters(&self) -> Vec<&'static str> {
+        let mut regions: Vec<_> = self.voters().into_iter().map(|name| &name[..2]).collect();
+        regions.sort_unstable();
+        regions
+    }
+
+    /// Partitions the fleet and drains nodes at random, and then mends everything.
+    fn shake(&mut self) {
+        self.loss_per_mille = [0, 50, 200][self.random.below(3)];
+        for _ in 0..30 {
+            for at in 0..NAMES.len() {
+                self.hosts[at].side = usize::from(self.random.with(200));
+                let is_leaving = self.random.with(250);
+                self.set_leaving(at, is_leaving);
+            }
+            // The short times end in the middle of a replacement.
+            let ms_max = [600, 3_000, 25_000][self.random.below(3)];
+            let ms = self.random.below(ms_max);
+            self.run(ms as u64);
+        }
+        self.loss_per_mille = 0;
+        for at in 0..NAMES.len() {
+            self.hosts[at].side = 0;
+            self.set_leaving(at, false);
+        }
+    }
 }
 
 #[test]
@@ -221,11 +252,45 @@ fn voter_or_spare_that_takes_no_part_keeps_the_votes_in_place() {
 
 #[test]
 fn restored_history_gets_its_number_of_voters_back() {
-    for (wanted, voters) in [(None, 1), (Some(3), 3), (Some(5), 5)] {
-        let mut fleet = Fleet::new(1, 1, wanted, "");
+    for wanted in [1, 3, 5] {
+        let mut fleet = Fleet::new(1, 1, Some(VoterCount::Fixed(wanted)), "");
         fleet.run(15_000);
-        assert_eq!(fleet.voters(), NAMES[..voters]);
+        assert_eq!(fleet.voters(), NAMES[..usize::from(wanted)]);
     }
+}
+
+#[test]
+fn leader_selects_voters_once_all_nodes_are_upgraded() {
+    let mut fleet = Fleet::new(1, 1, Some(VoterCount::Automatic), "");
+    fleet.has_earlier_release = true;
+    fleet.run(40_000);
+    assert_eq!(fleet.voters(), ["ap-1"]);
+    fleet.has_earlier_release = false;
+    fleet.run(15_000);
+    assert_eq!(fleet.regions_of_voters(), ["ap", "eu", "us"]);
+}
+
+#[test]
+fn node_that_flaps_gets_no_vote() {
+    let mut fleet = Fleet::new(1, 1, Some(VoterCount::Automatic), "");
+    for host in &mut fleet.hosts[2..] {
+        host.side = 1;
+    }
+    for side in [1, 0].repeat(10) {
+        fleet.hosts[2].side = side;
+        fleet.run(8_000);
+    }
+    assert_eq!((fleet.voters(), fleet.replacements), (vec!["ap-1"], 0));
+}
+
+#[test]
+fn last_node_keeps_the_majority_when_all_others_stop() {
+    let mut fleet = Fleet::new(1, 3, Some(VoterCount::Automatic), "");
+    fleet.voters_min = 1;
+    fleet.stop(&[3, 4, 5]);
+    fleet.stop(&[0, 1]);
+    fleet.run(5_000);
+    assert_eq!(fleet.voters(), ["us-1"]);
 }
 
 #[test]
@@ -242,31 +307,31 @@ fn leader_lists_a_replacement_whose_entries_were_lost() {
 
 #[test]
 fn replacements_are_safe_under_random_partitions() {
-    let runs = std::env::var("GRATICULE_HISTORY_RUNS").ok().and_then(|runs| runs.parse().ok()).unwrap_or(12);
+    let runs = runs();
     let mut replacements = 0;
     for seed in 0..runs {
         println!("seed {seed}");
         let mut fleet = Fleet::new(seed, [3, 1, 3, 5][seed as usize % 4], None, "");
-        fleet.loss_per_mille = [0, 50, 200][fleet.random.below(3)];
-        for _ in 0..30 {
-            for at in 0..NAMES.len() {
-                fleet.hosts[at].side = usize::from(fleet.random.with(200));
-                let is_leaving = fleet.random.with(250);
-                fleet.set_leaving(at, is_leaving);
-            }
-            // The short times end in the middle of a replacement.
-            let ms_max = [600, 3_000, 25_000][fleet.random.below(3)];
-            let ms = fleet.random.below(ms_max);
-            fleet.run(ms as u64);
-        }
-        fleet.loss_per_mille = 0;
-        for at in 0..NAMES.len() {
-            fleet.hosts[at].side = 0;
-            fleet.set_leaving(at, false);
-        }
+        fleet.shake();
         fleet.run(20_000);
         assert_eq!(fleet.voters().len(), fleet.voters_min);
         replacements += fleet.replacements as u64;
     }
     assert!(replacements >= runs, "{replacements}");
+}
+
+#[test]
+fn selection_is_safe_under_random_partitions_and_ends_with_a_voter_in_each_region() {
+    for seed in 0..runs() {
+        println!("seed {seed}");
+        let mut fleet = Fleet::new(seed, [1, 3][seed as usize % 2], Some(VoterCount::Automatic), "");
+        fleet.voters_min = 1;
+        fleet.shake();
+        fleet.run(60_000);
+        assert_eq!(fleet.regions_of_voters(), ["ap", "eu", "us"]);
+    }
+}
+
+fn runs() -> u64 {
+    std::env::var("GRATICULE_HISTORY_RUNS").ok().and_then(|runs| runs.parse().ok()).unwrap_or(12)
 }
