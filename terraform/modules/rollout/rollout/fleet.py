@@ -106,7 +106,7 @@ class Fleet:
         self.publish(next(node for node in serving if node not in joining), members + newcomers)
         self.join(joining, serving)
         self.settle_files(members + newcomers, is_placed)
-        history.update_voters(serving, absent=self.unreachable + self.drained)
+        history.settle_voters(serving, self.unreachable + self.drained, {node.name for node in self.nodes})
         self.verify(serving)
         if self.archived:
             retry(partial(archive.check_working, serving[0]), self.health["timeout_seconds"])
@@ -192,7 +192,8 @@ class Fleet:
         for node in sorted(serving, key=lambda member: member.host.is_running()):
             if node.is_unconfirmed() or not node.host.is_running():
                 self.replace_revision(Health(node, self.health))
-        history.remove_lost_voters(serving[0], members + self.unreachable + self.left_out)
+        if not history.is_left_to_fleet(serving):
+            history.remove_lost_voters(serving[0], members + self.unreachable + self.left_out)
         self.forget_removed(serving[0])
         self.park([node for node in members if node in self.parked], serving)
         for node in serving:
@@ -210,8 +211,8 @@ class Fleet:
                     print(f"warning: {member['name']} is not forgotten: {error}")
 
     def park(self, nodes: list[Node], serving: list[Node]) -> None:
-        """Drains the nodes of drained_regions, after others have taken over their votes."""
-        if history.voters(serving[0]) & {node.name for node in nodes}:
+        """Drains the nodes of drained_regions. If the leader does not move their votes, others get them first."""
+        if not history.is_left_to_fleet(serving) and history.voters(serving[0]) & {node.name for node in nodes}:
             with self.postponing_errors():
                 history.update_voters(serving, absent=self.unreachable + self.drained)
         for region in sorted({node.region for node in nodes if node.host.is_running()}):

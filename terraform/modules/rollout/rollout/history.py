@@ -1,4 +1,4 @@
-"""Founds or restores the document history, and maintains the voters."""
+"""Founds or restores the document history, and selects the voters of a fleet whose leader cannot."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import os
 from collections import Counter
 from collections.abc import Collection
 
+import settings
 from commands import RolloutError, retry
 from documents import FLEET, Documents
-from node import Node
+from node import STATE, Node
 
 
 def bootstrap(node: Node, documents: Documents) -> None:
@@ -55,6 +56,42 @@ def wait_until_idle(node: Node) -> None:
 def check_idle(node: Node) -> None:
     if any(change["state"] == "rolling" for change in node.get("/v1/history")["changes"]):
         raise RolloutError("a change of documents is still being rolled out; wait, or run graticule history halt")
+
+
+def settle_voters(nodes: list[Node], absent: Collection[Node], names: set[str]) -> None:
+    """Leaves the voters to the leader if it can select them, and waits for it. `names` has all nodes of the fleet."""
+    if not all(can_select_voters(node) for node in nodes):
+        for node in nodes:
+            node.host.remove(LEFT_TO_FLEET)
+        update_voters(nodes, absent)
+        return
+    contact = nodes[0]
+    # Until now, rollouts have chosen the voters. A later choice is an operator's, and stays.
+    if not is_left_to_fleet(nodes) and not contact.get("/v1/history")["automatic_voters"]:
+        print("voters: the leader selects them from now on")
+        retry(lambda: contact.command("voter", "auto"), VOTER_SECONDS_MAX)
+    for node in nodes:
+        node.host.write(LEFT_TO_FLEET, b"")
+    retry(lambda: check_selected(nodes, names), SELECTION_SECONDS_MAX)
+
+
+def can_select_voters(node: Node) -> bool:
+    """A node of release 0.5.0 cannot, nor one with `replace_voters = false`."""
+    is_off = settings.value(node.host.read(settings.NODE_TOML), "history", "replace_voters") is False
+    return not is_off and "automatic_voters" in node.get("/v1/history")
+
+
+def is_left_to_fleet(nodes: list[Node]) -> bool:
+    return any(node.host.exists(LEFT_TO_FLEET) for node in nodes)
+
+
+def check_selected(nodes: list[Node], names: set[str]) -> None:
+    state = nodes[0].get("/v1/history")
+    current = set(state["voters"])
+    if not state["automatic_voters"]:
+        print(f"warning: an operator has chosen the voters {', '.join(sorted(current))}; to end that, run graticule voter auto")
+    elif current - names or len(current) < 3 <= len(nodes) or any(node.name in state["silent_voters"] for node in nodes):
+        raise RolloutError(f"the leader has not finished selecting voters, and has {', '.join(sorted(current))}; see graticule status")
 
 
 def select_voters(regions: dict[str, str], current: Collection[str]) -> set[str]:
@@ -105,6 +142,9 @@ def resign(node: Node) -> None:
         raise RolloutError(f"{node.name} is not running, and cannot hand over a vote")
     current = voters(node)
     peers = {tunnel["node"] for tunnel in node.get("/v1/tunnels") if tunnel["condition"] == "usable"}
+    # The leader then moves the vote when the node stops.
+    if is_left_to_fleet([node]) and (node.get("/v1/history").get("automatic_voters") or 2 * len(current & peers) > len(current)):
+        return
     if node.name in current and peers:
         if peers - current:
             set_voter(node, "add", min(peers - current))
@@ -127,7 +167,9 @@ def set_voter(contact: Node, action: str, name: str) -> None:
 
 BOOTSTRAP = "/etc/graticule/documents"
 CHANGE_SECONDS_MAX = 120
+LEFT_TO_FLEET = f"{STATE}/voters-left-to-fleet"
 RESTORE = "GRATICULE_RESTORE"
 RESTORE_ADVICE = f"If an archive has an earlier fleet, apply with {RESTORE}=archive to restore it, or with {RESTORE}=none to give it up."
+SELECTION_SECONDS_MAX = 90
 VOTER_SECONDS_MAX = 30
 VOTER_STEPS_MAX = 32

@@ -2,9 +2,10 @@
 
 import unittest
 from types import SimpleNamespace
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
-from history import select_voters, update_voters
+from commands import RolloutError
+from history import check_selected, select_voters, settle_voters, update_voters
 
 
 def select(nodes, current=""):
@@ -62,3 +63,37 @@ class AutomaticReplacement(unittest.TestCase):
 
     def test_vote_that_moves_meanwhile_leaves_no_even_number(self):
         self.assertEqual(changes("a1 a2 b1", present="a1 a2 a3 b1 c1", swapped="a2 a3"), "add c1, remove a3")
+
+
+def member(state, node_toml="", is_left_to_fleet=False):
+    node = Mock()
+    node.get.return_value = {"voters": ["a1"], "silent_voters": [], **state}
+    node.host.read.return_value = node_toml
+    node.host.exists.return_value = is_left_to_fleet
+    return node
+
+
+class SelectionByTheLeader(unittest.TestCase):
+    def test_rollout_selects_only_where_the_leader_cannot(self):
+        for node, expected in [
+            (member({}), True),
+            (member({"automatic_voters": False}, "[history]\nreplace_voters = false\n"), True),
+            (member({"automatic_voters": True}), False),
+        ]:
+            with patch("history.update_voters") as update:
+                settle_voters([node], [], {"a1"})
+            self.assertEqual(update.called, expected)
+            node.command.assert_not_called()
+
+    def test_choice_of_earlier_rollouts_ends_and_that_of_an_operator_stays(self):
+        for is_left_to_fleet, expected in [(False, [("voter", "auto")]), (True, [])]:
+            node = member({"automatic_voters": False}, is_left_to_fleet=is_left_to_fleet)
+            settle_voters([node], [], {"a1"})
+            self.assertEqual([call.args for call in node.command.call_args_list], expected)
+
+    def test_rollout_waits_for_three_voters_and_for_the_votes_of_removed_nodes(self):
+        node = member({"automatic_voters": True})
+        check_selected([node] * 2, {"a1"})
+        for nodes, names in [([node] * 3, {"a1"}), ([node], {"b1"})]:
+            with self.assertRaisesRegex(RolloutError, "not finished"):
+                check_selected(nodes, names)

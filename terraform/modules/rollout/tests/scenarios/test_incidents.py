@@ -23,7 +23,7 @@ class Incidents(Scenario):
         self.assertIn("without ap: no node of ap is left", self.apply())
         self.assertEqual([self.status(name) for name in self.nodes], [200, 0, 200])
         self.assertIn("second", self.file("us-1", "graticule").read_text())
-        self.assertNotIn("ap-1", self.admin("eu-1", "voter", "list"))
+        self.assertIn("(leader)", self.admin("eu-1", "voter", "list"))
 
     def test_cordoned_region_is_upgraded_and_stays_cordoned(self):
         self.create("eu-1", "us-1")
